@@ -146,8 +146,8 @@ package struct CatalogState: Sendable {
         case .addConstraint(let id, let constraint):
             update(id) { $0.constraints = ($0.constraints ?? []) + [constraint] }
         case .dropConstraint(let id, let name): update(id) { $0.removeConstraints { $0.name == name } }
-        case .release(let release):
-            releases.set(release)
+        case .job(let record):
+            releases.set(record)
             releases.forgetFiles { [bindings] in bindings[$0] == nil }
         case .setOptions(let id, let options, let statement):
             update(id) { table in
@@ -321,7 +321,7 @@ extension CatalogState: Codable {
         if !commits.isEmpty { try values.encode(commits, forKey: .commits) }
         if !connections.isEmpty { try values.encode(connections, forKey: .connections) }
         if namespaces != Self.firstNamespaces { try values.encode(namespaces, forKey: .namespaces) }
-        if !releases.all.isEmpty { try values.encode(releases, forKey: .releases) }
+        if !releases.jobs.isEmpty { try values.encode(releases, forKey: .releases) }
     }
 }
 
@@ -359,8 +359,8 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case dropConstraint(RelationID, name: String)
     /// Adds an amendment that voids only dead letters. No row changes, so the table needs no new version.
     case dismiss(RelationID, Amendment)
-    /// Stores the record of a release, in the place of the one with its number.
-    case release(Release)
+    /// Stores the record of a job, in the place of the one with its number.
+    case job(JobRecord)
     /// Gives a table options that read the same rows, such as another retention, and the statement that says so.
     case setOptions(RelationID, [String: String], statement: String)
     /// Sets ``Relation/standby``. The version that serves in its place gets its grants.
@@ -373,6 +373,15 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case commit(PendingCommit)
     /// Says that its rows are in their topics.
     case committed(Int64)
+
+    private enum CodingKeys: String, CodingKey {
+        case create, drop, bind, setDeadLetters, limit, promise, index, order, own, move, setSchema, dropSchema
+        case connection, comment, addConstraint, dropConstraint, dismiss, setOptions, standBy, deleteTopics
+        case topicsDeleted, commit, committed
+        case job = "release"
+    }
+
+    package static func release(_ release: Release) -> CatalogOperation { .job(.release(release)) }
 }
 
 extension [CatalogOperation] {

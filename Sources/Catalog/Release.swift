@@ -11,10 +11,6 @@ package struct Release: Hashable, Sendable, Codable {
         case rolledBack = "rolled back"
         /// It has never served.
         case discarded
-        /// A partial replay, which needs no new versions.
-        case replaying, replayed
-        /// An erasure. The driver carries it out.
-        case erasing, erased
     }
 
     /// A relation that the release adds, drops or changes.
@@ -102,20 +98,6 @@ package struct Release: Hashable, Sendable, Codable {
         package init(name: String, relations: [String]) { (self.name, self.relations) = (name, relations) }
     }
 
-    /// What is left to do of an erasure. It names offsets, and never values.
-    package struct Erasure: Hashable, Sendable, Codable {
-        package var topic: String
-        /// The records that go.
-        package var records: OffsetSet = OffsetSet()
-        /// Those of the topic that the table was copied from.
-        package var formerRecords: OffsetSet = OffsetSet()
-        /// Those of topics that no table reads. nil if there are none.
-        package var unreadRecords: [String: OffsetSet]?
-        package var acceptsLoss: Bool
-
-        package init(topic: String, acceptsLoss: Bool) { (self.topic, self.acceptsLoss) = (topic, acceptsLoss) }
-    }
-
     /// The error that has ended a release, for the client that waits for it. Its message is the release's note.
     package struct Failure: Hashable, Sendable, Codable {
         /// The SQLSTATE.
@@ -159,8 +141,6 @@ package struct Release: Hashable, Sendable, Codable {
     /// What else there is to say, such as why it was blocked.
     package var note: String?
     package var failure: Failure?
-    /// nil unless it is an erasure that is not finished.
-    package var erasure: Erasure?
 
     /// Older ones are forgotten.
     package static let keptMax: Int = 100
@@ -199,47 +179,6 @@ package struct Standby: Hashable, Sendable, Codable {
     package var serving: RelationID?
 
     package init(_ role: Role, serving: RelationID?) { (self.role, self.serving) = (role, serving) }
-}
-
-/// What the catalog knows of releases.
-package struct Releases: Hashable, Sendable, Codable {
-    /// The newest last.
-    package private(set) var all: [Release] = []
-    /// The pipeline files that were released, as they are now.
-    package private(set) var files: [Release.File] = []
-
-    package init() {}
-
-    package subscript(number: Int) -> Release? { all.last { $0.number == number } }
-
-    /// Those that wait for their switch, and a partial replay that runs.
-    package var open: [Release] { all.filter { $0.isOpen || $0.state == .replaying } }
-
-    /// Those that have a version which does not serve.
-    package var kept: [Release] { all.filter(\.isKept) }
-
-    package var nextNumber: Int { (all.last?.number ?? 0) + 1 }
-
-    /// Beyond the newest ones, files are forgotten once all their relations are gone.
-    mutating func forgetFiles(_ isGone: (_ relation: String) -> Bool) {
-        files =
-            files.dropLast(Release.keptMax).filter { !$0.relations.allSatisfy(isGone) } + files.suffix(Release.keptMax)
-    }
-
-    mutating func set(_ release: Release) {
-        let place: Int? = all.lastIndex { $0.number == release.number }
-        let (served, serves): (Bool, Bool) = (place.map { all[$0].state } == .switched, release.state == .switched)
-        if served != serves {
-            files.removeAll { $0.name == release.file?.name || $0.name == release.formerFile?.name }
-            if let file: Release.File = serves ? release.file : release.formerFile { files.append(file) }
-        }
-        if let place { all[place] = release } else { all.append(release) }
-        // The newest one has the highest number.
-        guard all.count > Release.keptMax,
-            let oldest: Int = all.dropLast().firstIndex(where: { !$0.isKept && $0.erasure == nil })
-        else { return }
-        all.remove(at: oldest)
-    }
 }
 
 extension Relation {

@@ -20,7 +20,7 @@ package protocol CatalogService: Sendable {
     @NodeActor func change(_ operations: [CatalogOperation], access: [AccessOperation], after version: Int64)
         async throws(CoordinationError) -> Int64
     @discardableResult
-    func store(_ make: (Releases) throws -> Release) async throws -> Release
+    func store(_ make: (Releases) throws -> JobRecord?) async throws -> JobRecord?
 }
 
 /// Builds new versions of relations, and tries them.
@@ -76,11 +76,11 @@ package protocol ReplayService: Sendable {
     @NodeActor var mayReplay: Bool { get }
     @NodeActor func replay(_ splice: Splice, after version: Int64) async throws(CoordinationError) -> SpliceReport
     @NodeActor func replayProgress(of view: RelationID) -> Progress?
-    @NodeActor func journal(_ work: SliceWork, of release: Release) async throws(CoordinationError)
-    @NodeActor func noteFailure(of release: Release, _ message: String)
+    @NodeActor func journal(_ work: SliceWork, of record: ReplayRecord) async throws(CoordinationError)
+    @NodeActor func noteFailure(of record: ReplayRecord, _ message: String)
     @NodeActor func questions(of graph: [GraphNode], in catalog: CatalogState) async throws(CoordinationError)
         -> [String]
-    func journaledWork(of release: Release) async throws -> SliceWork?
+    func journaledWork(of record: ReplayRecord) async throws -> SliceWork?
     func discardReplay(_ number: Int, note: String?) async throws
 }
 

@@ -98,7 +98,7 @@ extension World {
     }
 
     private static func record(in operations: [CatalogOperation]) -> Release? {
-        if case .release(let release)? = operations.last { release } else { nil }
+        if case .job(.release(let release))? = operations.last { release } else { nil }
     }
 
     // MARK: R1, one whole version serves

@@ -9,10 +9,10 @@ extension CatalogState {
 
     /// Why the fold of an earlier build, which knows one open release, refuses this record. nil if it does not.
     package func obstacle(to release: Release) -> String? {
-        guard release.isOpen, let other: Release = releases.open.first(where: { $0.number != release.number }) else {
-            return nil
-        }
-        return "release \(other.number) (\(other.source)) of \"\(other.staged.user)\" is not over"
+        let open: [JobRecord] = releases.jobs.filter { $0.release?.isOpen == true || $0.replay?.state == .replaying }
+        guard release.isOpen, let other: JobRecord.Head = open.map(\.head).first(where: { $0.number != release.number })
+        else { return nil }
+        return "release \(other.number) (\(other.source)) of \"\(other.begun.user)\" is not over"
     }
 }
 
@@ -36,7 +36,7 @@ extension [CatalogOperation] {
         contains { operation in
             switch operation {
             case .create(let new): new.relation.history != nil
-            case .release(let own): own.isKept && !own.isOpen
+            case .job(.release(let own)): own.isKept && !own.isOpen
             default: false
             }
         }
@@ -48,7 +48,8 @@ extension [CatalogOperation] {
             switch operation {
             case .create(let new):
                 new.relation.recorded != nil || new.relation.history?.inputs.contains { $0.tables != nil } == true
-            case .release(let own): own.isOutdated || own.failure != nil || own.erasure?.unreadRecords != nil
+            case .job(.release(let own)): own.isOutdated || own.failure != nil
+            case .job(.erasure(let own)): own.work?.unreadRecords != nil
             case .commit, .committed: true
             default: false
             }
@@ -60,7 +61,7 @@ extension [CatalogOperation] {
         contains { operation in
             switch operation {
             case .create(let deployment): deployment.relation.schema?.amendments != nil
-            case .promise, .dismiss, .release, .setOptions, .standBy: true
+            case .promise, .dismiss, .job, .setOptions, .standBy: true
             default: false
             }
         }

@@ -229,7 +229,7 @@ extension CatalogOperation {
         case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"
         case .setOptions(let id, _, _): "set options of \(catalog.name(of: id))"
-        case .release(let release): "release \(release.number) (\(release.source)) is \(release.state.rawValue)"
+        case .job(let job): "release \(job.head.number) (\(job.head.source)) is \(job.state)"
         case .standBy(let id, let standby): "\(catalog.name(of: id)) \(standby == nil ? "serves" : "stands by")"
         case .dismiss(let id, let amendment): "dismiss \(amendment.void.count) dead letters of \(catalog.name(of: id))"
         case .dropConstraint(let id, let name): "drop constraint \(name) of \(catalog.name(of: id))"

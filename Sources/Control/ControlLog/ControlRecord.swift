@@ -75,7 +75,7 @@ package indirect enum ControlRecord: Hashable, Sendable {
             if operations.deployments.contains(where: { $0.relation.schema?.needsExactRules == true }) {
                 wire = WireVersions.exactRules
             }
-            for case .release(let own) in operations where own.terms != nil { wire = WireVersions.releaseTerms }
+            for case .job(.release(let own)) in operations where own.terms != nil { wire = WireVersions.releaseTerms }
             if operations.needTopics { wire = WireVersions.topics }
             for case (let place, .order(let id, var orders)) in operations.enumerated()
             where orders.resetAt == SinkOrders.withThisChange {

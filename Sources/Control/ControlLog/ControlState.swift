@@ -294,7 +294,7 @@ package struct ControlState: Sendable {
         next.wire = max(wire, change.wire)
         next.access.follow(change.operations, catalog)
         var absent: Set<RelationID> = []
-        for case .release(let release) in change.operations {
+        for case .job(.release(let release)) in change.operations {
             absent.formUnion(release.absentRelations.values.map(\.id))
         }
         for (index, operation) in change.operations.enumerated() {
@@ -309,7 +309,7 @@ package struct ControlState: Sendable {
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
                 case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
                 case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
-                case .release(let release):
+                case .job(.release(let release)):
                     (change.wire < WireVersions.workflows ? next.catalog.obstacle(to: release) : nil)
                         ?? next.changeSchemas(operation)
                 case .dismiss(let id, _): next.dismiss(id, operation)
@@ -323,7 +323,7 @@ package struct ControlState: Sendable {
                         ?? next.changeSchemas(operation)
                         ?? (change.wire < WireVersions.topics ? nil : next.reconnect(from: catalog.connections[name]))
                 case .deleteTopics, .topicsDeleted: next.changeTopics(operation)
-                case .commit, .committed: next.changeSchemas(operation)
+                case .job, .commit, .committed: next.changeSchemas(operation)
                 case .dropSchema(let name): next.catalog.obstacle(toDropping: name) ?? next.changeSchemas(operation)
                 case .comment(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _):
                     next.update(id, operation)
@@ -520,7 +520,7 @@ package struct ControlState: Sendable {
     }
 
     private mutating func changeSchemas(_ operation: CatalogOperation) -> String? {
-        if case .release(let release) = operation { access.follow(release, catalog) }
+        if case .job(.release(let release)) = operation { access.follow(release, catalog) }
         catalog.apply(operation)
         access.forgetSchemas(besides: catalog.namespaces.values.map(\.id))
         access.forgetConnections(besides: catalog.connections.values.map(\.id))

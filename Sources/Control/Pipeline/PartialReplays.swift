@@ -25,10 +25,10 @@ package struct PartialReplays: Sendable {
     package static func progressName(of view: RelationID) -> RelationID { RelationID(view.rawValue + " (replay)") }
 
     /// The version of a record's replay. It is below all that the driver gives to its own builds.
-    package static func version(of release: Release) -> Int64 { .min + Int64(release.number) }
+    package static func version(of record: ReplayRecord) -> Int64 { .min + Int64(record.head.number) }
 
     private static func isDiscarded(_ version: Int64, _ fold: ControlState) -> Bool {
-        fold.catalog.releases.all.contains { $0.state == .discarded && Self.version(of: $0) == version }
+        fold.catalog.releases.jobs.compactMap(\.replay).contains { $0.state == .discarded && Self.version(of: $0) == version }
     }
 
     /// A lane has done a step. A replay ends if its record has ended.

@@ -43,11 +43,8 @@ extension ControlState {
     /// A relation's place in the order of creation, or the number of a partial replay's record. nil if it is not wanted.
     func number(ofBuild name: RelationID) -> Int64? {
         if let relation: Relation = catalog[name] { return suspended[name] == nil ? relation.sequence : nil }
-        let replay: Release? = catalog.releases.all.first { release in
-            release.state == .replaying
-                && release.members.contains { $0.new?.id.map(PartialReplays.progressName) == name }
-        }
-        return replay.map { Int64($0.number) }
+        return catalog.releases.replays.first { $0.ids.map(PartialReplays.progressName).contains(name) }
+            .map { Int64($0.head.number) }
     }
 }
 

@@ -58,7 +58,7 @@ internal import Logging
     /// - Parameter name: a topic, or the folder of a dropped one with a slash.
     private func step(_ name: String, _ log: ArchivedLog) async throws -> Wake {
         // An erasure says itself when its records may go.
-        guard erasures == 0, !control.state.catalog.releases.all.contains(where: { $0.erasure?.topic == name }) else {
+        guard erasures == 0, !control.state.catalog.releases.erasures.contains(where: { $0.work?.topic == name }) else {
             return .after(.seconds(1))
         }
         let hasMore: Bool = try await alone(log) { tools in

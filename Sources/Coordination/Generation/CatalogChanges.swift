@@ -185,9 +185,7 @@ internal import Log
         try checkVersion(version)
         // All who ask for one record's replay share a run.
         let views: Set<RelationID> = Set(splice.rests.keys.compactMap { state.catalog.node($0)?.owner })
-        let record: Release? = state.catalog.releases.open.first {
-            $0.state == .replaying && !views.isDisjoint(with: $0.ids)
-        }
+        let record: ReplayRecord? = state.catalog.releases.replays.first { !views.isDisjoint(with: $0.ids) }
         guard let ticket: Int64 = record.map(PartialReplays.version(of:)) else { throw PartialReplays.discarded }
         if let report: SpliceReport = generation.report(ofReplay: ticket) { return report }
         let result: Result<Void, CoordinationError> = await withCheckedContinuation { continuation in
@@ -224,7 +222,7 @@ internal import Log
         if state.catalog.relations.count >= Self.hashedMax {
             change.wire = max(change.wire, WireVersions.statePieces)
         }
-        for case .release(let release) in request.operations
+        for case .job(.release(let release)) in request.operations
         where state.catalog.obstacle(to: release) != nil {
             change.wire = max(change.wire, WireVersions.workflows)
         }

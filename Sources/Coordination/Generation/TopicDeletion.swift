@@ -158,11 +158,10 @@ internal import Logging
                         .notReady, "dropped relations still run; try again when their change has taken effect")
                 }
                 // It will overwrite records by their offsets.
-                for release in state.catalog.releases.all {
-                    guard let topic: String = release.erasure?.topic else { continue }
-                    let former: [String] = state.topics[topic]?.tables.compactMap(\.schema.formerTopic) ?? []
-                    let unread: [String] = release.erasure?.unreadRecords?.keys.sorted() ?? []
-                    for name in names.intersection(former + unread + [topic]) {
+                for work in state.catalog.releases.erasures.compactMap(\.work) {
+                    let former: [String] = state.topics[work.topic]?.tables.compactMap(\.schema.formerTopic) ?? []
+                    let unread: [String] = work.unreadRecords?.keys.sorted() ?? []
+                    for name in names.intersection(former + unread + [work.topic]) {
                         busy[name] = "an erasure in it is not finished"
                     }
                 }

@@ -285,8 +285,8 @@ extension Coordinator {
             return false
         }
         // The deletions are erased too, but only at the end.
-        if state.catalog.releases.all.contains(where: {
-            $0.erasure?.records.overlaps(table.void) == true && $0.erasure?.topic == table.topic
+        if state.catalog.releases.erasures.contains(where: {
+            $0.work?.records.overlaps(table.void) == true && $0.work?.topic == table.topic
         }) {
             return true
         }

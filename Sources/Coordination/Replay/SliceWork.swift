@@ -15,31 +15,31 @@ package struct SliceWork: Sendable, Codable {
         self.whole = whole
     }
 
-    fileprivate static func key(of release: Release) -> [UInt8] { Array("\0replay \(release.number)".utf8) }
+    fileprivate static func key(of replay: ReplayRecord) -> [UInt8] { Array("\0replay \(replay.head.number)".utf8) }
 }
 
 extension Coordinator {
     /// Call it once the replay's record is stored.
-    package func journal(_ work: SliceWork, of release: Release) async throws(CoordinationError) {
+    package func journal(_ work: SliceWork, of replay: ReplayRecord) async throws(CoordinationError) {
         var records = RecordSet()
-        records.append(key: SliceWork.key(of: release), value: try ControlCodec.encodeValue(work))
+        records.append(key: SliceWork.key(of: replay), value: try ControlCodec.encodeValue(work))
         try await createJournal()
         _ = try await appends.append([PartitionAppend(partition: PlatformTopic.commits, records: records)])
     }
 
     /// nil if the replay's session has failed before it wrote that, or if an erasure has emptied the journal.
-    package nonisolated func journaledWork(of release: Release) async throws -> SliceWork? {
+    package nonisolated func journaledWork(of replay: ReplayRecord) async throws -> SliceWork? {
         let offsets: Range<Int64> = try await journalOffsets()
         guard !offsets.isEmpty else { return nil }
         var found: [UInt8]?
         try await forEachBatch(of: PlatformTopic.commits.topic, at: OffsetSet([0: [offsets]])) { batch, _ in
-            for record in batch.records.records where record.key == SliceWork.key(of: release) { found = record.value }
+            for record in batch.records.records where record.key == SliceWork.key(of: replay) { found = record.value }
         }
         return try found.map { try ControlCodec.decodeValue($0) }
     }
 
     /// Tells of a replay that no client waits for.
-    package func noteFailure(of release: Release, _ message: String) {
-        context.logger.warning("a replay has failed", metadata: ["replay": "\(release.source)", "error": "\(message)"])
+    package func noteFailure(of replay: ReplayRecord, _ message: String) {
+        context.logger.warning("a replay has failed", metadata: ["replay": "\(replay.head.source)", "error": "\(message)"])
     }
 }

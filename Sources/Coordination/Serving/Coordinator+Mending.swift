@@ -25,15 +25,14 @@ extension Coordinator {
 
     /// Ends the record of a partial replay, unless it has ended. The driver then stops that replay.
     package nonisolated func discardReplay(_ number: Int, note: String?) async throws {
-        struct HasEnded: Error {}
-        do {
-            _ = try await store { releases in
-                guard var release: Release = releases[number], release.state == .replaying else { throw HasEnded() }
-                release.state = .discarded
-                release.note = note
-                return release
+        try await store { releases in
+            guard var record: ReplayRecord = releases.job(number)?.replay, record.state == .replaying else {
+                return nil
             }
-        } catch is HasEnded {}
+            record.state = .discarded
+            record.head.note = note
+            return .replay(record)
+        }
     }
 
     /// How far the partial replay of a view is. nil if there is none.
@@ -124,16 +123,16 @@ extension Coordinator {
         return result.offsets(of: all)
     }
 
-    /// Stores the record of a release that has no versions to move. `make` is asked again if another change comes first.
+    /// Stores the record of a job, unless `make` gives none. It is asked again if another change comes first.
     @discardableResult
-    package nonisolated func store(_ make: (Releases) throws -> Release) async throws -> Release {
+    package nonisolated func store(_ make: (Releases) throws -> JobRecord?) async throws -> JobRecord? {
         while true {
             let (catalog, version): (CatalogState, Int64) = await self.catalogState
-            let release: Release = try make(catalog.releases)
+            guard let record: JobRecord = try make(catalog.releases) else { return nil }
             do throws(CoordinationError) {
-                try await change([.release(release)], after: version)
+                try await change([.job(record)], after: version)
                 try await readControlLog()
-                return release
+                return record
             } catch {
                 guard error.code == .conflict else { throw error }
             }

@@ -180,9 +180,7 @@ extension Coordinator {
     package func emptyJournal(sparesReplays: Bool = false) async throws(CoordinationError) -> Bool {
         let offsets: Range<Int64> = try await journalOffsets()
         guard !offsets.isEmpty else { return true }
-        if sparesReplays, control.state.catalog.releases.open.contains(where: { $0.state == .replaying }) {
-            return false
-        }
+        if sparesReplays, !control.state.catalog.releases.replays.isEmpty { return false }
         guard !turns.isTaken(prefix: Self.journal.topic) else { return false }
         // Whoever has written these records has lost its locks. Its change may still be on its way.
         try await close(0)

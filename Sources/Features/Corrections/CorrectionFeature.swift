@@ -14,13 +14,12 @@ package struct CorrectionFeature: AmendingFeature {
     package init() {}
 
     package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
-        catalog.releases.all.compactMap { release in
-            if release.erasure != nil {
-                return ErasureWorkflow(sessions: sessions, number: release.number).order("erasure", for: release)
-            }
-            guard release.state == .replaying else { return nil }
-            return ReplayWorkflow(sessions: sessions, number: release.number).order("replay", for: release)
+        catalog.releases.erasures.map(\.head).map {
+            ErasureWorkflow(sessions: sessions, number: $0.number).order("erasure", of: $0.source)
         }
+            + catalog.releases.replays.map(\.head).map {
+                ReplayWorkflow(sessions: sessions, number: $0.number).order("replay", of: $0.source)
+            }
     }
 
     package func prepare(_ all: [PendingAmendment], acceptsLoss: Bool, _ context: Action.Context)
@@ -44,7 +43,7 @@ package struct CorrectionFeature: AmendingFeature {
         do throws(SessionError) { operations = try await context.releaser.atOnce(draft, catalog) ?? [] } catch {
             throw error.code == .objectInUse ? SQLSession.concurrent("another change of its tables has begun") : error
         }
-        guard case .release(let release)? = operations.last else {
+        guard case .job(.release(let release))? = operations.last else {
             throw SQLSession.concurrent("its tables were changed")
         }
         return (operations, [told] + catalog.fates(ofRivalsOf: release))

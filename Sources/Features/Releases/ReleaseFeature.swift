@@ -14,7 +14,7 @@ package struct ReleaseFeature: DraftFeature {
 
     package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
         catalog.releases.all.filter(\.isKept).map {
-            ReleaseWorkflow(sessions: sessions, number: $0.number).order("release", for: $0)
+            ReleaseWorkflow(sessions: sessions, number: $0.number).order("release", of: $0.source)
         }
             + [JobOrder("new columns", NewColumns(sessions: sessions))]
     }

@@ -78,12 +78,14 @@ package struct ReleaseWorkflow: Workflow {
     /// The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
     static func isDue(toRebuild release: Release, in catalog: Catalog) -> Bool {
         release.isOutdated
-            && !catalog.releases.all.contains {
-                ($0.isRunning || $0.isKept && $0.onlyRebuilds) && $0.overlaps(release, catalog)
-                    || $0.erasure != nil && $0.note == nil
+            && !catalog.releases.erasures.contains { $0.head.note == nil }
+            && !catalog.releases.jobs.contains {
+                ($0.isRunning || $0.release?.isKept == true && $0.release?.onlyRebuilds == true)
+                    && $0.overlaps(.release(release), catalog)
             }
     }
 
+    package static var record: (JobRecord) -> Release? { \.release }
     package let sessions: Sessions
     package let number: Int
     private var releaser: Releaser { Releaser(sessions, for: .node) }

@@ -95,7 +95,7 @@ extension Releaser {
     package func atOnce(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
         var plan: ReleasePlan = try await compile(draft, catalog)
         guard !plan.isEmpty else { return nil }
-        if let running: Release = plan.after.running(beside: plan.release) { throw Self.busy(with: running) }
+        if let running: JobRecord = plan.after.running(beside: plan.release) { throw Self.busy(with: running) }
         // The change drops the other versions of its rivals, so the new ones must not share their operators.
         let way: [CatalogOperation] = catalog.makingWay(for: plan.release)
         if !way.isEmpty {

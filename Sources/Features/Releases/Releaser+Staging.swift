@@ -60,7 +60,7 @@ extension Releaser {
                 try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
                 try Self.check(step?.effects ?? [])
             }
-            if let running: Release = plan.after.running(beside: plan.release), !replacing || !running.isOpen {
+            if let running: JobRecord = plan.after.running(beside: plan.release), !replacing || running.release == nil {
                 try await awaitEnd(of: running)
                 return nil
             }

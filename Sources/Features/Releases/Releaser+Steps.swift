@@ -7,7 +7,7 @@ package import Session
 /// A release as lists show it. Times are microseconds since 1970.
 package struct ReleaseLine: Sendable, Codable {
     package var number: Int
-    /// `building`, or a ``Release/State``.
+    /// `building`, or ``JobRecord/state``.
     package var state: String
     package var source: String
     /// Such as `changed revenue`.
@@ -24,17 +24,23 @@ package struct ReleaseLine: Sendable, Codable {
     package var progress: Progress?
     package var note: String?
 
-    init(_ release: Release, progress: Progress? = nil) {
-        (number, source, note, self.progress) = (release.number, release.source, release.note, progress)
-
-        state = progress == nil ? release.state.rawValue : "building"
-        changes = release.members.map { member in
+    init(_ job: JobRecord) {
+        let head: JobRecord.Head = job.head
+        number = head.number
+        source = head.source
+        note = head.note
+        state = job.state
+        changes = job.members.map { member in
             let former: String? = member.old.flatMap { $0.name == member.name ? nil : " (was \($0.name))" }
             return "\(member.change.rawValue) \(member.name)\(former ?? "")"
         }
-        (stagedBy, stagedAt, keptUntil) = (release.staged.user, release.staged.time, release.keptUntil)
-        (switchedBy, switchedAt) = (release.switched?.user, release.switched?.time)
-        (rolledBackBy, rolledBackAt) = (release.rolledBack?.user, release.rolledBack?.time)
+        stagedBy = head.begun.user
+        stagedAt = head.begun.time
+        switchedBy = head.done?.user
+        switchedAt = head.done?.time
+        rolledBackBy = job.release?.rolledBack?.user
+        rolledBackAt = job.release?.rolledBack?.time
+        keptUntil = job.release?.keptUntil
     }
 }
 
@@ -72,27 +78,36 @@ extension Releaser {
     package func list() async throws(SessionError) -> [ReleaseLine] {
         let (rights, catalog): (Rights?, Catalog) = (try await platform.caller.rights(), await platform.catalog().0)
         var lines: [ReleaseLine] = []
-        for release in catalog.releases.all {
-            let names: [String] = release.members.map(\.name)
-            guard let rights, rights.user != release.staged.user, !rights.allows(.right(.monitor)),
+        for job in catalog.releases.jobs {
+            let names: [String] = job.members.map(\.name)
+            guard let rights, rights.user != job.head.begun.user, !rights.allows(.right(.monitor)),
                 names.isEmpty || !names.allSatisfy({ catalog[named: $0].map { rights.allows(.own($0.id)) } == true })
             else {
-                var line: ReleaseLine = ReleaseLine(release)
-                do throws(SessionError) {
-                    if release.isOpen { line = ReleaseLine(release, progress: try await progress(of: release)) }
-                    if await awaitedCopy(of: release, catalog) != nil { line.state = "building" }
-                    if line.state != "building", try await awaitedAnswers(of: release, catalog) != nil {
-                        line.state = "building"
-                    }
-                } catch { line.note = error.message }
-                for id in release.ids.sorted() where release.state == .replaying && line.progress == nil {
-                    line.progress = await services.replayProgress(of: id)
-                }
-                lines.append(line)
+                lines.append(await line(of: job, catalog))
                 continue
             }
         }
         return lines
+    }
+
+    private func line(of job: JobRecord, _ catalog: Catalog) async -> ReleaseLine {
+        var line = ReleaseLine(job)
+        switch job {
+        case .release(let release):
+            do throws(SessionError) {
+                if release.isOpen { line.progress = try await progress(of: release) }
+                if await awaitedCopy(of: release, catalog) != nil || line.progress != nil { line.state = "building" }
+                if line.state != "building", try await awaitedAnswers(of: release, catalog) != nil {
+                    line.state = "building"
+                }
+            } catch { line.note = error.message }
+        case .replay(let replay) where replay.state == .replaying:
+            for id in replay.ids.sorted() where line.progress == nil {
+                line.progress = await services.replayProgress(of: id)
+            }
+        default: break
+        }
+        return line
     }
 
     /// The release with a version that stands by, if the client may take its steps.
@@ -109,15 +124,18 @@ extension Releaser {
                 : own
         }
         guard let release: Release = try await meant(among: all, where: fits) else {
-            guard let last: Release = all.last(where: { $0.keep > 0 }) ?? all.last,
-                try await list().contains(where: { $0.number == last.number })
+            let named: JobRecord? = number.map(catalog.releases.job) ?? (project == nil ? catalog.releases.jobs.last : nil)
+            guard let job: JobRecord = all.last(where: { $0.keep > 0 }).map(JobRecord.release) ?? named
+                ?? all.last.map(JobRecord.release),
+                try await list().contains(where: { $0.number == job.head.number })
             else {
                 throw Self.refusal(lack)
             }
-            guard last.state != .replaying else {
-                throw Self.refusal(
-                    "\(lack): release \(last.number) is a partial replay",
-                    hint: "DISCARD RELEASE \(last.number) stops it.")
+            guard let last: Release = job.release else {
+                let number: Int = job.head.number
+                throw job.isRunning
+                    ? Self.refusal("\(lack): release \(number) is a partial replay", hint: "DISCARD RELEASE \(number) stops it.")
+                    : Self.refusal("\(lack): release \(number) (\(job.head.source)) is \(job.state), and has no other version")
             }
             let gone: Bool = !last.isKept && last.state != .discarded
             throw Self.refusal(
@@ -247,8 +265,10 @@ extension Releaser {
     /// Drops the new version, which does not serve. With its number, it also stops a partial replay.
     package func discard(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
         let catalog: Catalog = await platform.catalog().0
-        if let number, let replay: Release = catalog.releases[number], replay.state == .replaying {
-            try await require(replay, catalog)
+        if let number, let replay: ReplayRecord = catalog.releases.replays.first(where: { $0.head.number == number }) {
+            try await platform.caller.require(
+                replay.views.map { view in view.id.flatMap { catalog[$0] }.map { .own($0.id) } ?? .ownAs(view.owner) },
+                try await platform.caller.rights(), in: catalog, for: "release \(number)")
             do { try await services.discardReplay(number, note: nil) } catch { throw SessionError(any: error) }
             return try await outcome(number)
         }

@@ -18,7 +18,7 @@ extension Releaser {
                 throw Self.refusal(
                     "the other version of release \(number) is no longer kept\(release.note.map { ": \($0)" } ?? "")")
             }
-            if !release.isRunning, let running: Release = catalog.running(beside: release) {
+            if !release.isRunning, let running: JobRecord = catalog.running(beside: release) {
                 try await awaitEnd(of: running)
                 return nil
             }

@@ -128,11 +128,13 @@ extension Releaser {
             of: release.members.compactMap { catalog[named: $0.name] }.filter { $0.kind == .sink }.map(\.id))
     }
 
-    /// Waits until a release that goes on by itself is over. One that waits for a copy may take hours, so that is refused.
-    package func awaitEnd(of running: Release) async throws(SessionError) {
+    /// Waits until a job that goes on by itself is over. One that waits for a copy may take hours, so that is refused.
+    package func awaitEnd(of running: JobRecord) async throws(SessionError) {
         let news: News = services.news(of: .catalog)
-        while case let catalog = await platform.catalog().0, catalog.releases[running.number]?.isRunning == true {
-            guard await awaitedCopy(of: running, catalog) == nil else { throw Self.busy(with: running) }
+        while case let catalog = await platform.catalog().0, catalog.releases.job(running.head.number)?.isRunning == true {
+            if let release: Release = running.release, await awaitedCopy(of: release, catalog) != nil {
+                throw Self.busy(with: running)
+            }
             try await news.wait()
         }
     }

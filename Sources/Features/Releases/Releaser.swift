@@ -39,13 +39,14 @@ package struct Releaser: Sendable {
         SessionError(.node(.notWritable), .objectNotInPrerequisiteState, message, hint: hint)
     }
 
-    package static func busy(with open: Release) -> SessionError {
-        SessionError(
+    package static func busy(with job: JobRecord) -> SessionError {
+        let head: JobRecord.Head = job.head
+        return SessionError(
             .node(.notWritable), .objectInUse,
-            "release \(open.number) (\(open.source)) of \"\(open.staged.user)\" is \(open.state.rawValue) since "
-                + TextFormat.string(.timestamptz(open.staged.time / 1_000_000 * 1_000_000)),
+            "release \(head.number) (\(head.source)) of \"\(head.begun.user)\" is \(job.state) since "
+                + TextFormat.string(.timestamptz(head.begun.time / 1_000_000 * 1_000_000)),
             hint: "It changes the same relations. Wait for it"
-                + (open.isOpen ? ", or end it with SWITCH RELEASE or DISCARD RELEASE." : "."))
+                + (job.release?.isOpen == true ? ", or end it with SWITCH RELEASE or DISCARD RELEASE." : "."))
     }
 
     /// Runs `step` on the newest catalog, and again if another change came first or if it returns nil.

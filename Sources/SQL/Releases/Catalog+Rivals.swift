@@ -13,22 +13,30 @@ extension Release {
     }
 
     /// Whether it is soon over by itself.
-    package var isRunning: Bool { isAutomatic && (isOpen || state == .replaying) }
+    package var isRunning: Bool { isAutomatic && isOpen }
+
+    package func overlaps(_ other: Release, _ catalog: Catalog) -> Bool {
+        JobRecord.release(self).overlaps(.release(other), catalog)
+    }
+}
+
+extension JobRecord {
+    /// Whether it changes relations, and is soon over by itself.
+    package var isRunning: Bool { release?.isRunning == true || replay?.state == .replaying }
 
     private var names: Set<String> { Set(members.flatMap { [$0.old?.name, $0.new?.name] }.compactMap { $0 }) }
 
-    /// Whether another release cannot stay as it is once this one switches or is rolled back.
-    package func overlaps(_ other: Release, _ catalog: Catalog) -> Bool {
-        guard other.number != number else { return false }
-        let files: [String] = [file, formerFile].compactMap { $0?.name }
-        if [other.file, other.formerFile].contains(where: { $0.map { files.contains($0.name) } == true }) {
-            return true
-        }
-        if !names.isDisjoint(with: other.names) { return true }
+    private var files: Set<String> { Set([release?.file, release?.formerFile].compactMap { $0?.name }) }
+
+    /// Whether another job cannot stay as it is once this one takes effect or is rolled back.
+    package func overlaps(_ other: JobRecord, _ catalog: Catalog) -> Bool {
+        guard other.head.number != head.number else { return false }
+        guard files.isDisjoint(with: other.files), names.isDisjoint(with: other.names) else { return true }
         let own: Set<RelationID> = Set(
             members.filter { $0.change != .renamed }.flatMap { [$0.old?.id, $0.new?.id] }.compactMap { $0 })
         return other.members.contains { member in
-            let (version, serving): (Version?, Version?) = other.sides(of: member)
+            let (version, serving): (Release.Version?, Release.Version?) =
+                other.release?.sides(of: member) ?? (member.new, nil)
             // It may have been renamed since.
             if serving?.id.map(own.contains) == true { return true }
             let relation: Relation? = version?.outdated ?? version?.id.flatMap { catalog[$0] }
@@ -48,9 +56,10 @@ extension Catalog {
         releases.kept.filter { release.overlaps($0, self) && !(releases[release.number] == nil && isUncommitted($0)) }
     }
 
-    /// A release that overlaps with this one, and must be over before it takes a step.
-    package func running(beside release: Release) -> Release? {
-        releases.open.first { $0.isRunning && (release.overlaps($0, self) || $0.overlaps(release, self)) }
+    /// A job that overlaps with this release, and must be over before it takes a step.
+    package func running(beside release: Release) -> JobRecord? {
+        let own: JobRecord = .release(release)
+        return releases.jobs.first { $0.isRunning && (own.overlaps($0, self) || $0.overlaps(own, self)) }
     }
 
     /// The change that must come before a switch or a rollback. It ends the rivals. If the release changes no logic, it

@@ -12,9 +12,9 @@ extension Catalog {
         }
         var (catalog, all): (Catalog, [CatalogOperation]) = (self, [])
         // What a release does to its versions, and to foreign keys that name them, is meant for one of them.
-        let first: Int = operations.lastIndex { if case .release = $0 { true } else { false } } ?? -1
+        let first: Int = operations.lastIndex { if case .job(.release) = $0 { true } else { false } } ?? -1
         var released: Set<RelationID> = []
-        for case .release(let release) in operations { released.formUnion(release.ids) }
+        for case .job(.release(let release)) in operations { released.formUnion(release.ids) }
         for case .addConstraint(let id, let key) in operations where key.target.map(released.contains) == true {
             released.insert(id)
         }

@@ -93,7 +93,7 @@ extension Caller {
             guard let table: TableSchema = catalog[id]?.schema else { return [.own(id)] }
             let known: [Demand] = reach(table.connector, table.options)
             return [.own(id)] + reach(table.connector, options).filter { !known.contains($0) }
-        case .release: return []
+        case .job: return []
         case .deleteTopics, .topicsDeleted, .commit, .committed: return [.right(.admin)]
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]
         case .bind(let id, _, _), .setDeadLetters(let id, _), .limit(let id, _), .promise(let id, _): return [.own(id)]
@@ -225,7 +225,7 @@ extension Caller {
 extension [CatalogOperation] {
     /// If they are a release, the schemas in which versions stand by. These belong to nobody.
     fileprivate func schemasOfRelease(_ catalog: Catalog) -> Set<String> {
-        guard contains(where: { if case .release = $0 { true } else { false } }) else { return [] }
+        guard contains(where: { if case .job(.release) = $0 { true } else { false } }) else { return [] }
         var all: Catalog = catalog
         for case .setSchema(let namespace) in self where all.namespaces[namespace.name] == nil {
             all.apply(.setSchema(namespace))
@@ -236,7 +236,7 @@ extension [CatalogOperation] {
     /// If they are a release, what it touches without needing to own it: the relations that only follow, its new versions
     /// of existing ones, and the other versions of the releases that give way.
     fileprivate func carriedByRelease(_ catalog: Catalog) -> Set<RelationID> {
-        guard case .release(let release)? = last else { return [] }
+        guard case .job(.release(let release))? = last else { return [] }
         var ids: [RelationID?] = dropped.filter { catalog.standsBy($0) }
         for member in release.members where member.old != nil && member.change != .renamed {
             ids.append(member.new?.id)

@@ -8,8 +8,8 @@ internal import Session
 
 /// Takes one step of an ``ErasureWorkflow``, on the driver.
 struct Eraser: Sendable {
-    private let release: Release
-    private let erasure: Release.Erasure
+    private let head: JobRecord.Head
+    private let erasure: ErasureRecord.Work
     private let catalog: Catalog
     private let version: Int64
     private let sessions: Sessions
@@ -20,8 +20,8 @@ struct Eraser: Sendable {
     /// How long it waits for sinks to write the deletions.
     private static let waitLimit: Duration = .seconds(15)
 
-    init(_ release: Release, _ erasure: Release.Erasure, _ catalog: Catalog, _ version: Int64, _ sessions: Sessions) {
-        self.release = release
+    init(_ head: JobRecord.Head, _ erasure: ErasureRecord.Work, _ catalog: Catalog, _ version: Int64, _ sessions: Sessions) {
+        self.head = head
         self.erasure = erasure
         self.catalog = catalog
         self.version = version
@@ -33,14 +33,14 @@ struct Eraser: Sendable {
         case .deleteRows: try await find(&attempt)
         case .rebuild(let records):
             guard let table else { return }
-            let amendment: Amendment = Amendment(.erase, void: records, user: release.staged.user)
+            let amendment: Amendment = Amendment(.erase, void: records, user: head.begun.user)
             _ = try await context.amend(
                 [try await context.numbered(amendment, of: table)], acceptsLoss: erasure.acceptsLoss)
         case .makeWay(let operations): try await context.releaser.drop(operations, after: version)
         case .amend(let kind, let records):
             guard let table else { return }
             try await services.checkErasable(table, rebuilds: false)
-            let amendment: Amendment = Amendment(kind, void: records, user: release.staged.user)
+            let amendment: Amendment = Amendment(kind, void: records, user: head.begun.user)
             try await services.change(
                 [.dismiss(table.id, try await context.numbered(amendment, of: table).changed)], after: version)
         case .replaceSnapshots: try await replaceSnapshots(&attempt)
@@ -103,7 +103,7 @@ struct Eraser: Sendable {
         }
         try await services.scrubLog()
         attempt.reasons += try await sessions.eraseAnswers(
-            after: release, of: erasure.topic, texts: attempt.texts, catalog)
+            by: head.begun.user, of: erasure.topic, texts: attempt.texts, catalog)
     }
 
     private var context: Action.Context { Action.Context(ofNode: sessions) }
@@ -111,7 +111,7 @@ struct Eraser: Sendable {
     /// Deletes the rows of a table with a key that came of the records. Returns where their tombstones are.
     private func deleteRows(of table: Relation, _ texts: inout Set<String>) async throws -> OffsetSet {
         guard let schema: TableSchema = table.schema, !schema.primaryKey.isEmpty else { return OffsetSet() }
-        let name: String = "erasure-\(release.number)-\(release.staged.time)"
+        let name: String = "erasure-\(head.number)-\(head.begun.time)"
         if let known: OffsetSet = try await services.tombstones(named: name, in: schema.topic) { return known }
         var query: RowQuery = RowQuery(relation: table.name)
         query.columns = (table.columns + TableSchema.metadataColumns).map(\.name)

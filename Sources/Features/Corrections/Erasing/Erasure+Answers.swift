@@ -32,7 +32,7 @@ extension Catalog {
 extension Sessions {
     /// Nothing says which record an argument came of. So once an erasure has removed its rows, all answers go that no row
     /// uses. Each function gets an erasure of its own. Returns why these are not finished.
-    func eraseAnswers(after release: Release, of topic: String, texts: Set<String>, _ catalog: Catalog) async throws
+    func eraseAnswers(by user: String, of topic: String, texts: Set<String>, _ catalog: Catalog) async throws
         -> [String]
     {
         var (reasons, topics): ([String], Set<String>) = ([], [])
@@ -47,22 +47,14 @@ extension Sessions {
         for table in functions.filter({ $0.standby == nil }) + functions {
             guard let own = Recording(table, catalog, self), topics.insert(own.schema.topic).inserted
             else { continue }
-            var erasing: Release? = catalog.releases.all.first { $0.erasure?.topic == own.schema.topic }
+            var erasing: Int? = catalog.releases.erasures.first { $0.work?.topic == own.schema.topic }?.head.number
             if erasing != nil { reasons.append("answers of \"\(table.name)\" were being erased already") }
             if erasing == nil, case let records = try await unused(own, texts, catalog), !records.isEmpty {
-                erasing = try await services.store { releases in
-                    var new: Release = Release(
-                        number: releases.nextNumber, source: "ERASE \(table.name)", staged: release.staged)
-                    new.staged.time = WallClock.microseconds
-                    (new.state, new.isKept) = (.erasing, false)
-                    new.erasure = Release.Erasure(topic: own.schema.topic, acceptsLoss: false)
-                    new.erasure?.records = records
-                    return new
-                }
+                var work = ErasureRecord.Work(topic: own.schema.topic, acceptsLoss: false)
+                work.records = records
+                erasing = try await services.begin(work, of: table, by: Release.Act(user: user, time: WallClock.microseconds))
             }
-            guard let erasing, let note: String = try await Erasure.wait(for: erasing.number, services).note else {
-                continue
-            }
+            guard let erasing, let note: String = try await Erasure.wait(for: erasing, services) else { continue }
             reasons.append("answers of \"\(table.name)\": \(note)")
         }
         return reasons

@@ -101,44 +101,30 @@ struct Erasure: Sendable {
             try await services.checkErasable(table, rebuilds: mayLose)
             // The workflow's amendment must not be refused either.
             try context.checkLosses(below: [table.id], catalog, accepted: !mayLose)
-            var erasure: Release.Erasure = Release.Erasure(topic: schema.topic, acceptsLoss: acceptsLoss)
+            var erasure = ErasureRecord.Work(topic: schema.topic, acceptsLoss: acceptsLoss)
             (erasure.records, erasure.formerRecords) = (withReplaced(found.all.inOwnTopic), found.all.inFormerTopic)
             erasure.unreadRecords = unread.isEmpty ? nil : unread
             _ = try await context.numbered(Amendment(.erase, void: erasure.records), of: table)
             for sink in catalog.sinks(over: schema.topic) {
                 _ = try await services.eraseDeadLetters(of: sink, where: search.isNamed)
             }
-            let release: Release = try await Self.wait(for: try await record(erasure), services)
-            if let note: String = release.note {
-                answer.append([
-                    .text("unfinished"), .null, .text("release \(release.number) goes on by itself: \(note)"),
-                ])
+            let number: Int = try await services.begin(erasure, of: table, by: try await context.releaser.act())
+            if let note: String = try await Self.wait(for: number, services) {
+                answer.append([.text("unfinished"), .null, .text("release \(number) goes on by itself: \(note)")])
             }
             copies += await otherCopies(catalog, embedded: await services.canOverwrite)
         }
         return answer + copies.map { [.text("copies remain"), .null, .text($0)] }
     }
 
-    private func record(_ erasure: Release.Erasure) async throws -> Int {
-        let act: Release.Act = try await context.releaser.act()
-        return try await services.store { releases in
-            var new: Release = Release(number: releases.nextNumber, source: "ERASE \(table.name)", staged: act)
-            (new.state, new.isKept, new.erasure) = (.erasing, false, erasure)
-            return new
-        }.number
-    }
-
-    /// Until it is finished, or the driver says what holds it up.
-    static func wait(for number: Int, _ services: CorrectionServices) async throws(SessionError) -> Release {
+    /// Until it is finished, or the driver says what holds it up. Returns that reason.
+    static func wait(for number: Int, _ services: CorrectionServices) async throws(SessionError) -> String? {
         let news: News = services.news(of: .catalog)
-        while true {
-            if let release: Release = await services.catalog().0.releases[number],
-                release.erasure == nil || release.note != nil
-            {
-                return release
-            }
+        while let record: ErasureRecord = await services.catalog().0.releases.job(number)?.erasure, record.work != nil {
+            if let note: String = record.head.note { return note }
             try await news.wait()
         }
+        return nil
     }
 
     /// Adds the former versions of updated rows. Nothing says which record a row has replaced, so all go that its
@@ -208,5 +194,17 @@ struct Erasure: Sendable {
             copies.append("the output of nodes, if an error of a connector has quoted a row")
         }
         return copies + ["backups and exported snapshots from before now", "what clients and subscribers have read"]
+    }
+}
+
+extension CatalogService {
+    /// Writes an erasure's first record. Returns its number.
+    func begin(_ work: ErasureRecord.Work, of table: Relation, by act: Release.Act) async throws -> Int {
+        var head = JobRecord.Head(number: 0, source: "ERASE \(table.name)", begun: act)
+        try await store { releases in
+            head.number = releases.nextNumber
+            return .erasure(ErasureRecord(head, work: work))
+        }
+        return head.number
     }
 }

@@ -35,10 +35,10 @@ struct ErasureWorkflow: Workflow {
     }
 
     /// nil while an amendment or another change of the table is under way.
-    static func step(of release: Release, in catalog: Catalog, _ attempt: Attempt) -> Step? {
-        guard let topic: String = release.erasure?.topic else { return nil }
+    static func step(of record: ErasureRecord, in catalog: Catalog, _ attempt: Attempt) -> Step? {
+        guard let topic: String = record.work?.topic else { return nil }
         let over: [Release] = catalog.releases(over: topic)
-        guard !over.contains(where: \.isRunning) else { return nil }
+        guard !over.contains(where: \.isRunning), !catalog.hasReplay(over: topic) else { return nil }
         guard let (all, rows, tombstones) = attempt.found else { return .deleteRows }
         let table: Relation? = catalog.servingTable(of: topic)
         let counted: OffsetSet = table?.schema.map { rows.subtracting($0.erased) } ?? OffsetSet()
@@ -51,7 +51,7 @@ struct ErasureWorkflow: Workflow {
                     && other.ids.contains { catalog.standsBy($0) && catalog[$0]?.schema?.topic == topic }
         }
         let way: [CatalogOperation] = catalog.giving(
-            wayTo: "release \(release.number) (\(release.source))", others.filter(\.isKept), keeps: table != nil)
+            wayTo: "release \(record.head.number) (\(record.head.source))", others.filter(\.isKept), keeps: table != nil)
         guard way.isEmpty else { return .makeWay(way) }
         // Tombstones must count until the snapshots are replaced.
         let counting: OffsetSet = table?.schema.map { all.subtracting(tombstones).subtracting($0.void) } ?? OffsetSet()
@@ -60,6 +60,7 @@ struct ErasureWorkflow: Workflow {
         return table == nil || left.isEmpty ? .overwrite : .amend(.erase, left)
     }
 
+    static var record: (JobRecord) -> ErasureRecord? { \.erasure }
     let sessions: Sessions
     let number: Int
     var attempt = Attempt()
@@ -69,34 +70,33 @@ struct ErasureWorkflow: Workflow {
     /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
     private static let patience: Int64 = 14_000_000
 
-    mutating func advance(_ release: Release, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
-        guard let erasure: Release.Erasure = release.erasure,
-            let step: Step = Self.step(of: release, in: catalog, attempt)
+    mutating func advance(_ record: ErasureRecord, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+        guard let work: ErasureRecord.Work = record.work,
+            let step: Step = Self.step(of: record, in: catalog, attempt)
         else { return .on(.catalog) }
-        var next: Release = release
+        var next: ErasureRecord = record
         do {
-            let eraser: Eraser = Eraser(release, erasure, catalog, version, sessions)
+            let eraser: Eraser = Eraser(record.head, work, catalog, version, sessions)
             try await eraser.take(step, &attempt)
             guard step == .overwrite else { return .now }
-            next.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
+            next.head.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")
         } catch {
             let failure: SessionError = SessionError(any: error)
             if failure.origin == .node(.conflict) || Task.isCancelled { return .on(.catalog, within: .seconds(1)) }
-            next.note = failure.message
+            next.head.note = failure.message
         }
         attempt = Attempt()
-        if next.note == nil {
-            next.state = .erased
-            next.erasure = nil
-            next.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
-        } else if WallClock.microseconds - release.staged.time < Self.patience {
+        if next.head.note == nil {
+            next.work = nil
+            next.head.finish(at: WallClock.microseconds)
+        } else if WallClock.microseconds - record.head.begun.time < Self.patience {
             return .after(.seconds(1))
         }
         // If this fails, the erasure runs again.
-        do { if next != release { try await sessions.services.store { [next] _ in next } } } catch {
+        do { if next != record { try await sessions.services.store { [next] _ in .erasure(next) } } } catch {
             throw SessionError(any: error)
         }
-        if let note: String = next.note { throw Releaser.refusal(note) }
+        if let note: String = next.head.note { throw Releaser.refusal(note) }
         return .on(.catalog)
     }
 }
@@ -112,6 +112,10 @@ extension Catalog {
     package func releases(over topic: String) -> [Release] {
         let ids: Set<RelationID> = Set(readers(of: topic).map(\.id))
         return releases.all.filter { ($0.isKept || $0.isRunning) && !ids.isDisjoint(with: $0.ids) }
+    }
+
+    fileprivate func hasReplay(over topic: String) -> Bool {
+        !Set(releases.replays.flatMap(\.ids)).isDisjoint(with: readers(of: topic).map(\.id))
     }
 
     func sinks(over topic: String) -> [SinkDefinition] { readers(of: topic).compactMap { SinkDefinition($0, state) } }

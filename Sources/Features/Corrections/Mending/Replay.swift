@@ -79,23 +79,22 @@ struct Replay: OwnStatement {
     private static func begin(
         _ view: Relation, _ views: [RelationID], _ context: Action.Context, _ catalog: Catalog, _ version: Int64
     )
-        async throws -> Release
+        async throws -> ReplayRecord
     {
-        var release: Release = Release(
-            number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", staged: try await context.releaser.act()
-        )
-        (release.state, release.isKept, release.isAutomatic) = (.replaying, false, true)
-        release.members = views.compactMap { catalog[$0] }.map {
-            Release.Member(.rebuilt, old: nil, new: Release.Version($0, kind: "MATERIALIZED VIEW", statement: ""))
+        let record = ReplayRecord(
+            JobRecord.Head(
+                number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", begun: try await context.releaser.act()),
+            views: views.compactMap { catalog[$0] }.map { Release.Version($0, kind: "MATERIALIZED VIEW", statement: "") })
+        let job: JobRecord = .replay(record)
+        for other in catalog.releases.jobs
+        where (other.isRunning || other.release?.isOpen == true) && job.overlaps(other, catalog) {
+            guard other.isRunning else { throw Releaser.busy(with: other) }
+            try await context.releaser.awaitEnd(of: other)
+            throw CoordinationError(.conflict, "release \(other.head.number) came first")
         }
-        if let open: Release = catalog.releases.open.first(where: { release.overlaps($0, catalog) }) {
-            guard open.isAutomatic else { throw Releaser.busy(with: open) }
-            try await context.releaser.awaitEnd(of: open)
-            throw CoordinationError(.conflict, "release \(open.number) came first")
-        }
-        try await context.services.change([.release(release)], after: version)
+        try await context.services.change([.job(job)], after: version)
         try await context.services.readControlLog()
-        return release
+        return record
     }
 
     private static func run(
@@ -103,7 +102,7 @@ struct Replay: OwnStatement {
         _ context: Action.Context,
         _ notes: inout [String]
     ) async throws -> SpliceReport {
-        let release: Release = try await planned(view, readers, context) {
+        let record: ReplayRecord = try await planned(view, readers, context) {
             try await begin(view, views, context, $0, $1)
         }
         let watch: Task<Void, Never>? = context.connection?.tellProgress {
@@ -114,10 +113,10 @@ struct Replay: OwnStatement {
         defer { watch?.cancel() }
         // Only the end of its record stops the driver. Until then, the slice may take effect.
         let steps: Task<(SpliceReport, [String]), any Error> = Task {
-            try await context.end(release) {
-                try await context.services.journal(work, of: release)
+            try await context.end(record) {
+                try await context.services.journal(work, of: record)
                 return try await planned(view, readers, context) {
-                    try await context.replay(work.splice, of: release, $0, after: $1)
+                    try await context.replay(work.splice, of: record, $0, after: $1)
                 }
             }
         }
@@ -125,7 +124,7 @@ struct Replay: OwnStatement {
             try await steps.value
         } onCancel: { [sessions = context.sessions] in
             guard !sessions.stop.hasBegun else { return }
-            Task { try await sessions.services.discardReplay(release.number, note: "it was cancelled") }
+            Task { try await sessions.services.discardReplay(record.head.number, note: "it was cancelled") }
         }
         notes += more
         return report
@@ -135,28 +134,28 @@ struct Replay: OwnStatement {
 /// The steps that a replay's session takes, or ``ReplayWorkflow`` in its place.
 extension Action.Context {
     /// Asks the driver once. Another replay of the same views may have begun since this one was discarded.
-    func replay(_ splice: Splice, of release: Release, _ catalog: Catalog, after version: Int64) async throws
+    func replay(_ splice: Splice, of record: ReplayRecord, _ catalog: Catalog, after version: Int64) async throws
         -> SpliceReport
     {
-        guard catalog.releases[release.number]?.state == .replaying else { throw PartialReplays.discarded }
+        guard catalog.releases.job(record.head.number)?.replay?.state == .replaying else { throw PartialReplays.discarded }
         return try await services.replay(splice, after: version)
     }
 
     /// Runs the replay of a slice, and ends its record. Returns also what the client should know.
-    func end(_ given: Release, after replay: () async throws -> SpliceReport) async throws -> (SpliceReport, [String]) {
-        var release: Release = given
+    func end(_ given: ReplayRecord, after replay: () async throws -> SpliceReport) async throws -> (SpliceReport, [String]) {
+        var record: ReplayRecord = given
         let report: SpliceReport
         // If the record is not ended here, the driver's job takes the steps again.
         do { report = try await replay() } catch {
             let note: String? = (error as? CoordinationError)?.message
             if !sessions.stop.hasBegun {
-                _ = await Task { try await services.discardReplay(given.number, note: note) }.result
+                _ = await Task { try await services.discardReplay(given.head.number, note: note) }.result
             }
             throw error
         }
-        release.state = .replayed
-        release.switched = Release.Act(user: release.staged.user, time: WallClock.microseconds)
-        _ = await Task { [release] in try await services.store { _ in release } }.result
+        record.state = .replayed
+        record.head.finish(at: WallClock.microseconds)
+        _ = await Task { [record] in try await services.store { _ in .replay(record) } }.result
         // A start from an earlier snapshot would bring the former state back.
         guard await services.keepsSnapshots else { return (report, []) }
         do throws(CoordinationError) {

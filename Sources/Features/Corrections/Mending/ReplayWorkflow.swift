@@ -10,50 +10,51 @@ struct ReplayWorkflow: Workflow {
     private static let patience: Duration = .seconds(5)
     private static let interval: Duration = .seconds(1)
 
+    static var record: (JobRecord) -> ReplayRecord? { \.replay }
     let sessions: Sessions
     let number: Int
     /// Only the time between steps that have found no replay counts. There are no steps during a recovery.
     var idle: Duration = .zero
 
-    mutating func advance(_ release: Release, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+    mutating func advance(_ record: ReplayRecord, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
         let services: CorrectionServices = sessions.services
         var mayReplay: Bool = await services.mayReplay
-        for id in release.ids where !mayReplay {
+        for id in record.ids where !mayReplay {
             // If the view has stopped, the next try ends the record with that reason.
             do { mayReplay = try await services.isBeingBuilt(id) } catch { break }
         }
         idle = mayReplay ? .zero : idle + Self.interval
-        guard release.state == .replaying, idle >= Self.patience else { return .after(Self.interval) }
+        guard record.state == .replaying, idle >= Self.patience else { return .after(Self.interval) }
         idle = .zero
         do {
-            if let work: SliceWork = try await services.journaledWork(of: release) {
+            if let work: SliceWork = try await services.journaledWork(of: record) {
                 // The end of the record ends this job, and more steps follow it. A failure goes into the record.
-                Task { [sessions] in await Self.takeOver(work, of: release, Action.Context(ofNode: sessions)) }
+                Task { [sessions] in await Self.takeOver(work, of: record, Action.Context(ofNode: sessions)) }
                 return .after(Self.interval)
             }
-            var ended: Release = release
+            var ended: ReplayRecord = record
             ended.state = .discarded
-            ended.note = "it was cut off before it began; run it again"
-            try await services.change([.release(ended)], after: version)
+            ended.head.note = "it was cut off before it began; run it again"
+            try await services.change([.job(.replay(ended))], after: version)
         } catch { throw SessionError(any: error) }
         return .on(.catalog)
     }
 
-    private static func takeOver(_ work: SliceWork, of release: Release, _ context: Action.Context) async {
+    private static func takeOver(_ work: SliceWork, of record: ReplayRecord, _ context: Action.Context) async {
         let services: CorrectionServices = context.services
         do {
-            _ = try await context.end(release) {
+            _ = try await context.end(record) {
                 while true {
                     let (catalog, version): (Catalog, Int64) = await services.catalog()
-                    do { return try await context.replay(work.splice, of: release, catalog, after: version) } catch {
+                    do { return try await context.replay(work.splice, of: record, catalog, after: version) } catch {
                         guard (error as? CoordinationError)?.code == .conflict else { throw error }
                     }
                     try await services.readControlLog()
                 }
             }
-            _ = try await context.replay(whole: work.whole, release.source)
+            _ = try await context.replay(whole: work.whole, record.head.source)
         } catch {
-            await services.noteFailure(of: release, SessionError(any: error).message)
+            await services.noteFailure(of: record, SessionError(any: error).message)
         }
     }
 }

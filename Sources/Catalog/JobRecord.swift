@@ -1,0 +1,146 @@
+/// What the control log keeps of a job. All kinds share one list and its numbers, which `SHOW RELEASES` shows.
+package indirect enum JobRecord: Hashable, Sendable {
+    case release(Release)
+    case erasure(ErasureRecord)
+    case replay(ReplayRecord)
+    case feature(FeatureRecord)
+
+    /// What all kinds have.
+    package struct Head: Hashable, Sendable {
+        package var number: Int
+        /// The first words of its statement.
+        package var source: String
+        package var begun: Release.Act
+        /// nil until it has taken effect.
+        package var done: Release.Act?
+        /// What holds it up, or why it has ended early.
+        package var note: String?
+
+        package init(number: Int, source: String, begun: Release.Act) {
+            self.number = number
+            self.source = source
+            self.begun = begun
+        }
+
+        package mutating func finish(at time: Int64) { done = Release.Act(user: begun.user, time: time) }
+    }
+
+    package var head: Head {
+        switch self {
+        case .release(let release):
+            var head = Head(number: release.number, source: release.source, begun: release.staged)
+            head.done = release.switched
+            head.note = release.note
+            return head
+        case .erasure(let erasure): return erasure.head
+        case .replay(let replay): return replay.head
+        case .feature(let job): return job.head
+        }
+    }
+
+    /// As lists show it, and as it is stored.
+    package var state: String {
+        switch self {
+        case .release(let release): release.state.rawValue
+        case .erasure(let erasure): erasure.work == nil ? "erased" : "erasing"
+        case .replay(let replay): replay.state.rawValue
+        case .feature(let job):
+            switch job.state {
+            case .running: "running"
+            case .done: "done"
+            case .failed: "failed"
+            }
+        }
+    }
+
+    /// The relations that it changes.
+    package var members: [Release.Member] {
+        switch self {
+        case .release(let release): release.members
+        case .replay(let replay): replay.views.map { Release.Member(.rebuilt, old: nil, new: $0) }
+        case .erasure, .feature: []
+        }
+    }
+
+    /// Whether the list keeps it however old it is. All releases of Dataprism must agree on that.
+    var mustStay: Bool {
+        switch self {
+        case .release(let release): release.isKept
+        case .erasure(let erasure): erasure.work != nil
+        case .replay: false
+        case .feature(let job): job.isRunning
+        }
+    }
+
+    package var release: Release? { if case .release(let own) = self { own } else { nil } }
+    package var erasure: ErasureRecord? { if case .erasure(let own) = self { own } else { nil } }
+    package var replay: ReplayRecord? { if case .replay(let own) = self { own } else { nil } }
+    package var feature: FeatureRecord? { if case .feature(let own) = self { own } else { nil } }
+}
+
+package struct ErasureRecord: Hashable, Sendable {
+    /// What is left to do. It names offsets, and never values.
+    package struct Work: Hashable, Sendable, Codable {
+        package var topic: String
+        /// The records that go.
+        package var records: OffsetSet = OffsetSet()
+        /// Those of the topic that the table was copied from.
+        package var formerRecords: OffsetSet = OffsetSet()
+        /// Those of topics that no table reads. nil if there are none.
+        package var unreadRecords: [String: OffsetSet]?
+        package var acceptsLoss: Bool
+
+        package init(topic: String, acceptsLoss: Bool) {
+            self.topic = topic
+            self.acceptsLoss = acceptsLoss
+        }
+    }
+
+    package var head: JobRecord.Head
+    /// nil once it is finished.
+    package var work: Work?
+
+    package init(_ head: JobRecord.Head, work: Work?) {
+        self.head = head
+        self.work = work
+    }
+}
+
+/// A partial replay, which needs no new versions. While it runs, no release changes its views.
+package struct ReplayRecord: Hashable, Sendable {
+    package enum State: String, Sendable { case replaying, replayed, discarded }
+
+    package var head: JobRecord.Head
+    package var views: [Release.Version]
+    package var state: State = .replaying
+
+    package var ids: [RelationID] { views.compactMap(\.id) }
+
+    package init(_ head: JobRecord.Head, views: [Release.Version]) {
+        self.head = head
+        self.views = views
+    }
+}
+
+/// The record of a `StoredJob`. Only its feature can read its progress.
+package struct FeatureRecord: Hashable, Sendable {
+    package enum State: Hashable, Sendable, Codable {
+        /// `progress` is JSON.
+        case running(progress: String, isCancelled: Bool)
+        case done
+        /// The note has the message.
+        case failed(Release.Failure)
+    }
+
+    package var head: JobRecord.Head
+    package var kind: String
+    package var state: State
+
+    package var isRunning: Bool { if case .running = state { true } else { false } }
+
+    package init(_ head: JobRecord.Head, kind: String, state: State) {
+        self.head = head
+        self.kind = kind
+        self.state = state
+    }
+}

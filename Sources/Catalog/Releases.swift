@@ -1,0 +1,71 @@
+/// What the catalog knows of releases and other jobs.
+package struct Releases: Hashable, Sendable {
+    /// The newest last.
+    package private(set) var jobs: [JobRecord] = [] { didSet { all = jobs.compactMap(\.release) } }
+    /// The releases among them.
+    package private(set) var all: [Release] = []
+    /// The pipeline files that were released, as they are now.
+    package private(set) var files: [Release.File] = []
+
+    package init() {}
+
+    package subscript(number: Int) -> Release? { all.last { $0.number == number } }
+
+    package func job(_ number: Int) -> JobRecord? { jobs.last { $0.head.number == number } }
+
+    /// Those that wait for their switch.
+    package var open: [Release] { all.filter(\.isOpen) }
+
+    /// Those that have a version which does not serve.
+    package var kept: [Release] { all.filter(\.isKept) }
+
+    /// The erasures that are not finished.
+    package var erasures: [ErasureRecord] { jobs.compactMap(\.erasure).filter { $0.work != nil } }
+
+    /// The partial replays that run.
+    package var replays: [ReplayRecord] { jobs.compactMap(\.replay).filter { $0.state == .replaying } }
+
+    package var nextNumber: Int { (jobs.last?.head.number ?? 0) + 1 }
+
+    /// Beyond the newest ones, files are forgotten once all their relations are gone.
+    mutating func forgetFiles(_ isGone: (_ relation: String) -> Bool) {
+        files =
+            files.dropLast(Release.keptMax).filter { !$0.relations.allSatisfy(isGone) } + files.suffix(Release.keptMax)
+    }
+
+    mutating func set(_ job: JobRecord) {
+        if let release: Release = job.release, case let serves = release.state == .switched,
+            serves != (self[release.number]?.state == .switched)
+        {
+            files.removeAll { $0.name == release.file?.name || $0.name == release.formerFile?.name }
+            if let file: Release.File = serves ? release.file : release.formerFile { files.append(file) }
+        }
+        let number: Int = job.head.number
+        if let place: Int = jobs.lastIndex(where: { $0.head.number == number }) {
+            jobs[place] = job
+        } else {
+            jobs.append(job)
+        }
+        // The newest one has the highest number.
+        guard jobs.count > Release.keptMax,
+            let oldest: Int = jobs.dropLast().firstIndex(where: { !$0.mustStay })
+        else { return }
+        jobs.remove(at: oldest)
+    }
+}
+
+extension Releases: Codable {
+    private struct Stored: Codable {
+        var all: [JobRecord]
+        var files: [Release.File]
+    }
+
+    package init(from decoder: any Decoder) throws {
+        let stored = try Stored(from: decoder)
+        jobs = stored.all
+        all = stored.all.compactMap(\.release)
+        files = stored.files
+    }
+
+    package func encode(to encoder: any Encoder) throws { try Stored(all: jobs, files: files).encode(to: encoder) }
+}
