@@ -1,0 +1,71 @@
+package import Dataflow
+
+/// The shards that a worker has created, by their content.
+package struct ShardSet: Sendable {
+    /// Materialized views, by name.
+    package var views: [RelationID: ViewShard] = [:]
+    /// Tables with a key. Queries find them among the views.
+    package var tables: [RelationID: ViewShard] = [:]
+    /// Row errors, by the relation whose operators met them.
+    package var errors: [RelationID: ViewShard] = [:]
+    /// Refused records, by table.
+    package var deadLetters: [RelationID: ViewShard] = [:]
+    /// Changes that sinks have not written yet.
+    package var sinks: [RelationID: ViewShard] = [:]
+
+    package init() {}
+
+    /// The content of a shard.
+    package enum Kind: String, Sendable, Hashable, Codable, CaseIterable {
+        case views, errors, deadLetters, sinks
+    }
+
+    /// The shard of a relation. nil if it has none.
+    package func shard(_ kind: Kind, of name: RelationID) -> ViewShard? {
+        switch kind {
+        case .views: views[name] ?? tables[name]
+        case .errors: errors[name]
+        case .deadLetters: deadLetters[name]
+        case .sinks: sinks[name]
+        }
+    }
+
+    var all: [ViewShard] {
+        [views, tables, errors, deadLetters, sinks].flatMap(\.values)
+    }
+
+    package mutating func merge(_ other: ShardSet) {
+        views.merge(other.views) { $1 }
+        tables.merge(other.tables) { $1 }
+        // A view that begins anew also gets new errors. If others share a relation's operators, its errors stay.
+        for (name, shard) in other.errors where errors[name] == nil || other.views[name] != nil { errors[name] = shard }
+        deadLetters.merge(other.deadLetters) { $1 }
+        sinks.merge(other.sinks) { $1 }
+    }
+
+    package mutating func remove(_ names: Set<RelationID>) {
+        for name in names {
+            views[name] = nil
+            tables[name] = nil
+            errors[name] = nil
+            deadLetters[name] = nil
+            sinks[name] = nil
+        }
+    }
+}
+
+/// How many rows a sink has taken, summed over weights, and their checksum.
+package struct SinkTotals: Hashable, Sendable, Codable {
+    package var rows: Int64
+    package var checksum: UInt64
+
+    package init(rows: Int64 = 0, checksum: UInt64 = 0) {
+        self.rows = rows
+        self.checksum = checksum
+    }
+
+    package static func += (first: inout SinkTotals, second: SinkTotals) {
+        first.rows += second.rows
+        first.checksum &+= second.checksum
+    }
+}
