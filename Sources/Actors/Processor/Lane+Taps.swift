@@ -5,7 +5,7 @@ internal import Log
 struct LaneTaps {
     var rows: [(standIn: OperatorID, rows: TappedRows)] = []
     var types: [OperatorID: [DataType]] = [:]
-    /// The shards of row errors of the ``LaneSetup/donors``.
+    /// The shards of row errors of the donors (``LaneSetup/Start``).
     var donors: [(errors: ViewShard, heirs: Set<RelationID>)] = []
     /// After this time, the step leaves the rest of the tables' rows to the next one. In nanoseconds.
     var pausesAt: Int64?

@@ -2,36 +2,58 @@ package import Dataflow
 package import Log
 
 /// Operators that a worker installs into a lane between two steps, and their sources.
-package struct LaneSetup: Hashable, Sendable, Codable {
+package struct LaneSetup: Hashable, Sendable {
     package var nodes: [GraphNode]
     /// Partitions that get a feed, or more tables for an existing feed.
     package var sources: [Source]
     /// Nodes whose state has moved, see ``StateMove``; nil for none.
     package var spread: Set<OperatorID>?
-    /// What the lane must be given before its first step. nil for nothing.
-    package var rows: SnapshotRows?
     /// Records among which one has ended a process. nil for none.
     package var suspects: [Trap.Records]?
-    /// nil unless the lane has copies of views that the main lane has, or once had.
-    package var copies: Copies?
-    /// The snapshot whose state all operators and shards begin with. nil if they begin empty.
-    package var baseline: Baseline?
-    /// Sinks that go on with the changes that another lane has left, and that lane.
-    package var inherited: [RelationID: LaneID]?
-    /// Set if the nodes are those of a sink that goes on where another one of the main lane stops.
-    package var handover: SinkHandover?
-    /// nil unless the lane builds only a slice.
-    package var splice: Splice?
-    /// Where the lane gets rows from the main lane, which must be between two epochs. nil for nowhere.
-    package var taps: [Supply.Tap]?
-    /// Views whose row errors may be those of operators before the taps, each with the new views that need these.
-    package var donors: [RelationID: Set<RelationID>]?
-    /// nil unless the lane computes only some vnodes of a view, to verify them.
-    package var cut: VNodeCut?
-    /// Set if the lane goes on with the shards of one that has paused. See ``SnapshotSource/isInMemory``.
-    package var takesOver: Bool?
-    /// Set if the lane may write checkpoints.
-    package var hasCheckpoints: Bool?
+    package var kind: Kind
+
+    package enum Kind: Hashable, Sendable {
+        /// They run in the main lane. Some sinks go on with the changes that another lane has left.
+        case live(inherited: [RelationID: LaneID]? = nil)
+        /// The main lane goes on with the shards of one that has paused. See ``SnapshotSource/isInMemory``.
+        case takeover
+        /// A sink goes on where another one of the main lane stops.
+        case handover(SinkHandover)
+        /// They read the past, in a lane of their own.
+        case replay(Replay)
+    }
+
+    package struct Replay: Hashable, Sendable {
+        package var start: Start
+        package var slice: Slice
+        /// nil unless the lane has copies of views that the main lane has, or once had.
+        package var copies: Copies?
+        /// Sinks that go on with the changes that another lane has left, and that lane.
+        package var inherited: [RelationID: LaneID]?
+        package var hasCheckpoints: Bool = false
+
+        package init(from start: Start = .log(rows: nil), only slice: Slice = .whole) {
+            self.start = start
+            self.slice = slice
+        }
+    }
+
+    /// `rows` are what upsert tables must be given before the first step.
+    package enum Start: Hashable, Sendable {
+        case log(rows: SnapshotRows?)
+        /// All operators and shards begin with the state of a snapshot.
+        case snapshot(Baseline)
+        /// The lane also gets rows from the main lane, which must be between two epochs. `donors` are views whose row errors
+        /// may be those of operators before the taps, each with the new views that need these.
+        case state([Supply.Tap], donors: [RelationID: Set<RelationID>]?, rows: SnapshotRows?)
+    }
+
+    package enum Slice: Hashable, Sendable {
+        case whole
+        /// To verify them.
+        case vnodes(VNodeCut)
+        case rows(Splice)
+    }
 
     /// Views that a lane computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {
@@ -51,7 +73,7 @@ package struct LaneSetup: Hashable, Sendable, Codable {
     }
 
     /// A sink leaves an input. After the lane's last step (``StepPlan/departs``), the sink's changes take back all rows
-    /// of that input, and wait for the next one (``LaneSetup/inherited``). Rows that both inputs have cancel each other.
+    /// of that input, and wait for the next one (``Replay/inherited``). Rows that both inputs have cancel each other.
     package struct Departure: Hashable, Sendable, Codable {
         package var sink: RelationID
         /// Whether the shard must remember the rows. If not, the lane's last step takes them back from views.
@@ -105,8 +127,40 @@ package struct LaneSetup: Hashable, Sendable, Codable {
         }
     }
 
-    package init(nodes: [GraphNode], sources: [Source]) {
+    package init(nodes: [GraphNode], sources: [Source], _ kind: Kind = .live()) {
         self.nodes = nodes
         self.sources = sources
+        self.kind = kind
+    }
+}
+
+/// Each is nil for the kinds that lack it.
+extension LaneSetup {
+    package var replay: Replay? {
+        get { if case .replay(let own) = kind { own } else { nil } }
+        set { if let newValue { kind = .replay(newValue) } }
+    }
+
+    package var handover: SinkHandover? { if case .handover(let own) = kind { own } else { nil } }
+    package var inherited: [RelationID: LaneID]? { if case .live(let own) = kind { own } else { replay?.inherited } }
+    package var copies: Copies? { replay?.copies }
+    package var baseline: Baseline? { if case .snapshot(let own)? = replay?.start { own } else { nil } }
+    package var taps: [Supply.Tap]? { if case .state(let own, _, _)? = replay?.start { own } else { nil } }
+    package var splice: Splice? { if case .rows(let own)? = replay?.slice { own } else { nil } }
+    var donors: [RelationID: Set<RelationID>]? { if case .state(_, let own, _)? = replay?.start { own } else { nil } }
+    var cut: VNodeCut? { if case .vnodes(let own)? = replay?.slice { own } else { nil } }
+
+    package var rows: SnapshotRows? {
+        switch replay?.start {
+        case .log(let rows)?, .state(_, _, let rows)?: rows
+        case .snapshot?, nil: nil
+        }
+    }
+}
+
+extension LaneSetup.Start {
+    /// The same taps, but with these rows in the place of any others, and of a snapshot.
+    package func with(rows: SnapshotRows?) -> LaneSetup.Start {
+        if case .state(let taps, let donors, _) = self { .state(taps, donors: donors, rows: rows) } else { .log(rows: rows) }
     }
 }

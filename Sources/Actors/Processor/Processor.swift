@@ -402,11 +402,11 @@ package actor Processor {
         lane.copies = setup.copies
         let outlets = LaneOutlets(
             worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
-        if id == .main, let left: Lane = former?.takePaused()?.lane, setup.takesOver == true {
+        if id == .main, let left: Lane = former?.takePaused()?.lane, setup.kind == .takeover {
             paused = left
             outlets.paused = left.shards
         }
-        if setup.hasCheckpoints == true { lane.placeStandIns(of: setup, asIn: self.lane(.main)) }
+        if setup.replay?.hasCheckpoints == true { lane.placeStandIns(of: setup, asIn: self.lane(.main)) }
         let install: () throws(GraphError) -> Void = { () throws(GraphError) in
             try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
         }

@@ -65,7 +65,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var tappedUpTo: Epoch?
     /// After so many microseconds, the rest of the tapped tables' rows wait for the next step. nil to take all.
     package var tapTime: Int64?
-    /// Whether new views get the row errors of their ``LaneSetup/donors``. nil if not.
+    /// Whether new views get the row errors of their donors (``LaneSetup/Start``). nil if not.
     package var copiesErrors: Bool?
     /// The expectations that hold views. nil for none.
     package var watched: Set<RelationID>?
@@ -164,7 +164,7 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var faults: [RelationID: String]?
     /// Views that have worked for longer than the step's plan allows; nil for none. Their rows are not the step's.
     package var slow: Set<RelationID>?
-    /// Whether one of the lane's ``LaneSetup/donors`` has row errors. nil if not.
+    /// Whether one of the lane's donors (``LaneSetup/Start``) has row errors. nil if not.
     package var donorsErr: Bool?
     /// nil without a ``StepPlan/tapTime``.
     package var tapped: TappedCount?

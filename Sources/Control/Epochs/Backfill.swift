@@ -69,8 +69,8 @@ struct Backfill: Sendable {
     private(set) var isEnding: Bool = false
     /// Whether it writes checkpoints, and the one that it has begun with.
     var hasCheckpoints: Bool {
-        get { setup.hasCheckpoints == true }
-        set { replay.setup.hasCheckpoints = newValue ? true : nil }
+        get { setup.replay?.hasCheckpoints == true }
+        set { replay.setup.replay?.hasCheckpoints = newValue }
     }
     private(set) var resumed: Checkpoint?
     private(set) var purpose = Checkpoint.Purpose()
@@ -108,7 +108,7 @@ struct Backfill: Sendable {
         let sink: RelationID = setup.copies?.departure?.sink ?? change.ids[0]
         purpose.before = progress
         cuts[sink] = progress.cut
-        replay.setup.inherited = former.map { [sink: $0] }
+        replay.setup.replay?.inherited = former.map { [sink: $0] }
     }
 
     var lane: LaneID { replay.lane }
@@ -145,9 +145,11 @@ struct Backfill: Sendable {
             }
         }
         // The first try has found that it needs none of the deleted records.
-        replay.setup.splice?.cut = []
-        replay.setup.baseline = nil
-        replay.setup.rows = nil
+        if var splice: Splice = setup.splice {
+            splice.cut = []
+            replay.setup.replay?.slice = .rows(splice)
+        }
+        if let start: LaneSetup.Start = setup.replay?.start { replay.setup.replay?.start = start.with(rows: nil) }
         replay.setup.place(asIn: spread)
     }
 
@@ -158,7 +160,7 @@ struct Backfill: Sendable {
     }
 
     private func complete(_ plan: inout StepPlan) {
-        plan.hasCheckpoints = setup.hasCheckpoints
+        plan.hasCheckpoints = hasCheckpoints ? true : nil
         // State that rows will still need must not expire before they are fed in.
         guard !seeds.isEmpty || taps?.holdsWatermarks == true else { return }
         plan.watermarks = [:]

@@ -111,7 +111,7 @@ package struct MainLane: Sendable {
         recovering = Set(pass.fold.catalog.relations.keys).subtracting(absent)
         var setup = LaneSetup(nodes: pass.fold.nodes.filter { !missing.contains($0.id) }, sources: [])
         setup.spread = spread.isEmpty ? nil : spread
-        setup.takesOver = start?.source.isInMemory
+        if start?.source.isInMemory == true { setup.kind = .takeover }
         for topic in pass.fold.orderedTopics where pass.fold.isRead(topic) {
             var source = LaneSetup.Source(topic, tables: topic.tables.filter { !absent.contains($0.schema.id) })
             if start != nil { source.start(behind: sources.reports) }

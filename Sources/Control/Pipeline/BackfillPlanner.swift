@@ -70,8 +70,7 @@ struct BackfillPlanner {
         let own: Set<RelationID> = change.tables
         // Shared operators may have rows even before the first record, such as a count of nothing.
         guard inputs.shared.isEmpty, !wereRead(inputs.tables.union(own)) else { return backfillFromLog(new, inputs) }
-        var setup = LaneSetup(nodes: new, sources: [])
-        setup.inherited = change.departed?.lane.map { [change.ids[0]: $0] }
+        var setup = LaneSetup(nodes: new, sources: [], .live(inherited: change.departed?.lane.map { [change.ids[0]: $0] }))
         for topic in fold.orderedTopics where fold.isRead(topic) {
             let isNew: Bool = !lane.sources.read.contains(topic.frontierName)
             // A table that is being backfilled brings its own feed. With a second one, its records would count twice.
@@ -177,11 +176,11 @@ struct BackfillPlanner {
             copiesErrors: donors != nil && !find(repeatsErrors: true).lost.isEmpty,
             holdsWatermarks: fromViews || new.contains { if case .watermark = $0.kind { true } else { false } })
         return backfill(
-            new, behind: catalog.nodes(ownedBy: supply.tables) + standIns + supply.copies, from: .state(supply.taps),
-            shared: inputs.shared.union(views), taps: taps, donors: donors)
+            new, behind: catalog.nodes(ownedBy: supply.tables) + standIns + supply.copies, from: .state(supply.taps, donors: donors),
+            shared: inputs.shared.union(views), taps: taps)
     }
 
-    /// See ``LaneSetup/donors``.
+    /// See ``LaneSetup/Start``.
     private func donors(of supply: Supply) -> [RelationID: Set<RelationID>]? {
         var donors: [RelationID: Set<RelationID>] = [:]
         for id in supply.fallible.isEmpty ? [] : change.ids {
@@ -198,14 +197,12 @@ struct BackfillPlanner {
     /// `given` are the operators that the main lane does not take over.
     private func backfill(
         _ new: [GraphNode], behind given: [GraphNode], from start: Replay.Start, shared: Set<OperatorID>,
-        seeds: [RelationID: GraphInputs.Seed] = [:], taps: Backfill.Taps? = nil,
-        donors: [RelationID: Set<RelationID>]? = nil
+        seeds: [RelationID: GraphInputs.Seed] = [:], taps: Backfill.Taps? = nil
     ) -> Decision {
         var replay: Replay
         do throws(Replay.Lost) {
             replay = try lane.replay(given + new, from: start, only: slice, own: change.tables, fold)
         } catch { return .fail(fold.cutReason(error.table)) }
-        replay.setup.donors = donors
         if taps == nil { replay.setup.place(asIn: lane.spread.intersection(shared)) }
         return .backfill(
             Backfill(
@@ -246,9 +243,7 @@ struct BackfillPlanner {
             guard lane.isCommitted(handover.former.sink), handover.next.inputs.allSatisfy({ lane.has($0.owner) }) else {
                 return .wait
             }
-            var setup = LaneSetup(nodes: handover.next.nodes, sources: [])
-            setup.handover = handover
-            return .install(setup, reading: [:])
+            return .install(LaneSetup(nodes: handover.next.nodes, sources: [], .handover(handover)), reading: [:])
         }
         var batches: [RelationID: SinkRecord] = [:]
         for case (let id, let sink?) in relations.map({ ($0.id, SinkDefinition($0, fold.catalog)) }) {
@@ -289,14 +284,17 @@ struct BackfillPlanner {
             )
         }
         let views = Set(way.nodes.compactMap { if case .view(let view) = $0.kind { view.id } else { nil } })
-        replay.setup.copies = LaneSetup.Copies(
+        replay.setup.replay?.copies = LaneSetup.Copies(
             views: views.subtracting(way.departure.map { $0.seeds?.map(\.view) ?? [] } ?? change.ids),
             payer: fold.catalog.ordered.first { ids.contains($0.id) }?.id ?? change.ids[0],
             departure: way.departure.map { .init(sink: $0.sink, remembersRows: $0.seeds == nil) })
-        if change.departed?.progress.owed != nil { replay.setup.copies?.departure?.onlyTakesBack = true }
+        if change.departed?.progress.owed != nil { replay.setup.replay?.copies?.departure?.onlyTakesBack = true }
         let heirs: [RelationID: Inheritance]? = way.snapshot.flatMap { fold.heirs(among: ids.union(tables), of: $0) }
-        replay.setup.baseline?.cuts = way.cuts
-        replay.setup.baseline?.heirs = heirs
+        if var baseline: LaneSetup.Baseline = replay.setup.baseline {
+            baseline.cuts = way.cuts
+            baseline.heirs = heirs
+            replay.setup.replay?.start = .snapshot(baseline)
+        }
         var spread: Set<OperatorID> = lane.spread
         for (new, old) in (heirs ?? [:]).values.flatMap(\.operators)
         where spread.contains(OperatorID(old)) && !lane.nodes.contains(OperatorID(new)) {

@@ -92,7 +92,7 @@ package struct PartialReplays: Sendable {
         do throws(Replay.Lost) {
             replay = try lane.replay(fold.catalog.nodes(ownedBy: tables) + copies, from: .log, only: .rows(slice), fold)
         } catch { throw lost(error.table) }
-        replay.setup.copies = LaneSetup.Copies(views: Set(views.map(\.owner)).subtracting(own), payer: first)
+        replay.setup.replay?.copies = LaneSetup.Copies(views: Set(views.map(\.owner)).subtracting(own), payer: first)
         replay.setup.place(asIn: lane.spread)
         return Backfill(replay, then: .replaceSlice(of: own), version: version, shared: Set(slice.rests.keys))
     }

@@ -14,14 +14,10 @@ package struct Replay: Sendable {
         /// The state of all operators in a snapshot, and the records behind it.
         case snapshot(SnapshotManifest)
         /// The same as ``log``, but some inputs come from running operators.
-        case state([Supply.Tap])
+        case state([Supply.Tap], donors: [RelationID: Set<RelationID>]?)
     }
 
-    package enum Slice: Sendable {
-        case whole
-        case vnodes(VNodeCut)
-        case rows(Splice)
-    }
+    package typealias Slice = LaneSetup.Slice
 
     /// No snapshot has what came of this table's deleted records.
     package struct Lost: Error {
@@ -55,7 +51,7 @@ package struct Replay: Sendable {
         _ nodes: [GraphNode], from start: Start, below limit: Frontier, only slice: Slice = .whole,
         own: Set<RelationID> = [], avoiding: Set<Epoch> = [], in lane: LaneID, _ fold: ControlState
     ) throws(Lost) {
-        var setup = LaneSetup(nodes: nodes, sources: [])
+        var setup = LaneSetup(nodes: nodes, sources: [], .replay(LaneSetup.Replay(only: slice)))
         var position: [TopicPartition: Int64] = [:]
         var tables: Set<RelationID> = []
         for var topic in fold.topics(readBy: nodes) {
@@ -72,14 +68,9 @@ package struct Replay: Sendable {
             tables.formUnion(read.map(\.schema.id))
             setup.sources.append(LaneSetup.Source(topic, tables: read, keeping: own))
         }
-        switch slice {
-        case .whole: break
-        case .vnodes(let cut): setup.cut = cut
-        case .rows(let splice): setup.splice = splice
-        }
-        if case .state(let taps) = start { setup.taps = taps }
+        if case .state(let taps, let donors) = start { setup.replay?.start = .state(taps, donors: donors, rows: nil) }
         if case .snapshot(let snapshot) = start {
-            setup.baseline = LaneSetup.Baseline(epoch: snapshot.epoch, cuts: [:])
+            setup.replay?.start = .snapshot(LaneSetup.Baseline(epoch: snapshot.epoch, cuts: [:]))
         } else {
             tables.subtract(own.filter { fold.catalog[$0]?.inheritance?.rows == nil })
             if let table: RelationID = setup.takeRows(of: tables, in: lane, below: limit, avoid: avoiding, fold) {

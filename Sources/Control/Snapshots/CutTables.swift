@@ -141,8 +141,11 @@ extension LaneSetup {
         guard let snapshot = usable.last(where: { !avoid.contains($0.epoch) }) ?? usable.last else {
             return tables.min()
         }
-        rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
-        rows?.heirs = fold.snapshots.first { $0.epoch == snapshot.epoch }.flatMap { fold.heirs(among: tables, of: $0) }
+        var rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
+        rows.heirs = fold.snapshots.first { $0.epoch == snapshot.epoch }.flatMap { fold.heirs(among: tables, of: $0) }
+        var own: LaneSetup.Replay = replay ?? LaneSetup.Replay()
+        own.start = own.start.with(rows: rows)
+        replay = own
         for (place, source) in sources.enumerated() {
             for index in source.tables.indices where tables.contains(source.tables[index].schema.id) {
                 for partition in 0..<source.partitionCount {

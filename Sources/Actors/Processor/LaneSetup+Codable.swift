@@ -1,0 +1,51 @@
+internal import Dataflow
+
+/// Between nodes, a setup has one optional field for each part of any kind.
+extension LaneSetup: Codable {
+    private struct Message: Codable {
+        var nodes: [GraphNode]
+        var sources: [Source]
+        var spread: Set<OperatorID>?
+        var rows: SnapshotRows?
+        var suspects: [Trap.Records]?
+        var copies: Copies?
+        var baseline: Baseline?
+        var inherited: [RelationID: LaneID]?
+        var handover: SinkHandover?
+        var splice: Splice?
+        var taps: [Supply.Tap]?
+        var donors: [RelationID: Set<RelationID>]?
+        var cut: VNodeCut?
+        var takesOver: Bool?
+        var hasCheckpoints: Bool?
+
+        var kind: Kind {
+            if let handover { return .handover(handover) }
+            if takesOver == true { return .takeover }
+            var replay = Replay(
+                from: baseline.map(Start.snapshot) ?? taps.map { .state($0, donors: donors, rows: rows) } ?? .log(rows: rows),
+                only: splice.map(Slice.rows) ?? cut.map(Slice.vnodes) ?? .whole)
+            replay.copies = copies
+            replay.hasCheckpoints = hasCheckpoints == true
+            // Workers install a plain replay like live operators.
+            guard replay != Replay() else { return .live(inherited: inherited) }
+            replay.inherited = inherited
+            return .replay(replay)
+        }
+    }
+
+    package init(from decoder: any Decoder) throws {
+        let message = try Message(from: decoder)
+        self.init(nodes: message.nodes, sources: message.sources, message.kind)
+        spread = message.spread
+        suspects = message.suspects
+    }
+
+    package func encode(to encoder: any Encoder) throws {
+        try Message(
+            nodes: nodes, sources: sources, spread: spread, rows: rows, suspects: suspects, copies: copies, baseline: baseline,
+            inherited: inherited, handover: handover, splice: splice, taps: taps, donors: donors, cut: cut,
+            takesOver: kind == .takeover ? true : nil, hasCheckpoints: replay?.hasCheckpoints == true ? true : nil
+        ).encode(to: encoder)
+    }
+}
