@@ -396,5 +396,7 @@ extension [CatalogOperation] {
         }
     }
 
+    package var onlyDrop: Bool { allSatisfy { if case .drop = $0 { true } else { false } } }
+
     package var dropped: [RelationID] { flatMap { if case .drop(let ids) = $0 { ids } else { [RelationID]() } } }
 }

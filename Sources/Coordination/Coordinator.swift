@@ -262,9 +262,6 @@ package import Logging
         (control.state.catalog, control.state.catalogVersion)
     }
 
-    /// A node of the release before. nil if there is none.
-    package var olderNode: String? { control.state.member(below: WireVersions.multiwayJoins).map { "\($0)" } }
-
     /// Whether names are on their way to other versions. Only the driver knows.
     package var isSwitching: Bool { generation.isSwitching }
 

@@ -10,7 +10,6 @@ package protocol CatalogService: Sendable {
     func currentCatalog() async -> CatalogState
     @NodeActor var catalogState: (state: CatalogState, version: Int64) { get }
     @NodeActor var servedState: CatalogState { get }
-    @NodeActor var olderNode: String? { get }
     @NodeActor var findsRows: Bool { get }
     @NodeActor func isBeingBuilt(_ id: RelationID) throws(CoordinationError) -> Bool
     @NodeActor func isSuspended(_ id: RelationID) -> Bool

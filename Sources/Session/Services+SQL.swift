@@ -9,7 +9,6 @@ extension CatalogService {
     @NodeActor package func catalog() -> (Catalog, version: Int64) {
         var catalog = Catalog(catalogState.state)
         catalog.state.numbersIDs = true
-        catalog.olderNode = olderNode
         return (catalog, catalogState.version)
     }
 

@@ -65,9 +65,6 @@ package final class StatisticsCache: Sendable {
     package static func sample(_ relation: Relation, _ services: any CatalogService & RowService) async throws
         -> RowStatistics
     {
-        guard await services.catalog().0.olderNode == nil else {
-            throw SessionError(.statement, .objectNotInPrerequisiteState, "statistics need all nodes to be upgraded")
-        }
         let columns: [ColumnSchema] = relation.schema?.sourceColumns ?? relation.columns
         let node = GraphNode(
             id: OperatorID(1), kind: .scan(relation: relation.id), inputs: [], types: columns.map(\.type), owner: "")

@@ -49,7 +49,7 @@ struct ChangeTests {
         #expect(later.apply(entry, offset: 9, appendTime: 0) == .accepted)
         #expect(later.catalog == bench.fold.catalog)
         #expect(later.catalog[named: "v"]?.firstName == "w")
-        #expect(later.wire == WireVersions.operations)
+        #expect(later.wire == WireVersions.current.lowest)
     }
 
     @Test func schemasAndCommentsSurviveAFoldedState() throws {
@@ -71,15 +71,11 @@ struct ChangeTests {
         #expect(later.catalog[named: "t"] == nil)
     }
 
-    @Test func onlyWhatEarlierBuildsCannotReadHasTheNewVersion() throws {
-        let lists: [([CatalogOperation], String)] = [
-            ([.create(table)], #""deploy","version":1"#), ([.drop(["v"])], #""drop","version":1"#),
-            (replacement, #""deploy","version":7"#),
-        ]
-        for (operations, kind) in lists {
+    @Test func aChangeHasTheLowestVersionThatAPeerSpeaks() throws {
+        for operations in [[.create(table)], [.drop(["v"])], replacement] {
             let record = ControlRecord.change(.init(after: 3, operations: operations))
             let bytes = try ControlCodec.encode(record)
-            #expect(String(decoding: bytes, as: UTF8.self).contains(kind))
+            #expect(String(decoding: bytes, as: UTF8.self).contains(#""deploy","version":11"#))
             #expect(ControlCodec.decode(bytes) == .record(record))
             let request = DriverRequest.change(ChangeRequest(after: 3, operations: operations))
             #expect(try CBORDecoder().decode(DriverRequest.self, from: CBOREncoder().encode(request)) == request)

@@ -150,8 +150,9 @@ import Testing
     @Test mutating func whenNodesHaveJoinedChangesNameTheirAuthor() {
         #expect(isAccepted(Self.join("a", nonce: "1", after: nil)))
         let drop = { (author: Int64?) in
-            ControlEntry.record(
-                .change(ControlRecord.Change(after: -1, dropping: ["x"], author: author.map { Incarnation($0) })))
+            var change = ControlRecord.Change(after: -1, dropping: ["x"], author: author.map { Incarnation($0) })
+            change.wire = Self.description.wire.highest
+            return ControlEntry.record(.change(change))
         }
         #expect(
             state.apply(drop(nil), offset: 1, appendTime: 0)

@@ -1,4 +1,5 @@
 import Actors
+import Cluster
 import Connectors
 import Coordination
 import Dataflow
@@ -102,7 +103,7 @@ import Testing
         // A key that this build would pass over, at any depth.
         let text = String(decoding: bytes, as: UTF8.self).replacing(#""topic":"#, with: #""wings":2,"topic":"#)
         let extended = ControlCodec.decode(Array(text.utf8))
-        #expect(extended == .unknown(kind: "deploy", version: 1))
+        #expect(extended == .unknown(kind: "deploy", version: WireVersions.current.lowest))
         for entry in [deploy([later], after: 0), extended] {
             var state = ControlState(.shared)
             #expect(state.apply(deploy([table], after: -1), offset: 0, appendTime: 0) == .accepted)

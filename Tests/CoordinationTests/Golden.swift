@@ -194,10 +194,12 @@ enum Golden {
     private static func records() throws -> [GoldenSample] {
         let a = try node("a", 3)
         let table = Fixture.table("t", id: 1)
-        let deploy = ControlRecord.Change(
+        var deploy = ControlRecord.Change(
             after: -1, deployments: [table, Fixture.count("c", id: 2, of: table)],
             start: Frontier([TopicPartition("t", 1): 2]),
             partitions: ["t": 2], files: ["f": ["f.csv"]], author: a.incarnation)
+        var drop = ControlRecord.Change(after: 0, dropping: ["c"], author: a.incarnation)
+        (deploy.wire, drop.wire) = (1, 1)
         let description = NodeDescription(
             cluster: Endpoint(host: "127.0.0.1", port: 7_701), http: Endpoint(host: "127.0.0.1", port: 7_070),
             workers: 2, zone: "z", build: "1", wire: WireVersions(lowest: 1, highest: 1))
@@ -207,7 +209,7 @@ enum Golden {
         let join = ClusterRecord.Join(
             name: a.name, directory: "d", nonce: "n", after: Incarnation(1), description: description)
         let records: [(ControlCodec.Kind, ControlRecord)] = [
-            (.deploy, .change(deploy)), (.drop, .change(.init(after: 0, dropping: ["c"], author: author))),
+            (.deploy, .change(deploy)), (.drop, .change(drop)),
             (.suspend, .suspend(.init(views: ["c": 5], epoch: 9, reason: reason, author: author))),
             (.resume, .resume(.init(views: ["c"], author: author))),
             (.snapshot, .snapshot(.init(made: snapshot(), gone: [3], author: author))),

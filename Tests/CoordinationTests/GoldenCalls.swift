@@ -37,7 +37,6 @@ enum GoldenCalls {
         table: TableSchema(
             name: "", topic: "", columns: [], format: .csv, connector: "file",
             options: ["header": "false", "follow": "true"]), partitions: ["f.csv"], created: 14, layouts: nil)
-    private static let mark = EarlierFileMark(bytes: 100, records: 7, hash: .max)
     private static let partition = TopicPartition("t", 1)
     private static let plan = StepPlan(
         lane: lane, step: 7, epoch: 9, bounds: [partition: SourceBound(end: 4, readAheadEnd: 6)],
@@ -179,8 +178,8 @@ enum GoldenCalls {
             plain("connect", []) { try await $0.connect(number) },
             plain("openLane", [argument(lane, isStruct: true)]) { try await $0.openLane(number, lane) },
             plain("closeLane", [argument(lane, isStruct: true)]) { try await $0.closeLane(number, lane) },
-            plain("openFiles", [argument("f"), argument(files, isStruct: true), argument([0: mark])]) {
-                try await $0.openTopic(number, "f", files, marks: [0: mark])
+            plain("openFiles", [argument("f"), argument(files, isStruct: true), argument([Int: Int]())]) {
+                try await $0.openTopic(number, "f", files, marks: [:])
             },
             plain("closeFiles", [argument("f")]) { try await $0.closeTopic(number, "f") },
             plain("install", [argument(setup, isStruct: true), argument(lane, isStruct: true)]) {

@@ -38,9 +38,11 @@ enum GoldenPlans {
     /// A record that deploys one relation.
     private static func sample(_ name: String, _ relation: Relation, _ nodes: [GraphNode]) throws -> GoldenSample {
         let deployment = Deployment(relation: relation, graph: Graph(nodes: nodes))
-        var sample = try GoldenSample.record(
-            .deploy,
-            .change(.init(after: 4, deployments: [deployment], start: Frontier(), partitions: [:], author: nil)))
+        var change = ControlRecord.Change(
+            after: 4, deployments: [deployment], start: Frontier(), partitions: [:], author: nil)
+        // These kinds came with later versions.
+        change.wire = ["relation sequence": 7, "relation recordedFunction": 10][name] ?? 1
+        var sample = try GoldenSample.record(.deploy, .change(change))
         sample.name = name
         return sample
     }

@@ -11,6 +11,11 @@ import Testing
     private static let path = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
         .appendingPathComponent("Golden/version1.txt").path
 
+    /// Logs still have changes of version 1, but no peer needs them written so.
+    private static func isOnlyRead(_ bytes: [UInt8]) -> Bool {
+        if case .change? = ControlCodec.decode(bytes).record { true } else { false }
+    }
+
     private static func golden() throws -> [String: [UInt8]] {
         guard FileManager.default.fileExists(atPath: path) else { return [:] }
         var golden: [String: [UInt8]] = [:]
@@ -39,9 +44,11 @@ import Testing
         #expect(Set(golden.keys) == Set(samples.map(\.name)), "a kind has no line, or a line no kind")
         for sample in samples {
             guard let bytes = golden[sample.name] else { continue }
-            #expect(sample.bytes == bytes, "\(sample.name) is written otherwise than in version 1")
+            if !Self.isOnlyRead(bytes) {
+                #expect(sample.bytes == bytes, "\(sample.name) is written otherwise than in version 1")
+            }
             do {
-                #expect(try sample.again(bytes) == bytes, "\(sample.name) of version 1 does not come back")
+                #expect(try sample.again(bytes) == sample.bytes, "\(sample.name) of version 1 does not come back")
             } catch {
                 Issue.record("\(sample.name) of version 1 is not read any more: \(error)")
             }
@@ -83,8 +90,8 @@ import Testing
         #expect(extended > samples.count / 2)
         // A change of the catalog with something new in it is one that this build does not understand.
         for kind in ["deploy", "drop", "state"] {
-            let sample = try #require(samples.first { $0.name == "record \(kind)" })
-            let next = ControlCodec.decode(try GoldenSample.extendedRecord(sample.bytes))
+            let bytes = try #require(try Self.golden()["record \(kind)"])
+            let next = ControlCodec.decode(try GoldenSample.extendedRecord(bytes))
             #expect(next == .unknown(kind: kind, version: 1))
         }
         // A record of a kind that only the next version has.

@@ -149,7 +149,7 @@ struct LargeCatalogTests {
         mark = StatePieces.Mark(log.state)
         try log.addViews(["v"])
         let late: ControlState.Verdict = log.append(try StatePieces.record(of: mark))
-        #expect(late == .stale(expected: 0) && log.state.wire < WireVersions.statePieces)
+        #expect(late == .stale(expected: 0))
     }
 
     @Test func nodesWithNewNamesMayComeAndGoForEver() async throws {

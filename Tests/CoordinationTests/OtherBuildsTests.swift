@@ -161,19 +161,6 @@ import Testing
 
     // MARK: Members that cannot read a statement
 
-    /// The bug: an older member drops the field, and runs the relation as something else.
-    @Test func nullKeysAndSinksOfDeadLettersNeedThisBuild() {
-        var (keyed, read) = (table, table)
-        guard case .table(var schema) = table.relation.kind else { return }
-        schema.hasNullKeys = true
-        keyed.relation.kind = .table(schema)
-        var sink = OperatorKind.Sink(id: "s", connector: "file", options: [:])
-        sink.deadLetters = .ofTable
-        read.graph.nodes[0].kind = .sink(sink)
-        let wires = [table, keyed, read].map { ControlRecord.Change(after: -1, operations: [.create($0)]).wire }
-        #expect(wires == [1, WireVersions.operations, WireVersions.operations])
-    }
-
     /// A change and a member that passes over it exclude each other, whichever comes first.
     @Test func aChangeAndAnOlderMemberExcludeEachOther() throws {
         var state = ControlState(.shared)

@@ -1,4 +1,5 @@
 import Actors
+import Cluster
 import Coordination
 import Dataflow
 import FoundationEssentials
@@ -213,7 +214,7 @@ import Testing
                 try await node.coordinator.trim(topic: "t", partition: 0, below: 120)
                 return try await node.coordinator.history().state
             }
-            #expect(state.wire == 3 && state.snapshots.count == 3)
+            #expect(state.wire >= WireVersions.snapshots && state.snapshots.count == 3)
         }
     }
 }

@@ -67,7 +67,7 @@ extension Lane {
         let number: Int = queue.number
         let state: StateSnapshot = StateSnapshot(
             tables, worker: index, cold: order.cold,
-            largeRows: order.writesChanges == true ? StateSnapshot.largeRows : nil
+            largeRows: StateSnapshot.largeRows
         ) { queue.put($0, number) }
         snapshot = (state, queue, number)
         guard former != nil else { return }

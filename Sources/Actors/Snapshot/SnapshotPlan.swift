@@ -6,12 +6,11 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     /// Nothing that was written before counts.
     package var isWhole: Bool
 
-    /// Workers of wire version 10 must be told to pack columns, and to leave out the rows of a ``DerivedView``.
+    /// Workers of wire version 11 need these fields in a call.
     private var packs: Bool = true
     private var derives: Bool = true
     private var derivesTops: Bool = true
-    /// All members can read the changed rows of a large key.
-    package var writesChanges: Bool?
+    private var writesChanges: Bool? = true
     package var cold: StateSnapshot.ColdState = .shared
 
     package init(isWhole: Bool) { self.isWhole = isWhole }

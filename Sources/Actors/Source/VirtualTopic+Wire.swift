@@ -1,22 +1,7 @@
 internal import Dataflow
 internal import Reading
 
-// Virtual topics in calls between nodes. This build needs only the table and the partitions that were found. Builds up
-// to wire version 6 expect the settings of their three connectors, and send no more than these.
-
-/// The settings of a virtual topic as builds up to wire version 6 read them.
-package struct TopicSettings: Equatable, Sendable {
-    fileprivate let kind: String
-    fileprivate let value: any Hashable & Encodable & Sendable
-
-    package init(kind: String, _ value: some Hashable & Encodable & Sendable) {
-        (self.kind, self.value) = (kind, value)
-    }
-
-    package static func == (a: TopicSettings, b: TopicSettings) -> Bool {
-        a.kind == b.kind && AnyHashable(a.value) == AnyHashable(b.value)
-    }
-}
+// Virtual topics in calls between nodes. They need only the table, and the partitions that were found.
 
 extension TopicPlan.Origin: Codable {
     private struct Key: CodingKey {
@@ -28,35 +13,22 @@ extension TopicPlan.Origin: Codable {
         init?(intValue: Int) { nil }
     }
 
-    private struct Body: Decodable {
+    private struct Body: Codable {
         var found: [String]?
-        /// Of a Kafka topic, the settings have the partitions.
-        var settings: Settings?
-
-        struct Settings: Decodable { var starts: [Int64]? }
-
-        enum CodingKeys: String, CodingKey {
-            case found
-            case settings = "_0"
-        }
     }
 
-    /// `{"stored": {}}`, or `{KIND: {"_0": settings, "found": […]}}`.
+    /// `{"stored": {}}`, or `{"virtual": {"found": […]}}`. Wire version 11 has the connector's name in the place of `virtual`.
     package func encode(to encoder: any Encoder) throws {
-        let settings = topic?.settings
         var outer = encoder.container(keyedBy: Key.self)
-        var body = outer.nestedContainer(
-            keyedBy: Key.self, forKey: Key(isStored ? "stored" : settings?.kind ?? "virtual"))
-        if let settings { try body.encode(settings.value, forKey: Key("_0")) }
-        if !found.isEmpty { try body.encode(found, forKey: Key("found")) }
+        try outer.encode(Body(found: found.isEmpty ? nil : found), forKey: Key(isStored ? "stored" : "virtual"))
     }
 
     package init(from decoder: any Decoder) throws {
         self.init()
         let outer = try decoder.container(keyedBy: Key.self)
         guard !outer.contains(Key("stored")), let kind = outer.allKeys.first else { return }
-        let body = try outer.decode(Body.self, forKey: kind)
-        (isStored, found) = (false, body.found ?? body.settings?.starts?.map { "\($0)" } ?? [])
+        isStored = false
+        found = try outer.decode(Body.self, forKey: kind).found ?? []
     }
 }
 

@@ -10,12 +10,12 @@ package protocol VirtualTopic: Sendable {
     /// control log keeps them.
     func findPartitions() async throws(ConnectorError) -> [String]
 
-    /// What the tables of a topic must agree on. Connectors that came after wire version 6 need none.
-    var settings: TopicSettings? { get }
+    /// What the tables of a topic must agree on.
+    var settings: AnyHashable? { get }
 }
 
 extension VirtualTopic {
-    package var settings: TopicSettings? { nil }
+    package var settings: AnyHashable? { nil }
 }
 
 // MARK: Computed

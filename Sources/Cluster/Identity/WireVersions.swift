@@ -14,9 +14,6 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// The versions that this build speaks with other nodes: its own, and that of the release before. It reads what all have stored.
     package static let current = WireVersions(lowest: 11, highest: 12)
 
-    /// The version that a node must speak to read new relations in full. Earlier builds skip what they do not know.
-    package static let relations = 2
-
     /// What a node must speak to write snapshots and to begin from them.
     package static let snapshots = 3
 
@@ -25,15 +22,6 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// What a node must speak to ask for log-ins and rights.
     package static let access: Int = 7
-
-    /// What a node must speak to read tables by the third and the fourth reading rules.
-    package static let messageRules: Int = 7
-
-    /// What a node must speak to take part in releases, and to read amended or erased records.
-    package static let releases: Int = 9
-
-    /// What a node must speak to run some of the tasks of a source or a sink, and to read connections.
-    package static let tasks: Int = 9
 
     /// What a node must speak to read epochs and notices that name only the offsets that moved, and short tokens.
     package static let movedOffsets: Int = 10
@@ -49,9 +37,6 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// What a node must speak to judge grant options, rights on columns and row policies.
     package static let finerRights: Int = 10
-
-    /// Snapshots have only the changed rows of a large key.
-    package static let rowChanges: Int = 11
 
     /// Workers meet at one barrier between two stages, instead of one for each exchange.
     package static let stages: Int = 12

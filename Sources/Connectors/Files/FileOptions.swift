@@ -2,10 +2,10 @@ internal import Actors
 package import Dataflow
 
 /// The options of a table with connector `file`.
-package struct FileOptions: Hashable, Sendable, Codable {
+package struct FileOptions: Hashable, Sendable {
     package var path: String
     package var isFollowed: Bool
-    // Builds up to wire version 6 get a topic's options in this form.
+    // The tables of a topic must agree on these, too.
     private var hasHeader: Bool
     private var isCSV: Bool
     /// nil means the first reading rules.

@@ -11,7 +11,7 @@ struct FileTopic: OutsideTopic {
     let paths: [String]
     let thread: FileThread
 
-    var settings: TopicSettings? { TopicSettings(kind: "files", options) }
+    var settings: AnyHashable? { options }
     var isBounded: Bool { !options.isFollowed }
 
     func findPartitions() async throws(ConnectorError) -> [String] {

@@ -2,7 +2,7 @@ internal import Actors
 internal import Dataflow
 
 /// The events of the Nexmark generator, by its options. Tables of one topic differ only in the kind of events.
-struct GeneratorTopic: ComputedTopic, Hashable, Encodable {
+struct GeneratorTopic: ComputedTopic, Hashable {
     var configuration: NexmarkConfiguration
     /// Events per second. 0 means as fast as possible.
     var rate: Double
@@ -10,7 +10,7 @@ struct GeneratorTopic: ComputedTopic, Hashable, Encodable {
     var count: Int64?
 
     var partitionCount: Int { configuration.partitions }
-    var settings: TopicSettings? { TopicSettings(kind: "generator", self) }
+    var settings: AnyHashable? { self }
 
     /// From these, the times of events cannot leave the range of timestamps.
     static let baseTimes = Calendar.earliest...(Int64.max - 1 << 59)

@@ -21,12 +21,12 @@ struct KafkaTopic: ExpiringTopic {
         (self.table, self.format, self.starts) = (shared, format, starts.map { Int64($0) ?? 0 })
     }
 
-    private struct Settings: Hashable, Encodable {
+    private struct Settings: Hashable {
         var schema: TableSchema
         var starts: [Int64]
     }
 
-    var settings: TopicSettings? { TopicSettings(kind: "kafka", Settings(schema: table, starts: starts)) }
+    var settings: AnyHashable? { Settings(schema: table, starts: starts) }
     var isBounded: Bool { false }
 
     func findPartitions() async throws(ConnectorError) -> [String] {

@@ -8,7 +8,7 @@ extension CatalogState {
     }
 
     /// Why the fold of an earlier build, which knows one open release, refuses this record. nil if it does not.
-    package func obstacle(to release: Release) -> String? {
+    func obstacle(to release: Release) -> String? {
         let open: [JobRecord] = releases.jobs.filter { $0.release?.isOpen == true || $0.replay?.state == .replaying }
         guard release.isOpen, let other: JobRecord.Head = open.map(\.head).first(where: { $0.number != release.number })
         else { return nil }
@@ -31,37 +31,14 @@ extension Release {
 }
 
 extension [CatalogOperation] {
+    var onlyCreate: Bool { allSatisfy { if case .create = $0 { true } else { false } } }
+
     /// Whether they let other versions serve, or give a sink another input.
     package var switchVersions: Bool {
         contains { operation in
             switch operation {
             case .create(let new): new.relation.history != nil
             case .job(.release(let own)): own.isKept && !own.isOpen
-            default: false
-            }
-        }
-    }
-
-    /// Whether they need ``WireVersions/workflows``.
-    package var needWorkflows: Bool {
-        contains { operation in
-            switch operation {
-            case .create(let new):
-                new.relation.recorded != nil || new.relation.history?.inputs.contains { $0.tables != nil } == true
-            case .job(.release(let own)): own.isOutdated || own.failure != nil
-            case .job(.erasure(let own)): own.work?.unreadRecords != nil
-            case .commit, .committed: true
-            default: false
-            }
-        }
-    }
-
-    /// Whether a build without releases could not read them.
-    var needReleases: Bool {
-        contains { operation in
-            switch operation {
-            case .create(let deployment): deployment.relation.schema?.amendments != nil
-            case .promise, .dismiss, .job, .setOptions, .standBy: true
             default: false
             }
         }

@@ -29,7 +29,9 @@ package enum ControlCodec {
 
     package static func encode(_ record: ControlRecord) throws(CoordinationError) -> [UInt8] {
         switch record {
-        case .change(let change): try encode(change)
+        case .change(let body):
+            // Earlier builds stop at a `deploy` that they cannot read. They would pass over a new kind.
+            try encode(Envelope(version: body.wire, kind: Kind.deploy.rawValue, body: body))
         case .suspend(let body): try encode(Envelope(version: version, kind: Kind.suspend.rawValue, body: body))
         case .resume(let body): try encode(Envelope(version: version, kind: Kind.resume.rawValue, body: body))
         case .snapshot(let body): try encode(Envelope(version: version, kind: Kind.snapshot.rawValue, body: body))
@@ -43,17 +45,6 @@ package enum ControlCodec {
             try encode(
                 Envelope(
                     version: max(body.wire ?? 1, body.suspended == nil ? 1 : 2), kind: Kind.state.rawValue, body: body))
-        }
-    }
-
-    private static func encode(_ change: ControlRecord.Change) throws(CoordinationError) -> [UInt8] {
-        if change.wire >= WireVersions.operations {
-            // Earlier builds stop at a `deploy` that they cannot read. They would pass over a new kind.
-            try encode(Envelope(version: change.wire, kind: Kind.deploy.rawValue, body: change))
-        } else if change.operations.onlyCreate {
-            try encode(Envelope(version: change.wire, kind: Kind.deploy.rawValue, body: EarlierChange.Deploy(change)))
-        } else {
-            try encode(Envelope(version: version, kind: Kind.drop.rawValue, body: EarlierChange.Drop(change)))
         }
     }
 
@@ -99,6 +90,13 @@ package enum ControlCodec {
         }
         let unknown = ControlEntry.unknown(kind: header.kind, version: header.version)
         do {
+            switch Kind(rawValue: header.kind) {
+            case .deploy where header.version < WireVersions.operations:
+                return try earlier(EarlierDeploy.self, header, bytes) ?? unknown
+            case .drop where header.version < WireVersions.operations:
+                return try earlier(EarlierDrop.self, header, bytes) ?? unknown
+            default: break
+            }
             guard header.version <= WireVersions.current.highest, let record = try record(header, data) else {
                 return unknown
             }
@@ -110,17 +108,23 @@ package enum ControlCodec {
         }
     }
 
+    /// nil if it has something that is not known.
+    private static func earlier<Body: EarlierChange>(_: Body.Type, _ header: Header, _ bytes: [UInt8]) throws -> ControlEntry? {
+        let envelope = try decoder.decode(Envelope<Body>.self, from: Data(bytes))
+        guard JSONKeys(bytes).isCovered(by: JSONKeys(try encode(envelope))) else { return nil }
+        var change: ControlRecord.Change = envelope.body.change
+        change.wire = header.version
+        return .record(.change(change))
+    }
+
     /// nil for a kind that is not known.
     private static func record(_ header: Header, _ data: Data) throws -> ControlRecord? {
         switch Kind(rawValue: header.kind) {
         case .deploy:
-            var change: ControlRecord.Change =
-                header.version >= WireVersions.operations
-                ? try body(data) : try (body(data) as EarlierChange.Deploy).change
-            change.wire = max(change.wire, header.version)
+            var change: ControlRecord.Change = try body(data)
+            change.wire = header.version
             return .change(change)
         case .drop where header.version == WireVersions.nodeStreams: return .cluster(.found(try body(data)))
-        case .drop: return .change(try (body(data) as EarlierChange.Drop).change)
         case .suspend: return .suspend(try body(data))
         case .resume: return .resume(try body(data))
         case .snapshot: return .snapshot(try body(data))
@@ -142,7 +146,7 @@ package enum ControlCodec {
         case .moved: return .cluster(.moved(try body(data)))
         case .state: return .state(try body(data))
         // Epochs have a topic of their own.
-        case .epoch, nil: return nil
+        case .drop, .epoch, nil: return nil
         }
     }
 

@@ -46,7 +46,7 @@ package indirect enum ControlRecord: Hashable, Sendable {
         package var access: [AccessOperation]?
         /// The version of the record. Nodes with a lower version skip it. So it counts only while none of them is a
         /// member.
-        package var wire: Int = 1
+        package var wire: Int = WireVersions.current.lowest
 
         /// A relation's place in the order of creation has 16 bits for its operation.
         package static let operationsMax: Int = 1 << 16
@@ -66,16 +66,6 @@ package indirect enum ControlRecord: Hashable, Sendable {
             self.start = start.token
             self.partitions = partitions
             self.files = files
-            if !operations.fitEarlierRecords { wire = WireVersions.operations }
-            if operations.needReleases { wire = WireVersions.releases }
-            if operations.needUnreadTopics { wire = WireVersions.unreadTopics }
-            if operations.needWholeDatabases { wire = WireVersions.wholeDatabases }
-            if operations.needWorkflows { wire = WireVersions.workflows }
-            if operations.needArchive { wire = WireVersions.archive }
-            if operations.deployments.contains(where: { $0.relation.schema?.needsExactRules == true }) {
-                wire = WireVersions.exactRules
-            }
-            for case .job(.release(let own)) in operations where own.terms != nil { wire = WireVersions.releaseTerms }
             if operations.needTopics { wire = WireVersions.topics }
             for case (let place, .order(let id, var orders)) in operations.enumerated()
             where orders.resetAt == SinkOrders.withThisChange {
@@ -170,8 +160,4 @@ package enum ControlEntry: Hashable, Sendable {
 extension WireVersions {
     /// Roles have shares of memory, disk and processor time.
     static let roleShares: Int = 11
-    /// Releases hold rights and connections.
-    static let releaseTerms: Int = 11
-    /// The operators and types of this release.
-    package static let multiwayJoins: Int = 11
 }

@@ -2,11 +2,6 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 
-extension WireVersions {
-    /// What a node must speak to read the archive.
-    static let archive: Int = 10
-}
-
 extension ControlState {
     /// The table whose rows the archive of a topic shows.
     package func archivingTable(of topic: String) -> Topic.Table? {
@@ -24,14 +19,5 @@ extension TableSchema {
     package var archiveInterval: Int64 {
         let text: String? = OptionValues(name, options, ConnectorOption.common).text("archive_interval")
         return min(text.flatMap(OptionType.microseconds) ?? 0, logRetention ?? .max)
-    }
-}
-
-extension [CatalogOperation] {
-    /// Whether they need ``WireVersions/archive``.
-    var needArchive: Bool {
-        var all: [[String: String]] = deployments.compactMap { $0.relation.schema?.options }
-        for case .setOptions(_, let options, _) in self { all.append(options) }
-        return all.contains { $0.keys.contains { $0.hasPrefix("archive") } }
     }
 }

@@ -150,3 +150,9 @@ extension ControlState {
         return "the oldest snapshot, of epoch \(oldest.epoch), has only the records of \(partition) below \(covered)"
     }
 }
+
+extension Deployment {
+    fileprivate var takesDeadLetters: Bool {
+        graph.nodes.contains { if case .sink(let sink) = $0.kind { sink.deadLetters != nil } else { false } }
+    }
+}

@@ -24,17 +24,3 @@ extension ControlState {
         return nil
     }
 }
-
-extension [CatalogOperation] {
-    /// Whether they delete topics or merge amendments.
-    var needUnreadTopics: Bool {
-        contains { operation in
-            switch operation {
-            case .create(let deployment): deployment.relation.schema?.amendments?.contains { $0.count != nil } == true
-            case .dismiss(_, let amendment): amendment.count != nil
-            case .deleteTopics, .topicsDeleted: true
-            default: false
-            }
-        }
-    }
-}

@@ -54,7 +54,6 @@ extension ControlRecord.Change {
         }
         guard !all.isEmpty else { return }
         inherited = all
-        wire = max(wire, WireVersions.workflows)
     }
 
     /// Puts it back, from the catalog before the change. Returns false if that does not have it.

@@ -265,10 +265,9 @@ struct ResumePlanner {
 }
 
 extension ControlState {
-    /// The nodes of tables with a key, if all workers can take their rows back from a sink.
+    /// The nodes of tables with a key. Their rows can be taken back from a sink.
     package var seedingTables: [GraphNode] {
-        guard member(below: WireVersions.releases) == nil else { return [] }
-        return nodes.filter { if case .upsert = $0.kind { true } else { false } }
+        nodes.filter { if case .upsert = $0.kind { true } else { false } }
     }
 
     /// A sink of events takes back the rows of their views only if the events cannot be read again.

@@ -170,7 +170,6 @@ struct Checkpoints: Sendable {
 
         schedule.files.insert(Epoch(plan.step), at: 0)
         plan.snapshot = SnapshotOrder(isWhole: schedule.files.count == 1)
-        plan.snapshot?.writesChanges = true
         lanes[id] = schedule
         writing = (id, pass.now, true)
         pass.effects.append(.command(.run(plan), id))

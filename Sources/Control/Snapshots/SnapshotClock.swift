@@ -111,8 +111,6 @@ package struct SnapshotClock: Sendable {
         if rewrites { nextRewrite = now + Self.rewriteInterval }
         chain.files.insert(epoch, at: 0)
         var order = SnapshotOrder(isWhole: chain.files.count == 1)
-
-        order.writesChanges = pass.fold.member(below: WireVersions.rowChanges) == nil
         order.cold = rewrites ? .rewritten : .shared
         if order.cold == .rewritten { chain.coldSince = epoch }
         return order

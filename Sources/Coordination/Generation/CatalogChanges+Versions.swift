@@ -52,7 +52,6 @@ extension CatalogChanges {
             new.relation.history = history
             change.operations[place] = .create(new)
         }
-        if change.operations.needWorkflows { change.wire = max(change.wire, WireVersions.workflows) }
     }
 
     /// Notes the ends of a topic whose tables have different keys, when one of them comes, serves or goes.

@@ -209,23 +209,12 @@ internal import Log
         return version
     }
 
-    /// For a record that earlier builds can read, the fold hashes all relations. Up to so many, that costs little.
-    private static let hashedMax: Int = 200
-
     /// The record that makes the change, but for its topics.
     private func record(of request: ChangeRequest) -> ControlRecord.Change {
         var change: ControlRecord.Change = ControlRecord.Change(
             after: request.after, operations: request.operations, author: seat.own?.incarnation,
             askedOf: other(request.askedOf))
         change.access = request.access
-        if !request.operations.onlyDrop { change.wire = max(change.wire, WireVersions.relations) }
-        if state.catalog.relations.count >= Self.hashedMax {
-            change.wire = max(change.wire, WireVersions.statePieces)
-        }
-        for case .job(.release(let release)) in request.operations
-        where state.catalog.obstacle(to: release) != nil {
-            change.wire = max(change.wire, WireVersions.workflows)
-        }
         for case .connection(let name, let new?) in request.operations
         where new.options != state.catalog.connections[name]?.options
             && !state.catalog.externalTables(ofConnection: name).isEmpty
@@ -274,8 +263,6 @@ internal import Log
                 throw CoordinationError(
                     .refused, "the retention of \"\(schema.name)\" needs snapshots: start the nodes with --snapshots")
             }
-            // Older builds would accept the table, and read it by other rules.
-            if schema.rules >= ReadingRules.messages { deploy.wire = max(deploy.wire, WireVersions.messageRules) }
             let plan: TopicPlan
             do throws(OptionError) {
                 plan = try context.connectors.plan(of: schema)

@@ -171,21 +171,10 @@ struct OpenTopic: MemberCommand {
     }
 }
 
-/// How far a file was read, as builds up to wire version 6 say it.
-package struct EarlierFileMark: Hashable, Sendable, Codable {
-    var bytes: Int64
-    var records: Int64
-    var hash: UInt64
-
-    package init(bytes: Int64, records: Int64, hash: UInt64) {
-        (self.bytes, self.records, self.hash) = (bytes, records, hash)
-    }
-}
-
 extension MemberPort {
-    /// - Parameter marks: builds up to wire version 6 send how far files were read. Only the driver ever needed that.
+    /// - Parameter marks: is empty. Wire version 11 needs it in a call.
     package distributed func openTopic(
-        _ generation: Generation, _ topic: String, _ opening: TopicOpening, marks: [Int: EarlierFileMark]
+        _ generation: Generation, _ topic: String, _ opening: TopicOpening, marks: [Int: Int]
     ) async throws {
         try await perform(OpenTopic(topic: topic, opening: opening), generation)
     }

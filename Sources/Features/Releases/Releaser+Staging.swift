@@ -27,15 +27,10 @@ extension Releaser {
                 return (same, [])
             }
             try draft.checkVersions(in: catalog)
-            let (planned, prelude) = try await permitted(draft, catalog)
-            var plan: ReleasePlan = planned
+            let (plan, prelude) = try await permitted(draft, catalog)
             let step: ReleaseStep? = try await step(of: plan, draft)
             let access: [AccessOperation] = step?.access ?? []
             let warnings: [String] = isAutomatic ? step?.effects.warnings ?? [] : []
-            if catalog.olderNode != nil, access.isEmpty, plan.release.terms?.connections == [] {
-                if draft.terms?.needsConsent == true { try Self.check(step?.effects ?? []) }
-                plan.dropTerms()
-            }
             guard !plan.isEmpty || !access.isEmpty else {
                 let open: [Release] = catalog.releases.open.filter {
                     $0.isOf(draft) && $0.formerFile?.name == plan.release.formerFile?.name

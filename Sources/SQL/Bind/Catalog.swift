@@ -4,8 +4,6 @@ package import Dataflow
 @dynamicMemberLookup
 package struct Catalog: CatalogView, Equatable {
     @Indirect package var state: CatalogState
-    /// A node that lacks the operators and types of this release.
-    package var olderNode: String?
     /// What is known of a relation's rows.
     package var statistics: (@Sendable (RelationID) -> RowStatistics?)?
     /// Whether a new version only gets a new plan.

@@ -74,7 +74,7 @@ extension ExpressionBinder {
 
 extension QueryBinder {
     /// See ``Relation/onlyCalls``.
-    var onlyCalls: Bool? { recordedCalls > 0 && recordedCalls == answerReads && catalog.olderNode == nil ? true : nil }
+    var onlyCalls: Bool? { recordedCalls > 0 && recordedCalls == answerReads ? true : nil }
 
     /// The recorded function that a call means. The statement then depends on it.
     fileprivate func recorded(_ call: CallSyntax, _ location: Int) throws(Failure) -> Relation? {

@@ -48,9 +48,6 @@ extension RecordedFunction {
                 option, among: Self.commonOptions + Self.serviceOptions + [Self.codeOption], [:], connector: "")
         }
         var options: [String: String] = given.mapValues(\.value)
-        for option in ["model", "daily_calls", "record_queries"] {
-            try need(catalog.olderNode == nil, option, "needs all nodes to be upgraded")
-        }
         try need(
             options["daily_calls"] == nil, "record_queries",
             "does not go with daily_calls, which counts the stored answers")

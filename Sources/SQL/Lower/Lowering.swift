@@ -138,7 +138,7 @@ final class Lowering {
         case .project(let input, let expressions): return project(try lower(input), expressions)
         case .cross(_, _, let location):
             throw .unsupported("a join without an equality between its sides", at: location)
-        case .join where mode == .maintained && catalog.olderNode == nil && !FormerRules.apply && !isRewriting:
+        case .join where mode == .maintained && !FormerRules.apply && !isRewriting:
             return multiway(try joinTree(plan))
         case .join(let left, let right, let join):
             return try self.join(left, right, join, over: try lower(left), try lower(right))

@@ -111,9 +111,6 @@ package struct ReleasePlan: Sendable {
             .last { $0.traits.contains(.connector) && CreateText($0.statement)?.body == text.body }
     }
 
-    /// Nodes of the release before cannot read a record that has terms.
-    package mutating func dropTerms() { release.terms = nil }
-
     /// Where to query the staged versions, if that is not the usual place.
     package var schemaNote: String? {
         schema == before.schema(for: .staged)
@@ -162,7 +159,7 @@ package struct ReleasePlan: Sendable {
     private func version(_ relation: Relation) -> Release.Version {
         let text: String = relation.kind == .sink ? relation.statementForRelease(in: before) : relation.statement
         var own = Release.Version(relation, kind: relation.kind.word.uppercased(), statement: text)
-        if before.olderNode == nil { own.questions = relation.questionDigests }
+        own.questions = relation.questionDigests
         return own
     }
 

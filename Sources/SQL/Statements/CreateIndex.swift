@@ -83,7 +83,7 @@ struct CreateIndex: OwnStatement {
             chosen = DerivedName.fitting("\(stem)\(number)")
         }
         var keys: [SortKey] = try self.keys(of: target)
-        if binder.catalog.olderNode == nil, let key: SortKey = words(of: target) { keys = [key] }
+        if let key: SortKey = words(of: target) { keys = [key] }
         let list: String = parts.map { part in
             part.text + (part.descending ? " DESC" : "")
                 + (part.nullsFirst == part.descending ? "" : part.nullsFirst ? " NULLS FIRST" : " NULLS LAST")

@@ -83,30 +83,3 @@ extension Relation {
         return own
     }
 }
-
-extension Deployment {
-    /// Whether it has anything that nodes of the last release lack.
-    var needsUpgrade: Bool {
-        calls(Set(FunctionRegistry.newest.map(\.key)))
-            || relation.columns.contains {
-                $0.modifier?.isAddress == true || $0.modifier?.isVector == true || $0.modifier?.recordFields != nil
-            }
-            || graph.nodes.contains { node in
-                switch node.kind {
-                case .recursion: true
-                case .process(let process): process.pattern != nil
-                case .over(let over): over.calls.contains { $0.ignoresNulls == true }
-                case .expand(let expand): expand.functions.contains { $0.key.functionName == "hop_ends" }
-                default: false
-                }
-            }
-    }
-
-    private func calls(_ keys: Set<String>) -> Bool {
-        func calls(_ part: Expression) -> Bool {
-            if case .call(let key, _, _) = part, keys.contains(key) { return true }
-            return part.children.contains(where: calls)
-        }
-        return graph.nodes.contains { $0.kind.expressions.contains(where: calls) }
-    }
-}

@@ -20,7 +20,7 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     package var input: Int64?
     /// See ``SinkHistory/forgetsUpTo``.
     package var forgetsUpTo: Int64?
-    /// Nodes of wire version 10 need this field in a call.
+    /// Nodes of wire version 11 need this field in a call.
     private var hasOlderNodes: Bool = false
     /// The columns that it had with former inputs, the oldest first.
     package var shapes: [SinkShape] = []

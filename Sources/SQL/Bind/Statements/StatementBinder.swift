@@ -160,11 +160,6 @@ package struct StatementBinder {
         if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {
             throw .volatile("a volatile function", at: nil)
         }
-        if let node: String = catalog.olderNode, deployment.needsUpgrade {
-            throw Failure(
-                .objectNotInPrerequisiteState, "\"\(name.text)\" uses SQL that \(node) does not know",
-                hint: "Upgrade all nodes first.")
-        }
         guard isExplained else { return .create(deployment, ifNotExists: ifNotExists) }
         let head = "View \(deployment.relation.name), inlined where it is named"
         guard let root = deployment.graph.nodes.last?.id ?? lowering.root else { return .explain([head]) }
