@@ -67,6 +67,7 @@ package indirect enum ControlRecord: Hashable, Sendable {
             self.partitions = partitions
             self.files = files
             if operations.needTopics { wire = WireVersions.topics }
+            for case .job(.feature) in operations { wire = WireVersions.storedJobs }
             for case (let place, .order(let id, var orders)) in operations.enumerated()
             where orders.resetAt == SinkOrders.withThisChange {
                 orders.resetAt = after
@@ -160,4 +161,6 @@ package enum ControlEntry: Hashable, Sendable {
 extension WireVersions {
     /// Roles have shares of memory, disk and processor time.
     static let roleShares: Int = 11
+    /// Features keep the records of their own jobs.
+    static let storedJobs: Int = 12
 }
