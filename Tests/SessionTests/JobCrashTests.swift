@@ -58,22 +58,29 @@ import Testing
         done: [
             isErased, "SELECT FROM k HAVING count(*) = 1", "SELECT FROM staged.w HAVING string_agg(name, '') = 'ada'",
         ], erased: "hidden")
+    /// With a reader, the table gets its copy through a release.
+    private static func key(_ reader: String...) -> Work {
+        Work(
+            before: [
+                "CREATE TABLE s (id serial, name text)", "INSERT INTO s (name) VALUES ('ada'), ('bob')", "ALTER TABLE s ADD age int",
+                "GRANT SELECT ON s TO PUBLIC", "SELECT setval(pg_get_serial_sequence('s', 'id'), 1000000)",
+            ] + reader, statement: "ALTER TABLE s ADD PRIMARY KEY (id)",
+            wasTaken: "SELECT FROM dataprism.releases WHERE source LIKE '%PRIMARY KEY'",
+            done: [
+                "SELECT FROM dataprism.releases WHERE state = 'done'",
+                "SELECT FROM pg_constraint WHERE conrelid = 's'::regclass AND contype = 'p'",
+                "SELECT WHERE NOT EXISTS (SELECT FROM dataprism.relations WHERE name LIKE 'with_key%')",
+                "SELECT FROM s HAVING count(*) = 2", "SELECT FROM dataprism.grants WHERE privilege = 'SELECT ON s'",
+                "SELECT WHERE nextval(pg_get_serial_sequence('s', 'id')) > 1000000",
+            ])
+    }
     static let all = [
         release, amendment, erasure, keyedErasure,
         Work(
             statement: "BEGIN; CREATE TABLE new (id int); INSERT INTO new VALUES (7); INSERT INTO t VALUES (4); COMMIT",
             wasTaken: "SELECT FROM dataprism.relations WHERE name = 'new'",
             done: ["SELECT FROM new HAVING sum(id) = 7", "SELECT FROM v WHERE n = 7"]),
-        Work(
-            before: [
-                "CREATE TABLE s (id serial, name text)", "INSERT INTO s (name) VALUES ('ada'), ('bob')",
-                "GRANT SELECT ON s TO PUBLIC", "SELECT setval(pg_get_serial_sequence('s', 'id'), 1000000)",
-            ], statement: "ALTER TABLE s ADD PRIMARY KEY (id)",
-            wasTaken: "SELECT FROM pg_constraint WHERE conrelid = 's'::regclass AND contype = 'p'",
-            done: [
-                "SELECT FROM s HAVING count(*) = 2", "SELECT FROM dataprism.grants WHERE privilege = 'SELECT ON s'",
-                "SELECT WHERE nextval(pg_get_serial_sequence('s', 'id')) > 1000000",
-            ]),
+        key(), key("CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM s"),
         Work(before: ["DROP TABLE k"], statement: "DROP TOPIC IF EXISTS k", done: [], erased: "hidden"),
         Work(
             statement: "ALTER TABLE t SET (retention = '1 second')", done: ["SELECT FROM v WHERE n = 3"],

@@ -10,6 +10,7 @@ package struct CorrectionFeature: AmendingFeature {
         Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
         Erase.self, AlterTable.self,
     ]
+    package let storedJobs: [any StoredJob.Type] = [KeyJob.self]
 
     package init() {}
 
@@ -50,7 +51,7 @@ package struct CorrectionFeature: AmendingFeature {
     }
 }
 
-typealias CorrectionServices = any AppendService & CatalogService & ErasureService & ReplayService & RowService
+typealias CorrectionServices = any AccessService & AppendService & CatalogService & ErasureService & ReplayService & RowService
     & SnapshotService & StatusService
 
 extension Sessions {

@@ -109,56 +109,21 @@ package struct TableAlteration: Sendable {
             ? .nothing(notice: notices.joined(separator: "; ")) : .change(operations, tag: "ALTER TABLE")
     }
 
-    /// nil unless the statement only gives a table its first key.
-    package func keyedCopy(_ binder: StatementBinder) throws(Failure) -> KeyedCopy? {
-        guard steps.count == 1, case .add(let key) = steps[0], key.constraint.kind == .primaryKey,
+    /// nil unless the statement only gives a table its first key. `clause` is that key in CREATE TABLE.
+    package func newKey(_ binder: StatementBinder) throws(Failure) -> (table: Relation, clause: String)? {
+        guard steps.count == 1, case .add(let syntax) = steps[0], syntax.constraint.kind == .primaryKey,
             let table: Relation = binder.catalog[name], table.schema?.primaryKey.isEmpty == true, !table.isTemporary
         else { return nil }
         try binder.catalog.check(.read, table.id, at: name.location)
-        return try KeyedCopy(of: table, key, binder)
-    }
-}
-
-/// The statements that give a table a primary key. A key decides the partition of each record, so the rows are copied into
-/// a table with a new topic, which then takes the name.
-package struct KeyedCopy: Sendable {
-    package let table: Relation
-    /// The copy's name, as SQL.
-    package let name: String
-    package let topic: String
-    package let create: String
-    /// Puts the copy in the table's place.
-    package let exchange: String
-    /// If others depend on the table: the release that gives it the topic of the copy instead.
-    package let release: ReleaseDraft?
-
-    fileprivate init(of table: Relation, _ syntax: ConstraintSyntax, _ binder: StatementBinder) throws(Failure) {
-        let catalog: Catalog = binder.catalog
         var key: Constraint = syntax.constraint
-        (key.columns, key.deferral) = (try ConstraintBinder.places(syntax.columns, in: table, syntax), nil)
+        key.columns = try ConstraintBinder.places(syntax.columns, in: table, syntax)
+        key.deferral = nil
         guard binder.connectors.first(where: { $0.name == table.schema?.connector })?.source?.isPushed == true else {
             throw .unsupported(
                 "adding a primary key to a table whose rows come from a connector", at: syntax.location,
                 hint: "Create a table with the key, and copy the rows with INSERT … SELECT.")
         }
-        self.table = table
-        name = SQLText.typed("with_key_\(catalog.nextOperator)", in: table.schemaName)
-        topic = "\(TopicName.valid(table.name))-\(catalog.nextOperator)"
-        let definition: Definition = Definition(table, catalog)
         let head: String = key.name.isEmpty ? "" : "CONSTRAINT \(SQLText.typed(key.name)) "
-        let clause: String = head + key.definition(of: table, in: catalog)
-        create = try definition.table(named: name, key: clause, topic: topic)
-        var draft: ReleaseDraft = ReleaseDraft(source: "ALTER TABLE \(table.name)", tag: "ALTER TABLE")
-        draft.statements = [
-            ReleaseDraft.Statement(
-                try definition.table(named: SQLText.typed(table), key: clause, topic: topic), replaces: table.id)
-        ]
-        release =
-            catalog.state.readers(of: table.id).isEmpty && catalog.relations(with: .refers(table.id)).isEmpty
-            ? nil : draft
-        let renaming: [String] = [
-            "DROP TABLE \(SQLText.typed(table))", "ALTER TABLE \(name) RENAME TO \(SQLText.typed(table.localName))",
-        ]
-        exchange = (renaming + definition.others).joined(separator: "; ")
+        return (table, head + key.definition(of: table, in: binder.catalog))
     }
 }
