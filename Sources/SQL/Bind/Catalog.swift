@@ -24,6 +24,8 @@ package struct Catalog: CatalogView, Equatable {
 
     /// The relation of which a new version is compiled.
     package var replaced: RelationID?
+    /// The state before its release, in which the old versions still have their names.
+    @Indirect var beforeRelease: CatalogState?
     /// Whether that version calls the same versions of plug-ins' functions, and not the newest.
     package var keepsPlugins: Bool = false
     /// How the columns of a table's new version come from the old ones. nil to find that out from their names.

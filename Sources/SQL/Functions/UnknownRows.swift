@@ -41,7 +41,7 @@ struct UnknownRows {
     /// nil if there is no recorded function.
     init?(_ catalog: Catalog) {
         let functions: [RelationID] = catalog.relations(with: .recorded).map(\.id)
-        guard !functions.isEmpty, !FormerRules.apply else { return nil }
+        guard !functions.isEmpty else { return nil }
         self.catalog = catalog
         callers = catalog.state.dependents(of: Set(functions))
     }

@@ -101,7 +101,7 @@ extension Lowering {
         let input = placed(unplaced, by: over.partitionBy)
         var over = over
         over.expiry = input.expiry(of: over.partitionBy)
-        if over.expiry == nil, over.reach != nil, !FormerRules.apply {
+        if over.expiry == nil, over.reach != nil {
             over.rowExpiry = input.expiry(of: [over.orderBy[0].column])
         }
         let partition = Set(over.partitionBy)

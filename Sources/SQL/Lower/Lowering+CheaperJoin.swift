@@ -6,7 +6,7 @@ extension Lowering {
     func cheaper(
         _ left: Plan, _ right: Plan, _ join: Plan.Join, over first: Lowered, _ second: Lowered, than plain: Lowered
     ) throws(Failure) -> Lowered? {
-        guard mode == .maintained, !FormerRules.apply, !isRewriting, let condition: Expression = join.condition,
+        guard mode == .maintained, !isRewriting, let condition: Expression = join.condition,
             !left.hasFewRows(by: join.leftKeys), !right.hasFewRows(by: join.rightKeys)
         else { return nil }
         let (own, other) = (standIn(first), standIn(second))

@@ -100,7 +100,7 @@ private struct DistinctHops {
 extension Lowering {
     /// An aggregate that counts distinct values in windows that hop. nil if the plan has another form.
     func distinctHops(_ plan: Plan, _ groupBy: [Int], _ calls: [AggregateCall]) throws(Failure) -> Lowered? {
-        guard mode == .maintained, !FormerRules.apply, calls.contains(where: \.isDistinct),
+        guard mode == .maintained, calls.contains(where: \.isDistinct),
             let hops = DistinctHops(plan),
             groupBy.contains(where: { hops.bound($0) != nil }),
             case let keys = groupBy.filter({ hops.bound($0) == nil }),

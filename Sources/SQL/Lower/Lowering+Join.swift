@@ -38,11 +38,9 @@ extension Lowering {
                 }
             }
         }
-        if !FormerRules.apply {
             let limits: (left: Expiry?, right: Expiry?) = IntervalJoin.expiries(join.condition, left, right)
             spec.leftExpiry = spec.leftExpiry ?? limits.left
             spec.rightExpiry = spec.rightExpiry ?? limits.right
-        }
         let isWide = join.kind.isWide
         let types = isWide ? left.types + right.types : left.types
         let id = node(
@@ -81,7 +79,7 @@ extension Lowering {
         guard keys.isEmpty, let first = left.bestKey, let second = right.bestKey else { return keys }
         // A row of each side may be alone, and have only NULLs in its key.
         let mayClash: Bool = first.allSatisfy { left.isNullable[$0] } && second.allSatisfy { right.isNullable[$0] }
-        if join.kind != .full || !mayClash || FormerRules.apply { keys = [first + second.map { $0 + width }] }
+        if join.kind != .full || !mayClash { keys = [first + second.map { $0 + width }] }
         return keys
     }
 

@@ -24,7 +24,7 @@ final class Lowering {
     var recursionLimit: Int = ViewOptions.standardRecursionLimit
     /// The nodes of the step of each recursion, in order. Only EXPLAIN needs them.
     var steps: [OperatorID: [OperatorID]] = [:]
-    private var nextID: Int
+    var nextID: Int
     /// Whether an expression of a view uses the clock in a place where it cannot.
     private(set) var usesClock = false
     /// Why one change may cost a view as much as all its rows do.
@@ -138,7 +138,7 @@ final class Lowering {
         case .project(let input, let expressions): return project(try lower(input), expressions)
         case .cross(_, _, let location):
             throw .unsupported("a join without an equality between its sides", at: location)
-        case .join where mode == .maintained && !FormerRules.apply && !isRewriting:
+        case .join where mode == .maintained && !isRewriting:
             return multiway(try joinTree(plan))
         case .join(let left, let right, let join):
             return try self.join(left, right, join, over: try lower(left), try lower(right))

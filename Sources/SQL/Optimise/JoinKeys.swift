@@ -86,9 +86,9 @@ enum JoinKeys {
         case .cross: true
         case .filter(.cross, _) where !isHidden: true
         case .filter(let input, let condition):
-            !FormerRules.apply && !condition.isVolatile && !condition.mayFail && isProduct(input, isHidden: true)
+            !condition.isVolatile && !condition.mayFail && isProduct(input, isHidden: true)
         case .project(let input, let values):
-            !FormerRules.apply && values.allSatisfy { $0.columnIndex != nil } && isProduct(input, isHidden: true)
+            values.allSatisfy { $0.columnIndex != nil } && isProduct(input, isHidden: true)
         default: false
         }
     }

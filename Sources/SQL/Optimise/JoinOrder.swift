@@ -11,7 +11,7 @@ enum JoinOrder {
     static func ordered(_ plans: [Plan], _ columns: [Range<Int>], _ conditions: [Expression]) -> [Int] {
         var all = Array(plans.indices)
         guard plans.count > 2 else { return all }
-        let planning: Planning? = FormerRules.apply ? nil : Planning.current
+        let planning: Planning? = Planning.current
         if planning?.mode == .maintained, case let names = plans.map(\.relationNames) {
             all.sort { names[$0] < names[$1] }
         }
@@ -84,7 +84,7 @@ enum JoinOrder {
                 plans[place].uniqueKeys.contains { $0.allSatisfy { partners.contains($0 + columns[place].lowerBound) } }
             }
             let few: Double = max(1, rows[next] / Cardinality.keysOf(plans[next]))
-            return refersToKey || FormerRules.apply ? few : few * Cardinality.base(plans[next])
+            return refersToKey ? few : few * Cardinality.base(plans[next])
         }
         var best: (order: [Int], rows: Double)?
         for first in all {

@@ -13,14 +13,14 @@ enum Optimiser {
         }
         try run("SharedPlans", SharedPlans.apply)
         try run("FilterPushdown", FilterPushdown.apply)
-        if !FormerRules.apply { try run("NearestRow", NearestRow.apply) }
+        try run("NearestRow", NearestRow.apply)
         try run("ProductRule") { ProductRule.apply($0, mode) }
         if mode == .maintained { try run("TemporalFilters", TemporalFilters.apply) }
         try run("GroupKeyReduction", GroupKeyReduction.apply)
         try run("ColumnPruning", ColumnPruning.apply)
         try run("ProjectMerge", ProjectMerge.apply)
         try run("LateValues") { ProjectMerge.apply(LateValues(mode: mode).apply($0)) }
-        if mode == .maintained, !FormerRules.apply {
+        if mode == .maintained {
             try run("MovingBoundary") { ProjectMerge.apply(MovingBoundary.apply($0)) }
         }
         try run("SessionGroups") { SessionGroups.apply(UnboundedRowNumber.apply($0)) }

@@ -68,9 +68,9 @@ extension Plan {
     /// each join inside another.
     private static func joinedKeys(_ left: Plan, _ others: [[Int]], _ join: Join) -> [[Int]] {
         // A row of each side may be alone, and have only NULLs in its key.
-        if join.kind == .full, !FormerRules.apply { return [] }
+        if join.kind == .full { return [] }
         let isOne =
-            join.kind != .full && join.nullSafe.isEmpty
+            join.nullSafe.isEmpty
             && others.contains { Set($0).isSubset(of: join.rightKeys) }
         return isOne ? left.uniqueKeys : pairedKeys(left, others)
     }

@@ -189,6 +189,7 @@ package struct ReleasePlan: Sendable {
         if let old, old.kind == .sink { own.apply(.drop([old.id])) }
         if !isSame { own = limit(own) }
         own.replaced = (old ?? returning(item))?.id
+        own.beforeRelease = before.state
         own.sharing = .withState
         for column in old?.columns ?? [] {
             own.columnFates[column.name] = draft.terms?.fate(of: "\(item.name.text).\(column.name)")

@@ -92,7 +92,7 @@ extension ExpressionBinder {
     /// A subscript of jsonb is a path of one step: a key, or an index.
     private func member(of document: Expression, _ index: Bound, _ location: Int) throws(Failure) -> Expression {
         let base = Bound(expression: document, location: location)
-        let isNumber: Bool = (index.type == .integer || index.type == .smallint) && !FormerRules.apply
+        let isNumber: Bool = index.type == .integer || index.type == .smallint
         guard index.isUnknown || index.type == .text || index.type == .character || isNumber,
             let text = try Coercion.coerce(index, to: .text, .explicit)
         else { return try operation("->", [base, index], location) }

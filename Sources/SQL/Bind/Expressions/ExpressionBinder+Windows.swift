@@ -262,7 +262,7 @@ extension ExpressionBinder {
         var result = WindowFrame(
             unit: unit, start: try bound(syntax.start, unit, orderBy, "starting", location),
             end: try bound(syntax.end, unit, orderBy, "ending", location), exclusion: exclusion)
-        if let zone = TextStyle.current?.zone, orderBy.first?.expression.type == .timestamptz, !FormerRules.apply,
+        if let zone = TextStyle.current?.zone, orderBy.first?.expression.type == .timestamptz,
             result.intervals.contains(where: { $0.months != 0 || $0.days != 0 })
         {
             result.zone = zone.name

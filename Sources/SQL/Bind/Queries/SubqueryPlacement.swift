@@ -420,7 +420,7 @@ struct SubqueryPlacement {
 
     /// Counts become 0 or 1 before they meet the outer rows, or all of these would change with each row that is counted.
     private static func steady(_ counts: Plan, _ shown: [Expression]) -> Plan {
-        FormerRules.apply ? counts : .project(counts, shown)
+        .project(counts, shown)
     }
 
     private static func sign(_ count: Expression) -> Expression {

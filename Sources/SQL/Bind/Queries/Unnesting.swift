@@ -331,7 +331,7 @@ struct Unnesting {
         // The side that is kept completely must know the outer values. In a full join, both must.
         first = bound(first, to: inner.union(needed))
         // A recorded function must not get rows that belong to no outer row.
-        if right.isAnswers, !first.carried.isEmpty, !FormerRules.apply {
+        if right.isAnswers, !first.carried.isEmpty {
             let types: [DataType] = first.plan.types
             let same: [Expression] = first.carried.enumerated().map {
                 Unnested.equal(

@@ -96,12 +96,10 @@ enum ViewBinder {
             return (deployment, lowering)
         }
         deployment.relation.inheritance = ViewTwins.inheritance(of: deployment, from: old, catalog)
-        guard lacksRecords(deployment), !FormerRules.apply else { return (deployment, lowering) }
-        let former: Result<(Deployment, Lowering), Failure> = FormerRules.$apply.withValue(true) {
-            Result { () throws(Failure) in try bind(create, statement, catalog: catalog) }
-        }
-        let other: (deployment: Deployment, lowering: Lowering) = try former.get()
-        return lacksRecords(other.deployment) ? (deployment, lowering) : other
+        guard lacksRecords(deployment), let stored = StoredPlan(of: old, for: create, query, catalog),
+            let carried: Deployment = stored.carried(to: deployment), !lacksRecords(carried)
+        else { return (deployment, lowering) }
+        return (carried, lowering)
     }
 
     /// The limit among the options of a materialized view, in bytes. nil if there is none.

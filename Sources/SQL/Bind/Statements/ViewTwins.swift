@@ -5,16 +5,24 @@ internal import Dataflow
 struct ViewTwins {
     private let catalog: Catalog
     private let nodes: [OperatorID: GraphNode]
-    private var operators: [Int: Int] = [:]
+    /// See ``Inheritance/operators``.
+    private(set) var operators: [Int: Int] = [:]
+    /// For the former version of each table that was met, the new one.
+    private(set) var tables: [RelationID: RelationID] = [:]
     /// For each column of a new node, the one of its twin that has the same values.
     private var known: [OperatorID: [Int?]] = [:]
 
+    /// nil unless the two operators do the same. `added` are those that the catalog lacks.
+    init?(_ new: OperatorID, _ former: OperatorID, added: [GraphNode], _ catalog: Catalog) {
+        self.catalog = catalog
+        nodes = Dictionary((catalog.nodes + added).map { ($0.id, $0) }) { $1 }
+        guard match(new, former) != nil else { return nil }
+    }
+
     /// nil if the versions differ.
     static func inheritance(of new: Deployment, from old: Relation, _ catalog: Catalog) -> Inheritance? {
-        let all: [GraphNode] = catalog.nodes + new.graph.nodes
-        var twins: ViewTwins = ViewTwins(catalog: catalog, nodes: Dictionary(all.map { ($0.id, $0) }) { $1 })
         guard old.isQueryable, let own: OperatorID = new.relation.node, let former: OperatorID = old.node,
-            twins.match(own, former) != nil
+            let twins = ViewTwins(own, former, added: new.graph.nodes, catalog)
         else { return nil }
         var heir: Inheritance = Inheritance(from: old.id, sequence: old.sequence)
         heir.operators = twins.operators
@@ -24,7 +32,10 @@ struct ViewTwins {
     private mutating func match(_ id: OperatorID, _ formerID: OperatorID) -> [Int?]? {
         guard let new: GraphNode = nodes[id], let old: GraphNode = nodes[formerID] else { return nil }
         if id == formerID { return Array(new.types.indices) }
-        if let table: TableSchema = catalog[new.owner]?.schema { return columns(of: table, after: old.owner) }
+        if let table: TableSchema = catalog[new.owner]?.schema {
+            tables[old.owner] = new.owner
+            return columns(of: table, after: old.owner)
+        }
         if let found: [Int?] = known[id] { return operators[id.rawValue] == formerID.rawValue ? found : nil }
         guard new.inputs.count == old.inputs.count else { return nil }
         var inputs: [[Int?]] = []
@@ -40,14 +51,15 @@ struct ViewTwins {
             if case .filter = new.kind { result = inputs[0] }
         default:
             guard inputs.allSatisfy({ $0 == Array($0.indices) }), new.types == old.types,
-                Self.anonymous(new.kind) == Self.anonymous(old.kind)
+                new.kind.mappingRelations({ _ in [] }, view: "") == old.kind.mappingRelations({ _ in [] }, view: "")
             else { return nil }
         }
         (known[id], operators[id.rawValue]) = (result, formerID.rawValue)
         return result
     }
 
-    private func columns(of table: TableSchema, after former: RelationID) -> [Int?]? {
+    /// For each column of a table's new version, the one of the former that has the same values.
+    func columns(of table: TableSchema, after former: RelationID) -> [Int?]? {
         guard let lineage: Lineage = table.lineage, lineage.predecessor == former,
             let was: TableSchema = catalog[former]?.schema, table.amendments == was.amendments,
             table.primaryKey.map({ lineage.origins[$0] }) == was.primaryKey,
@@ -59,30 +71,35 @@ struct ViewTwins {
                 was.sourceColumns.lastIndex { $0.name == own.name }
             }
     }
+}
 
-    /// Without the ids of relations.
-    private static func anonymous(_ kind: OperatorKind) -> OperatorKind {
-        switch kind {
-        case .view(let view): return .view(OperatorKind.View(id: "", key: view.key))
+extension OperatorKind {
+    /// With other tables in its expiries. If it is a view, it gets that id.
+    func mappingRelations(_ tables: ([RelationID]) -> [RelationID], view id: RelationID) -> OperatorKind {
+        func map(_ expiry: inout Expiry?) {
+            if let sources: [RelationID] = expiry?.sources { expiry?.sources = tables(sources) }
+        }
+        switch self {
+        case .view(let view): return .view(OperatorKind.View(id: id, key: view.key))
         case .aggregate(var own):
-            own.expiry?.sources = []
-            own.resultExpiry?.sources = []
+            map(&own.expiry)
+            map(&own.resultExpiry)
             return .aggregate(own)
         case .join(var own):
-            own.leftExpiry?.sources = []
-            own.rightExpiry?.sources = []
+            map(&own.leftExpiry)
+            map(&own.rightExpiry)
             return .join(own)
         case .topN(var own):
-            own.expiry?.sources = []
+            map(&own.expiry)
             return .topN(own)
         case .session(var own):
-            own.expiry?.sources = []
+            map(&own.expiry)
             return .session(own)
         case .over(var own):
-            own.expiry?.sources = []
-            own.rowExpiry?.sources = []
+            map(&own.expiry)
+            map(&own.rowExpiry)
             return .over(own)
-        default: return kind
+        default: return self
         }
     }
 }

@@ -1,0 +1,115 @@
+internal import Dataflow
+
+/// Gives a view's new version the operators that its old one has stored, whichever release has planned these. So it can take
+/// their state. That matters more than a better plan if the log no longer has the records.
+struct StoredPlan {
+    private let old: Relation
+    private let catalog: Catalog
+    /// Of the plans that both versions would get today.
+    private let twins: ViewTwins
+
+    /// An operator's copy, and the place there of each of its columns.
+    private typealias Copy = (id: OperatorID, columns: [Int?])
+
+    /// nil unless both versions mean the same. They do if today's planner gives them the same operators.
+    init?(of old: Relation, for create: CreateViewSyntax, _ query: BoundQuery, _ catalog: Catalog) {
+        guard old.kind == .materializedView, let state: CatalogState = catalog.beforeRelease else { return nil }
+        var (before, after): (Catalog, Catalog) = (catalog, catalog)
+        before.state = state
+        before.refusal = nil
+        before.restriction = nil
+        do throws(Failure) {
+            guard let stored: CreateViewSyntax = try StatementParser.stored(old.statement).view else { return nil }
+            let binder = QueryBinder(catalog: before, mode: .maintained)
+            binder.seesAllRows = stored.seesAllRows
+            let rows: Plan = try binder.inlined(old, at: -1).plan
+            let new: Lowering = try Self.plan(.shared(query.visiblePlan, isFence: false), create, &after, from: catalog.nextOperator)
+            let former: Lowering = try old.style.apply { () throws(Failure) in try Self.plan(rows, stored, &before, from: new.nextID) }
+            guard let own: OperatorID = new.root, let other: OperatorID = former.root,
+                let twins = ViewTwins(own, other, added: new.nodes + former.nodes, catalog)
+            else { return nil }
+            self.twins = twins
+        } catch {
+            // Today's rules refuse the old statement, so the new one is another.
+            return nil
+        }
+        self.old = old
+        self.catalog = catalog
+    }
+
+    /// Neither statistics nor other views have a say.
+    private static func plan(_ rows: Plan, _ create: CreateViewSyntax, _ catalog: inout Catalog, from first: Int) throws(Failure)
+        -> Lowering
+    {
+        catalog.sharing = .nothing
+        catalog.statistics = nil
+        var options = try ViewOptions(create)
+        let lowering = Lowering(mode: .maintained, owner: "", catalog: catalog)
+        lowering.nextID = first
+        lowering.closesWindows = options.closesWindows
+        lowering.recursionLimit = options.recursionLimit
+        let plan: Plan = try Planning(.maintained, catalog).optimise(ArrivalOrder(mode: .maintained).apply(rows))
+        let result: Lowered = try options.windows(of: try lowering.lower(try options.knownRows(of: plan, lowering)), lowering)
+        lowering.finish(lowering.node(.view(OperatorKind.View(id: "", key: [])), [result.id], result.types, ""))
+        return lowering
+    }
+
+    /// `planned` with the stored operators. nil if these need a column that has changed.
+    func carried(to planned: Deployment, unshared: Set<OperatorID> = []) -> Deployment? {
+        var new: Deployment = planned
+        let lowering = Lowering(mode: .maintained, owner: new.relation.id, catalog: catalog, unshared: unshared)
+        var copies: [OperatorID: Copy] = [:]
+        guard let root: OperatorID = old.node.flatMap({ copy($0, lowering, &copies) })?.id else { return nil }
+        lowering.finish(root)
+        let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog.state).lost
+        guard lost.isEmpty else { return lost.isSubset(of: unshared) ? nil : carried(to: planned, unshared: unshared.union(lost)) }
+        new.graph = Graph(nodes: lowering.nodes)
+        new.relation.node = root
+        // What is known of the rows goes with the operators.
+        new.relation.key = old.key
+        new.relation.isAppendOnly = old.isAppendOnly
+        new.relation.eventTimes = old.eventTimes.map { EventTimeColumn(column: $0.column, offset: $0.offset, sources: heirs($0.sources)) }
+        new.relation.joinOrders = old.joinOrders
+        new.relation.onlyCalls = old.onlyCalls
+        for place in old.columns.indices { new.relation.columns[place].isNullable = old.columns[place].isNullable }
+        new.relation.inheritance = ViewTwins.inheritance(of: new, from: old, catalog)
+        return new.relation.inheritance == nil ? nil : new
+    }
+
+    private func heirs(_ tables: [RelationID]) -> [RelationID] { tables.map { twins.tables[$0] ?? $0 }.sorted() }
+
+    private func copy(_ id: OperatorID, _ lowering: Lowering, _ copies: inout [OperatorID: Copy]) -> Copy? {
+        if let known: Copy = copies[id] { return known }
+        guard let node: GraphNode = catalog.state.node(id) else { return nil }
+        let same: [Int?] = Array(node.types.indices)
+        if catalog[node.owner]?.schema != nil {
+            guard let heir: Relation = twins.tables[node.owner].flatMap({ catalog[$0] }) else { return (id, same) }
+            guard id == catalog[node.owner]?.node, let own: OperatorID = heir.node,
+                let origins: [Int?] = heir.schema.flatMap({ twins.columns(of: $0, after: node.owner) })
+            else { return nil }
+            return (own, same.map(origins.firstIndex))
+        }
+        if case .view = node.kind, id != old.node {
+            return (twins.operators.first { $0.value == id.rawValue }.map { OperatorID($0.key) } ?? id, same)
+        }
+        var inputs: [Copy] = []
+        for input in node.inputs {
+            guard let own: Copy = copy(input, lowering, &copies) else { return nil }
+            inputs.append(own)
+        }
+        var (kind, types, columns) = (node.kind.mappingRelations(heirs, view: lowering.owner), node.types, same)
+        switch kind {
+        case .filter, .project:
+            let places: [Int?] = inputs[0].columns
+            guard kind.expressions.flatMap(\.columns).allSatisfy({ places[$0] != nil }) else { return nil }
+            kind = kind.mapping { $0.mappingColumns { places[$0] ?? -1 } }
+            guard case .filter = kind else { break }
+            columns = places
+            types = (catalog.state.node(inputs[0].id) ?? lowering.nodes.last { $0.id == inputs[0].id })?.types ?? []
+        case .watermark(let tables): guard heirs(tables) == tables.sorted() else { return nil }
+        default: guard kind.expiryTables.isDisjoint(with: twins.tables.keys) else { return nil }
+        }
+        copies[id] = (lowering.node(kind, inputs.map(\.id), types, ""), columns)
+        return copies[id]
+    }
+}
