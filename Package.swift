@@ -122,8 +122,9 @@ let kit: [Target] = [
 /// The log, and all that computes rows from it.
 let engine: [Module] = [
     Module(name: "Threads"),
+    Module(name: "Binary"),
     Module(name: "Log", on: ["Threads"], c: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"]),
-    Module(name: "Values", settings: unchecked + inlined),
+    Module(name: "Values", on: ["Binary"], settings: unchecked + inlined),
     Module(
         name: "Functions", on: ["Values"], c: ["CCrypto", "CMalloc", "CRE2", "CRecords", "CUTF8Proc"],
         settings: unchecked),
@@ -139,7 +140,7 @@ let engine: [Module] = [
 
 /// Connectors, processors and view shards, and the gossip between their nodes.
 let actors: [Module] = [
-    Module(name: "Cluster", c: ["CCrypto", "CNghttp2", "CXXHash"], packages: logging + nio + tls),
+    Module(name: "Cluster", on: ["Binary"], c: ["CCrypto", "CNghttp2", "CXXHash"], packages: logging + nio + tls),
     Module(name: "Actors", on: ["Lake"], c: ["CZstd", "CZlib"], packages: logging),
     Module(
         name: "Connectors", on: ["Actors", "Cluster"],

@@ -1,3 +1,5 @@
+internal import Binary
+
 /// Membership messages as bytes, version 1. Integers are big-endian, and a length byte comes before each name.
 ///
 /// ```
@@ -84,22 +86,22 @@ package enum MembershipCodec {
         let version = try reader.byte()
         guard version >= 1 else { throw .versionUnknown(version) }
         let number = try reader.byte()
-        let found = try reader.uint64()
+        let found = try reader.big(UInt64.self)
         guard found == cluster else { throw .otherCluster }
         let sender = try node(&reader)
         var vitals = Vitals()
-        vitals.controlVersion = Int64(bitPattern: try reader.uint64())
-        vitals.committedEpoch = Int64(bitPattern: try reader.uint64())
-        vitals.lag = Int64(bitPattern: try reader.uint64())
-        vitals.load = try reader.uint16()
+        vitals.controlVersion = try reader.big(Int64.self)
+        vitals.committedEpoch = try reader.big(Int64.self)
+        vitals.lag = try reader.big(Int64.self)
+        vitals.load = try reader.big(UInt16.self)
         let kind = try kind(number, &reader)
-        let count = Int(try reader.uint16())
+        let count = Int(try reader.big(UInt16.self))
         guard count <= MembershipSettings.membersMax else { throw .tooManyClaims(count) }
         var claims: [Claim] = []
         for _ in 0..<count { claims.append(try claim(&reader)) }
         for _ in 0..<(try reader.byte()) {
             _ = try reader.byte()
-            try reader.skip(Int(try reader.uint16()))
+            try reader.skip(Int(try reader.big(UInt16.self)))
         }
         // An unknown version may end with content that only it understands.
         guard reader.isAtEnd || version > Self.version else { throw .trailing(reader.remaining) }
@@ -121,10 +123,10 @@ package enum MembershipCodec {
         _ number: UInt8, _ reader: inout ByteReader
     ) throws(MembershipCodecError) -> MembershipMessage.Kind {
         switch number {
-        case 1: return .ping(sequence: try reader.uint32(), target: try node(&reader))
-        case 2: return .ack(sequence: try reader.uint32())
-        case 3: return .nack(sequence: try reader.uint32())
-        case 4: return .pingRequest(sequence: try reader.uint32(), target: try node(&reader))
+        case 1: return .ping(sequence: try reader.big(UInt32.self), target: try node(&reader))
+        case 2: return .ack(sequence: try reader.big(UInt32.self))
+        case 3: return .nack(sequence: try reader.big(UInt32.self))
+        case 4: return .pingRequest(sequence: try reader.big(UInt32.self), target: try node(&reader))
         case 5: return .exchange(isRequest: try reader.byte() != 0)
         case 6: return .gossip
         default: throw .kindUnknown(number)
@@ -133,7 +135,7 @@ package enum MembershipCodec {
 
     private static func claim(_ reader: inout ByteReader) throws(MembershipCodecError) -> Claim {
         let node = try node(&reader)
-        let refutation = try reader.uint32()
+        let refutation = try reader.big(UInt32.self)
         let number = try reader.byte()
         guard let status = MemberStatus(rawValue: number) else { throw .statusUnknown(number) }
         return Claim(node: node, refutation: refutation, status: status, accuser: try name(&reader))
@@ -145,7 +147,7 @@ package enum MembershipCodec {
     }
 
     private static func node(_ reader: inout ByteReader) throws(MembershipCodecError) -> NodeID {
-        NodeID(try name(&reader), Incarnation(Int64(bitPattern: try reader.uint64())))
+        NodeID(try name(&reader), Incarnation(try reader.big(Int64.self)))
     }
 
     private static func name(_ reader: inout ByteReader) throws(MembershipCodecError) -> NodeName {

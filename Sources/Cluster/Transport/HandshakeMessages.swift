@@ -1,3 +1,5 @@
+internal import Binary
+
 /// The client's first message. Its format never changes, because it is read before both sides agree on a version.
 ///
 /// ```
@@ -44,26 +46,26 @@ struct HandshakeHello: Sendable, Equatable {
     }
 
     init(decoding bytes: [UInt8]) throws(CallError) {
-        var reader = WireReader(bytes, "hello")
-        guard try reader.raw(Self.magic.count) == Self.magic else {
+        var reader = WireReader(bytes)
+        guard try reader.array(Self.magic.count) == Self.magic else {
             throw CallError(.refused, "the peer does not speak Dataprism's handshake")
         }
         clusterID = try reader.text()
         node = try reader.node()
-        let lowest: UInt16 = try reader.integer()
-        let highest: UInt16 = try reader.integer()
+        let lowest: UInt16 = try reader.little()
+        let highest: UInt16 = try reader.little()
         guard 1 <= lowest, lowest <= highest else {
             throw CallError(.corrupt, "a hello with wire versions \(lowest) to \(highest)")
         }
         wireVersions = WireVersions(lowest: Int(lowest), highest: Int(highest))
-        let code: UInt8 = try reader.integer()
+        let code: UInt8 = try reader.little()
         guard let purpose = ConnectionPurpose(rawValue: code) else {
             throw CallError(.refused, "node \(node.name) opens a connection of unknown purpose \(code)")
         }
         self.purpose = purpose
-        let flag: UInt8 = try reader.integer()
+        let flag: UInt8 = try reader.little()
         hasSecret = flag != 0
-        nonce = try reader.bytes()
+        nonce = try reader.field()
         guard nonce.count == Self.nonceBytes else {
             throw CallError(.corrupt, "a hello with a nonce of \(nonce.count) bytes; it has \(Self.nonceBytes)")
         }
@@ -98,17 +100,17 @@ struct HandshakeWelcome: Sendable, Equatable {
     }
 
     static func decode(_ bytes: [UInt8]) throws(CallError) -> (HandshakeWelcome, proofs: [[UInt8]]) {
-        var reader = WireReader(bytes, "welcome")
-        guard try reader.raw(magic.count) == magic else {
+        var reader = WireReader(bytes)
+        guard try reader.array(magic.count) == magic else {
             throw CallError(.refused, "the peer does not speak Dataprism's handshake")
         }
         let clusterID = try reader.text()
         let node = try reader.node()
-        let version: UInt16 = try reader.integer()
+        let version: UInt16 = try reader.little()
         let welcome = HandshakeWelcome(
-            clusterID: clusterID, node: node, wireVersion: Int(version), nonce: try reader.bytes())
-        let proof = try reader.bytes()
+            clusterID: clusterID, node: node, wireVersion: Int(version), nonce: try reader.field())
+        let proof = try reader.field()
         // Without a secret there is no second proof. More bytes then come from a later version.
-        return (welcome, proof.isEmpty || reader.isAtEnd ? [proof] : [proof, try reader.bytes()])
+        return (welcome, proof.isEmpty || reader.isAtEnd ? [proof] : [proof, try reader.field()])
     }
 }

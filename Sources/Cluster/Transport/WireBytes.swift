@@ -1,3 +1,5 @@
+internal import Binary
+
 /// Writes the transport's messages: little-endian numbers, and byte strings with a `u16` length.
 struct WireWriter {
     private(set) var output: [UInt8] = []
@@ -17,43 +19,21 @@ struct WireWriter {
     mutating func text(_ text: String) { bytes(Array(text.utf8)) }
 }
 
-/// Reads what ``WireWriter`` wrote. It checks every length before it uses it.
-struct WireReader {
-    private let input: [UInt8]
-    private var position = 0
-    private let what: String
+/// Reads what ``WireWriter`` wrote.
+typealias WireReader = ByteCursor<[UInt8], CallError>
 
-    init(_ input: [UInt8], _ what: String) {
-        self.input = input
-        self.what = what
+extension CallError: CursorError {
+    package static func cut(wanted: Int, remaining: Int) -> CallError {
+        CallError(.corrupt, "a handshake's message ends \(wanted - remaining) bytes too early")
     }
+}
 
-    var isAtEnd: Bool { position == input.count }
-
-    mutating func raw(_ count: Int) throws(CallError) -> [UInt8] {
-        guard count <= input.count - position else {
-            throw CallError(.corrupt, "a \(what) of \(input.count) bytes ends too early")
-        }
-        defer { position += count }
-        return Array(input[position..<position + count])
-    }
-
-    mutating func integer<Value: FixedWidthInteger>() throws(CallError) -> Value {
-        var value: Value = 0
-        for (index, byte) in try raw(MemoryLayout<Value>.size).enumerated() {
-            value |= Value(truncatingIfNeeded: byte) << Value(truncatingIfNeeded: 8 * index)
-        }
-        return value
-    }
-
-    mutating func bytes() throws(CallError) -> [UInt8] {
-        let count: UInt16 = try integer()
-        return try raw(Int(count))
-    }
+extension WireReader {
+    mutating func field() throws(CallError) -> [UInt8] { try array(Int(try little(UInt16.self))) }
 
     mutating func text() throws(CallError) -> String {
-        guard let text = String(validating: try bytes(), as: UTF8.self) else {
-            throw CallError(.corrupt, "a \(what) with text that is not UTF-8")
+        guard let text = String(validating: try field(), as: UTF8.self) else {
+            throw CallError(.corrupt, "a handshake's message with text that is not UTF-8")
         }
         return text
     }
@@ -62,8 +42,8 @@ struct WireReader {
     mutating func node() throws(CallError) -> NodeID {
         let text = try text()
         guard let name = NodeName(text) else {
-            throw CallError(.corrupt, "a \(what) whose node name is not 1 to \(NodeName.lengthMax) of a-z, 0-9, - _ .")
+            throw CallError(.corrupt, "a handshake's message whose node name is not 1 to \(NodeName.lengthMax) of a-z, 0-9, - _ .")
         }
-        return NodeID(name, Incarnation(try integer()))
+        return NodeID(name, Incarnation(try little(Int64.self)))
     }
 }

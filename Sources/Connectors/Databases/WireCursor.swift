@@ -1,27 +1,42 @@
+internal import Dataflow
+
 /// Reads a message of a server. Beyond the end it gives zeros and no bytes, and ``isBroken`` tells.
 struct WireCursor {
-    private var next: UnsafePointer<UInt8>
-    private(set) var remaining: Int
+    private struct Cut: CursorError {
+        static func cut(wanted: Int, remaining: Int) -> Cut { Cut() }
+    }
+
+    private typealias Cursor = ByteCursor<UnsafeRawBufferPointer, Cut>
+
+    private var cursor: Cursor
     private(set) var isBroken: Bool = false
 
-    init(_ start: UnsafePointer<UInt8>, count: Int) { (next, remaining) = (start, max(count, 0)) }
+    var remaining: Int { cursor.remaining }
+
+    init(_ start: UnsafePointer<UInt8>, count: Int) { cursor = Cursor(UnsafeRawBufferPointer(start: start, count: max(count, 0))) }
 
     init(_ bytes: UnsafeBufferPointer<UInt8>) {
         self.init(bytes.baseAddress ?? ("" as StaticString).utf8Start, count: bytes.count)
     }
 
     @inline(__always)
-    mutating func bytes(_ count: Int) -> UnsafeBufferPointer<UInt8> {
-        guard count >= 0, count <= remaining else {
+    private mutating func read<Value>(_ field: (inout Cursor) throws(Cut) -> Value) -> Value? {
+        do { return try field(&cursor) } catch {
             fail()
-            return UnsafeBufferPointer(start: next, count: 0)
+            return nil
         }
-        defer { (next, remaining) = (next + count, remaining &- count) }
-        return UnsafeBufferPointer(start: next, count: count)
     }
 
     @inline(__always)
-    mutating func fail() { (isBroken, remaining) = (true, 0) }
+    mutating func bytes(_ count: Int) -> UnsafeBufferPointer<UInt8> {
+        (read { cursor throws(Cut) in try cursor.take(count) } ?? cursor.rest).assumingMemoryBound(to: UInt8.self)
+    }
+
+    @inline(__always)
+    mutating func fail() {
+        isBroken = true
+        cursor = Cursor(cursor.bytes, at: cursor.bytes.count)
+    }
 
     @inline(__always)
     mutating func skip(_ count: Int) { _ = bytes(count) }
@@ -29,23 +44,13 @@ struct WireCursor {
     mutating func rest() -> UnsafeBufferPointer<UInt8> { bytes(remaining) }
 
     @inline(__always)
-    mutating func byte() -> UInt8 { bytes(1).first ?? 0 }
+    mutating func byte() -> UInt8 { read { cursor throws(Cut) in try cursor.byte() } ?? 0 }
 
-    /// A number with its highest byte first.
     @inline(__always)
-    mutating func big(_ count: Int) -> UInt64 {
-        var number: UInt64 = 0
-        for byte in bytes(count) { number = number &<< 8 | UInt64(byte) }
-        return number
-    }
+    mutating func big(_ count: Int) -> UInt64 { read { cursor throws(Cut) in try cursor.big(count) } ?? 0 }
 
-    /// A number with its lowest byte first.
     @inline(__always)
-    mutating func little(_ count: Int) -> UInt64 {
-        var (number, shift): (UInt64, UInt64) = (0, 0)
-        for byte in bytes(count) { (number, shift) = (number | UInt64(byte) &<< shift, shift &+ 8) }
-        return number
-    }
+    mutating func little(_ count: Int) -> UInt64 { read { cursor throws(Cut) in try cursor.little(count) } ?? 0 }
 
     /// The same for a count of at most four bytes.
     @inline(__always)
@@ -62,6 +67,6 @@ struct WireCursor {
     /// A text that ends with a zero byte.
     mutating func text() -> String {
         defer { skip(1) }
-        return text(UnsafeBufferPointer(start: next, count: remaining).firstIndex(of: 0) ?? remaining)
+        return text(cursor.rest.firstIndex(of: 0) ?? remaining)
     }
 }

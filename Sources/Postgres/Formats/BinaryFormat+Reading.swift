@@ -7,50 +7,20 @@ extension BinaryFormat {
     private static let arrayBytesMax: Int = 256 << 20
     private static let malformed: RowFailure = RowFailure(.invalidBinaryRepresentation, "incorrect binary data format")
 
-    private struct Reader {
-        let bytes: UnsafeRawBufferPointer
-        var place: Int = 0
-
-        var left: Int { bytes.count - place }
-
-        @inline(__always)
-        mutating func take(_ count: Int) throws(RowFailure) -> UnsafeRawBufferPointer {
-            guard count >= 0, count <= left else {
-                throw RowFailure(.protocolViolation, "insufficient data left in message")
-            }
-            defer { place += count }
-            return UnsafeRawBufferPointer(rebasing: bytes[place..<place + count])
-        }
-
-        @inline(__always)
-        mutating func number<Number: FixedWidthInteger & BitwiseCopyable>(_: Number.Type) throws(RowFailure) -> Number {
-            Number(bigEndian: try take(MemoryLayout<Number>.size).loadUnaligned(as: Number.self))
-        }
-
-        /// Bytes behind their length. nil for NULL.
-        mutating func field() throws(RowFailure) -> UnsafeRawBufferPointer? {
-            let length: Int32 = try number(Int32.self)
-            guard length >= -1, length <= left else {
-                throw RowFailure(.invalidBinaryRepresentation, "insufficient data left in message")
-            }
-            return length == -1 ? nil : try take(Int(length))
-        }
-    }
-
     /// Lends `take` the value in the form of ``Column/withRaw(_:_:)``.
     package static func read(
         _ bytes: UnsafeRawBufferPointer, as wire: WireType, _ take: (UnsafeRawBufferPointer) -> Void
     ) throws(RowFailure) {
-        var reader: Reader = Reader(bytes: bytes)
+        var reader: Reader = Reader(bytes)
         func give<Value: FixedWidthValue>(_ value: Value) throws(RowFailure) {
-            guard reader.left == 0 else { throw malformed }
+            guard reader.remaining == 0 else { throw malformed }
             withUnsafeBytes(of: value, take)
         }
         switch wire.type {
         case .array where wire.isVector:
-            var words: [UInt32] = [try reader.number(UInt32.self) >> 16]
-            guard reader.left == 4 * words[0] else { throw malformed }
-            while reader.left > 0 { words.append(try reader.number(UInt32.self)) }
+            var words: [UInt32] = [try reader.big(UInt32.self) >> 16]
+            guard reader.remaining == 4 * words[0] else { throw malformed }
+            while reader.remaining > 0 { words.append(try reader.big(UInt32.self)) }
             words.withUnsafeBytes(take)
         case .text where wire.address != nil:
             guard bytes.count >= 8, bytes.count == (bytes[0] == 2 ? 8 : 20), Int(bytes[1]) <= 8 * (bytes.count - 4)
@@ -58,30 +28,30 @@ extension BinaryFormat {
             Array(
                 NetworkAddress(bytes: bytes[4...], length: Int(bytes[1])).text(showsLength: wire.address == .cidr).utf8
             ).withUnsafeBytes(take)
-        case .boolean: try give(try reader.number(UInt8.self) == 0 ? 0 : 1 as UInt8)
-        case .smallint: try give(try reader.number(Int16.self))
-        case .integer, .real: try give(try reader.number(Int32.self))
-        case .bigint where wire.isOID: try give(Int64(try reader.number(UInt32.self)))
-        case .bigint, .double: try give(try reader.number(Int64.self))
-        case .uuid: try give(UUIDValue(high: try reader.number(UInt64.self), low: try reader.number(UInt64.self)))
-        case .date: try give(try date(try reader.number(Int32.self)))
-        case .timestamp, .timestamptz: try give(try timestamp(try reader.number(Int64.self)))
+        case .boolean: try give(try reader.big(UInt8.self) == 0 ? 0 : 1 as UInt8)
+        case .smallint: try give(try reader.big(Int16.self))
+        case .integer, .real: try give(try reader.big(Int32.self))
+        case .bigint where wire.isOID: try give(Int64(try reader.big(UInt32.self)))
+        case .bigint, .double: try give(try reader.big(Int64.self))
+        case .uuid: try give(UUIDValue(high: try reader.big(UInt64.self), low: try reader.big(UInt64.self)))
+        case .date: try give(try date(try reader.big(Int32.self)))
+        case .timestamp, .timestamptz: try give(try timestamp(try reader.big(Int64.self)))
         case .time:
-            let time: Int64 = try reader.number(Int64.self)
+            let time: Int64 = try reader.big(Int64.self)
             guard time >= 0, time <= Timestamp.microsecondsPerDay else {
                 throw RowFailure(.datetimeFieldOverflow, "time out of range")
             }
             try give(time)
         case .interval:
-            let (time, days): (Int64, Int32) = (try reader.number(Int64.self), try reader.number(Int32.self))
-            try give(Interval(months: try reader.number(Int32.self), days: days, microseconds: time))
+            let (time, days): (Int64, Int32) = (try reader.big(Int64.self), try reader.big(Int32.self))
+            try give(Interval(months: try reader.big(Int32.self), days: days, microseconds: time))
         case .numeric: try numeric(&reader, take)
         case .bytea: take(bytes)
         case .text, .character, .json, .jsonb:
-            if wire.type == .jsonb, case let version:UInt8 = try reader.number(UInt8.self), version != 1 {
+            if wire.type == .jsonb, case let version:UInt8 = try reader.big(UInt8.self), version != 1 {
                 throw RowFailure(.invalidBinaryRepresentation, "unsupported jsonb version number \(version)")
             }
-            let text: Bytes = ValueBytes.text(try reader.take(reader.left))
+            let text: Bytes = ValueBytes.text(try reader.take(reader.remaining))
             if let failure: RowFailure = UTF8Check.failure(in: text) { throw failure }
             if wire.type == .jsonb { return try JSONBParser.parse(text).withUnsafeBytes(take) }
             if wire.type == .json { _ = try JSONBParser.parse(text) }
@@ -111,14 +81,14 @@ extension BinaryFormat {
         func invalid(_ part: String) -> RowFailure {
             RowFailure(.invalidBinaryRepresentation, "invalid \(part) in external \"numeric\" value")
         }
-        let (count, weight): (Int, Int) = (Int(try reader.number(UInt16.self)), Int(try reader.number(Int16.self)))
-        guard let sign: NumericSign = NumericSign(rawValue: try reader.number(UInt16.self)) else {
+        let (count, weight): (Int, Int) = (Int(try reader.big(UInt16.self)), Int(try reader.big(Int16.self)))
+        guard let sign: NumericSign = NumericSign(rawValue: try reader.big(UInt16.self)) else {
             throw invalid("sign")
         }
-        let scale: Int = Int(try reader.number(UInt16.self))
+        let scale: Int = Int(try reader.big(UInt16.self))
         guard scale <= 0x3FFF else { throw invalid("scale") }
         let digits: UnsafeRawBufferPointer = try reader.take(count * 2)
-        guard reader.left == 0 else { throw malformed }
+        guard reader.remaining == 0 else { throw malformed }
         func digit(_ power: Int) -> Int {
             let index: Int = weight - power
             return index >= 0 && index < count ? Int(digits[index * 2]) << 8 | Int(digits[index * 2 + 1]) : 0
@@ -154,7 +124,7 @@ extension BinaryFormat {
     }
 
     private static func range(_ reader: inout Reader, _ bound: WireType) throws(RowFailure) -> [UInt8] {
-        let flags: UInt8 = try reader.number(UInt8.self)
+        let flags: UInt8 = try reader.big(UInt8.self)
         var bounds: ArrayBytes.Writer = ArrayBytes.Writer(element: bound.type)
         for missing in [RangeFlag.noLower, RangeFlag.noUpper] {
             guard flags & (missing | RangeFlag.empty) == 0 else {
@@ -164,7 +134,7 @@ extension BinaryFormat {
             guard let field: UnsafeRawBufferPointer = try reader.field() else { throw malformed }
             try read(field, as: bound) { bounds.append($0) }
         }
-        guard reader.left == 0 else { throw malformed }
+        guard reader.remaining == 0 else { throw malformed }
         var writer: RangeBytes.Writer = RangeBytes.Writer(of: bound.type)
         guard flags & RangeFlag.empty == 0 else {
             writer.setEmpty()
@@ -183,15 +153,15 @@ extension BinaryFormat {
     private static func array(_ reader: inout Reader, _ wire: WireType, _ element: DataType) throws(RowFailure)
         -> [UInt8]
     {
-        let dimensions: Int = Int(try reader.number(Int32.self))
+        let dimensions: Int = Int(try reader.big(Int32.self))
         guard dimensions >= 0 else {
             throw RowFailure(.invalidBinaryRepresentation, "invalid number of dimensions: \(dimensions)")
         }
         guard dimensions <= ArrayBytes.dimensionsMax else { throw .tooManyDimensions(dimensions) }
-        guard try reader.number(UInt32.self) <= 1 else {
+        guard try reader.big(UInt32.self) <= 1 else {
             throw RowFailure(.invalidBinaryRepresentation, "invalid array flags")
         }
-        let oid: UInt32 = try reader.number(UInt32.self)
+        let oid: UInt32 = try reader.big(UInt32.self)
         guard oid == wire.scalarOID || oid == element.oid && !wire.isOID else {
             throw RowFailure(
                 .datatypeMismatch, "binary data has array element type \(oid) instead of expected \(wire.scalarOID)")
@@ -200,10 +170,10 @@ extension BinaryFormat {
         var writer: ArrayBytes.Writer = ArrayBytes.Writer(element: element)
         var (count, size): (Int, Int) = (dimensions == 0 ? 0 : 1, 0)
         for _ in 0..<dimensions {
-            let length: Int = Int(try reader.number(Int32.self))
+            let length: Int = Int(try reader.big(Int32.self))
             count *= length
             guard length >= 0, count <= ArrayBytes.countMax else { throw tooLarge }
-            writer.shape.append(try ArrayBytes.indices(from: Int(try reader.number(Int32.self)), count: length))
+            writer.shape.append(try ArrayBytes.indices(from: Int(try reader.big(Int32.self)), count: length))
         }
         for _ in 0..<count {
             guard let field: UnsafeRawBufferPointer = try reader.field() else {
@@ -216,7 +186,26 @@ extension BinaryFormat {
             }
             guard size <= arrayBytesMax else { throw tooLarge }
         }
-        guard reader.left == 0 else { throw malformed }
+        guard reader.remaining == 0 else { throw malformed }
         return writer.finish()
+    }
+}
+
+private typealias Reader = ByteCursor<UnsafeRawBufferPointer, RowFailure>
+
+extension Reader {
+    /// Bytes behind their length. nil for NULL.
+    fileprivate mutating func field() throws(RowFailure) -> UnsafeRawBufferPointer? {
+        let length: Int32 = try big()
+        guard length >= -1, length <= remaining else {
+            throw RowFailure(.invalidBinaryRepresentation, "insufficient data left in message")
+        }
+        return length == -1 ? nil : try take(Int(length))
+    }
+}
+
+extension RowFailure: CursorError {
+    package static func cut(wanted: Int, remaining: Int) -> RowFailure {
+        RowFailure(.protocolViolation, "insufficient data left in message")
     }
 }

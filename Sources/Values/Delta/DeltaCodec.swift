@@ -99,12 +99,12 @@ package enum DeltaCodec {
     package static func decode(
         _ bytes: UnsafeRawBufferPointer, at position: inout Int
     ) throws(DeltaCodecError) -> Delta {
-        var reader = Reader(bytes: bytes, position: position)
-        let found = try reader.number(UInt8.self)
+        var reader = Reader(bytes, at: position)
+        let found = try reader.little(UInt8.self)
         guard found == version || found == packedVersion else { throw DeltaCodecError("it has another version") }
-        let flags = try reader.number(UInt8.self)
-        let columnCount = Int(try reader.number(UInt16.self))
-        let rowCount = Int(try reader.number(UInt32.self))
+        let flags = try reader.little(UInt8.self)
+        let columnCount = Int(try reader.little(UInt16.self))
+        let rowCount = Int(try reader.little(UInt32.self))
         var weights: Column?
         if flags & 1 != 0 {
             let buffer = try reader.buffer(rowCount * 8)
@@ -139,18 +139,18 @@ package enum DeltaCodec {
     }
 
     private static func column(_ reader: inout Reader, _ count: Int) throws(DeltaCodecError) -> Column {
-        let name = try reader.text(Int(try reader.number(UInt8.self)))
+        let name = try reader.text(Int(try reader.little(UInt8.self)))
         guard let type = DataType(name: name) else { throw DeltaCodecError("type \"\(name)\" is not known") }
         var validity: Validity?
-        let flags = try reader.number(UInt8.self)
+        let flags = try reader.little(UInt8.self)
         if flags & 1 != 0 {
-            let words = try reader.slice((count + 63) / 64 * 8)
+            let words = try reader.take((count + 63) / 64 * 8)
             validity = Validity(uninitialized: count) { UnsafeMutableRawBufferPointer($0).copyMemory(from: words) }
         }
         let isPacked = flags & 4 != 0
         switch type.storage {
         case .bytes where isPacked:
-            let width = Int(try reader.number(UInt8.self))
+            let width = Int(try reader.little(UInt8.self))
             let heap = try reader.values(count, width: width, isPacked: true)
             let offsets = ColumnBuffer(capacity: (count + 1) * 4)
             let values = offsets.base.assumingMemoryBound(to: UInt32.self)
@@ -181,7 +181,7 @@ package enum DeltaCodec {
                     if mark.isFinite { throw DeltaCodecError("a numeric has the scale \(scale)") }
                     continue
                 }
-                let block = try reader.slice(flags & 2 == 0 ? 0 : Int(try reader.number(UInt32.self)))
+                let block = try reader.take(flags & 2 == 0 ? 0 : Int(try reader.little(UInt32.self)))
                 if block.isEmpty, validity?.isValid(row) == false { continue }
                 guard Decimal.isBlock(block), let start = block.baseAddress else {
                     throw DeltaCodecError("the digits of a numeric are none")
@@ -203,55 +203,40 @@ package enum DeltaCodec {
             return Column(type: type, count: count, validity: validity, values: values, bytes: nil)
         }
     }
+}
 
-    private struct Reader {
-        let bytes: UnsafeRawBufferPointer
-        var position: Int
+private typealias Reader = ByteCursor<UnsafeRawBufferPointer, DeltaCodecError>
 
-        var remaining: Int { bytes.count - position }
-
-        mutating func slice(_ count: Int) throws(DeltaCodecError) -> UnsafeRawBufferPointer {
-            guard count <= remaining else {
-                throw DeltaCodecError("it ends after \(bytes.count) bytes, \(count - remaining) too early")
-            }
-            defer { position += count }
-            return UnsafeRawBufferPointer(rebasing: bytes[position..<position + count])
-        }
-
-        mutating func number<Number: FixedWidthInteger>(_: Number.Type) throws(DeltaCodecError) -> Number {
-            Number(littleEndian: try slice(MemoryLayout<Number>.size).loadUnaligned(as: Number.self))
-        }
-
-        mutating func text(_ count: Int) throws(DeltaCodecError) -> String {
-            String(decoding: try slice(count), as: UTF8.self)
-        }
-
-        mutating func values(_ count: Int, width: Int, isPacked: Bool) throws(DeltaCodecError) -> ColumnBuffer {
+extension Reader {
+        fileprivate mutating func values(_ count: Int, width: Int, isPacked: Bool) throws(DeltaCodecError) -> ColumnBuffer {
             guard isPacked else { return try buffer(count * width) }
-            let first = try slice(width)
-            let places = try slice(Int(try number(UInt8.self)))
+            let first = try take(width)
+            let places = try take(Int(try byte()))
             guard BytePlanes.counts.contains(count), places.allSatisfy({ $0 < width }) else {
                 throw DeltaCodecError("\(count) values of \(width) bytes are not packed like this")
             }
             return BytePlanes.unpack(
-                first: first, places: places, planes: try slice(places.count * count), count: count)
+                first: first, places: places, planes: try take(places.count * count), count: count)
         }
 
-        mutating func buffer(_ count: Int) throws(DeltaCodecError) -> ColumnBuffer {
-            let source = try slice(count)
+        fileprivate mutating func buffer(_ count: Int) throws(DeltaCodecError) -> ColumnBuffer {
+            let source = try take(count)
             let buffer = ColumnBuffer(capacity: count)
             UnsafeMutableRawBufferPointer(start: buffer.base, count: count).copyMemory(from: source)
             return buffer
         }
     }
-}
 
 /// Bytes that are not a delta.
-package struct DeltaCodecError: Error, Equatable, CustomStringConvertible {
+package struct DeltaCodecError: CursorError, Equatable, CustomStringConvertible {
     package var message: String
 
     package init(_ message: String) {
         self.message = message
+    }
+
+    package static func cut(wanted: Int, remaining: Int) -> DeltaCodecError {
+        DeltaCodecError("it ends \(wanted &- remaining) bytes too early")
     }
 
     package var description: String { "not a delta: \(message)" }

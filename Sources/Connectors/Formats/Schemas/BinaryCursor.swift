@@ -2,7 +2,7 @@ internal import Dataflow
 internal import Reading
 
 /// Why a record becomes a dead letter.
-struct RecordRefusal: Error {
+struct RecordRefusal: CursorError {
     let message: String
     /// Whether only its end is missing.
     var isCut: Bool = false
@@ -24,31 +24,19 @@ struct RecordRefusal: Error {
         refusal.isCut = true
         return refusal
     }
+
+    static func cut(wanted: Int, remaining: Int) -> RecordRefusal { wanted < 0 ? RecordRefusal("it has a length of \(wanted)") : cut }
 }
 
 /// Reads the numbers and bytes that Avro and Protobuf are made of.
-struct BinaryCursor {
-    let bytes: UnsafeRawBufferPointer
-    private(set) var position: Int = 0
+typealias BinaryCursor = ByteCursor<UnsafeRawBufferPointer, RecordRefusal>
 
-    init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
-
-    var rest: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: bytes[position...]) }
-
-    mutating func take(_ count: Int) throws(RecordRefusal) -> UnsafeRawBufferPointer {
-        guard count >= 0 else { throw RecordRefusal("it has a length of \(count)") }
-        guard count <= bytes.count - position else { throw .cut }
-        position += count
-        return UnsafeRawBufferPointer(rebasing: bytes[(position - count)..<position])
-    }
-
+extension BinaryCursor {
     /// Seven bits in each byte, the lowest first.
     mutating func unsigned() throws(RecordRefusal) -> UInt64 {
         var (value, shift): (UInt64, UInt64) = (0, 0)
         while shift < 64 {
-            guard position < bytes.count else { throw .cut }
-            let byte: UInt8 = bytes[position]
-            position += 1
+            let byte: UInt8 = try byte()
             value |= UInt64(byte & 0x7F) &<< shift
             if byte < 0x80 { return value }
             shift += 7

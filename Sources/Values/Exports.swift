@@ -1,0 +1,2 @@
+// Formats of values are read with its cursor.
+@_exported public import Binary
