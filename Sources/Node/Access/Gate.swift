@@ -17,8 +17,16 @@ struct Admission: Sendable {
     /// Microseconds since 1970.
     fileprivate var expires: Int64 = .max
     fileprivate(set) var connection: RoleUse.Share?
+    /// The topics that it was allowed to push to with these rights, and whether also to delete rows.
+    private(set) var pushes: [String: Bool] = [:]
 
     func release() { connection?.release() }
+
+    /// Notes that `client` was allowed a push under `policy`, if this is still its admission.
+    mutating func allow(pushTo topic: String, deletes: Bool, for client: Admission?, under policy: Policy?) {
+        guard client?.proof == proof, rights?.policy === policy else { return }
+        pushes[topic] = deletes || pushes[topic] == true
+    }
 }
 
 extension Admission {

@@ -29,14 +29,6 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         var began: NIODeadline
     }
 
-    /// What a client may do with a topic, as long as the policy is the same.
-    private struct Permission {
-        let policy: Policy
-        let header: String?
-        let topic: String
-        let mayDelete: Bool
-    }
-
     private enum State {
         case passing
         case reading(Request)
@@ -67,8 +59,6 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     private var passed: Int = 0
     private var lastPassed: NIODeadline = .now()
     private var isQuiescing: Bool = false
-    /// Of the last push. Working it out for each one would cost a twentieth of the push.
-    private var permitted: Permission?
 
     init(_ way: Way, _ connection: ClientConnection) { (self.way, self.connection) = (way, connection) }
 
@@ -130,20 +120,10 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         }
     }
 
-    /// Whether the client may also delete rows. nil if it may not write at all, or has not logged in on this connection.
+    /// Whether the client may also delete rows. nil unless the route has let it push to this topic.
     private func permission(_ head: HTTPRequestHead, _ topic: String) -> Bool? {
-        let header: String? = head.headers.first(name: "authorization")
-        guard let admission: Admission = way.gate.known(header, connection.peer(of: head.headers), connection) else {
-            return nil
-        }
-        guard let rights: Rights = admission.rights else { return true }
-        if let last: Permission = permitted, last.policy === rights.policy, last.header == header, last.topic == topic {
-            return last.mayDelete
-        }
-        guard rights.allows(.write(topic: topic, deletes: false)) else { return nil }
-        let mayDelete: Bool = rights.allows(.write(topic: topic, deletes: true))
-        permitted = Permission(policy: rights.policy, header: header, topic: topic, mayDelete: mayDelete)
-        return mayDelete
+        way.gate.known(head.headers.first(name: "authorization"), connection.peer(of: head.headers), connection)
+            .flatMap { $0.rights == nil ? true : $0.pushes[topic] }
     }
 
     /// Takes off a query that has nothing but an origin without escapes.

@@ -63,8 +63,12 @@ struct RecordRoutes {
         // A body may take long to arrive, so the rights may have changed.
         if signed == nil {
             let caller: Caller = Caller(context.client, coordinator)
-            try await caller.require(
-                [.write(topic: topic, deletes: ingest.deletes)], try await caller.rights(), for: "push")
+            let rights: Rights? = try await caller.rights()
+            try await caller.require([.write(topic: topic, deletes: ingest.deletes)], rights, for: "push")
+            // Its next pushes may take the ``PushShortcut``.
+            ClientConnection.current?.admission.with {
+                if !tables.isEmpty { $0?.allow(pushTo: topic, deletes: ingest.deletes, for: context.admission, under: rights?.policy) }
+            }
         }
         let requests: [AppendRequest] = [AppendRequest(count: ingest.records.count, origin: origin)]
         let receipt: AppendReceipt
