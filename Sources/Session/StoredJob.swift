@@ -31,13 +31,16 @@ extension Action.Context {
         var head = JobRecord.Head(number: 0, source: source, begun: act)
         head.note = job.activity
         try await coordinator.store { releases in
-            if let same: JobRecord = releases.jobs.last(where: { $0.feature?.isRunning == true && $0.head.source == source }) {
+            if let same: JobRecord = releases.jobs.last(where: {
+                $0.feature?.isRunning == true && $0.head.source == source
+            }) {
                 throw SessionError(
                     .execution, .objectInUse, "release \(same.head.number) (\(source)) is still running",
                     hint: "SHOW RELEASES says when it is done.")
             }
             head.number = releases.nextNumber
-            return .feature(FeatureRecord(head, kind: Job.kind, state: .running(progress: try job.json(), isCancelled: false)))
+            return .feature(
+                FeatureRecord(head, kind: Job.kind, state: .running(progress: try job.json(), isCancelled: false)))
         }
         let watch: Task<Void, Never>? = connection?.tellProgress { [coordinator, head] in
             await coordinator.currentCatalog().releases.job(head.number)?.head.note
@@ -54,13 +57,15 @@ extension Action.Context {
             if await news.next() { continue }
             guard !sessions.stop.hasBegun else {
                 throw SessionError(
-                    .execution, .transactionResolutionUnknown, "this node stops, and release \(number) goes on by itself",
+                    .execution, .transactionResolutionUnknown,
+                    "this node stops, and release \(number) goes on by itself",
                     hint: "Do not run the statement again. SHOW RELEASES says when it is done.")
             }
             // A task of its own, because this one is cancelled. The job decides whether it is too late.
             return try await Task {
                 try await coordinator.store { releases in
-                    guard var own: FeatureRecord = releases.job(number)?.feature, case .running(let progress, _) = own.state
+                    guard var own: FeatureRecord = releases.job(number)?.feature,
+                        case .running(let progress, _) = own.state
                     else { return nil }
                     own.state = .running(progress: progress, isCancelled: true)
                     return .feature(own)
@@ -77,7 +82,8 @@ extension Sessions {
             guard case .running(let progress, let isCancelled) = record.state else { return nil }
             // Each new state is a new order, so a cancel interrupts the step.
             return JobOrder(
-                record.kind, of: record.head.source, key: "\(record.head.number) \(isCancelled) \(progress)", takesTurns: true,
+                record.kind, of: record.head.source, key: "\(record.head.number) \(isCancelled) \(progress)",
+                takesTurns: true,
                 Chore { try await self.step(record, progress, isCancelled: isCancelled) })
         }
     }
@@ -85,15 +91,19 @@ extension Sessions {
     private func step(_ record: FeatureRecord, _ progress: String, isCancelled: Bool) async throws -> Wake {
         guard await coordinator.findsRows else { return .on(.catalog, within: .seconds(1)) }
         guard let kind = features.list.flatMap(\.storedJobs).first(where: { $0.kind == record.kind }) else {
-            throw SessionError(.statement, .featureNotSupported, "this node was built without jobs of the kind \"\(record.kind)\"")
+            throw SessionError(
+                .statement, .featureNotSupported, "this node was built without jobs of the kind \"\(record.kind)\"")
         }
         var next: FeatureRecord = record
         do {
-            let rest: (any StoredJob)? = try await kind.read(progress).step(Action.Context(ofNode: self), isCancelled: isCancelled)
+            let rest: (any StoredJob)? = try await kind.read(progress).step(
+                Action.Context(ofNode: self), isCancelled: isCancelled)
             next.state = try rest.map { .running(progress: try $0.json(), isCancelled: isCancelled) } ?? .done
             next.head.note = rest?.activity
             if rest == nil { next.head.finish(at: WallClock.microseconds) }
-        } catch let error as SessionError where !Task.isCancelled && (error.isFinal || isCancelled && error.code == .queryCanceled) {
+        } catch let error as SessionError
+            where !Task.isCancelled && (error.isFinal || isCancelled && error.code == .queryCanceled)
+        {
             next.state = .failed(error.failure)
             next.head.note = error.message
         }

@@ -199,7 +199,8 @@ enum Golden {
             start: Frontier([TopicPartition("t", 1): 2]),
             partitions: ["t": 2], files: ["f": ["f.csv"]], author: a.incarnation)
         var drop = ControlRecord.Change(after: 0, dropping: ["c"], author: a.incarnation)
-        (deploy.wire, drop.wire) = (1, 1)
+        deploy.wire = 1
+        drop.wire = 1
         let description = NodeDescription(
             cluster: Endpoint(host: "127.0.0.1", port: 7_701), http: Endpoint(host: "127.0.0.1", port: 7_070),
             workers: 2, zone: "z", build: "1", wire: WireVersions(lowest: 1, highest: 1))

@@ -62,7 +62,8 @@ import Testing
     private static func key(_ reader: String...) -> Work {
         Work(
             before: [
-                "CREATE TABLE s (id serial, name text)", "INSERT INTO s (name) VALUES ('ada'), ('bob')", "ALTER TABLE s ADD age int",
+                "CREATE TABLE s (id serial, name text)", "INSERT INTO s (name) VALUES ('ada'), ('bob')",
+                "ALTER TABLE s ADD age int",
                 "GRANT SELECT ON s TO PUBLIC", "SELECT setval(pg_get_serial_sequence('s', 'id'), 1000000)",
             ] + reader, statement: "ALTER TABLE s ADD PRIMARY KEY (id)",
             wasTaken: "SELECT FROM dataprism.releases WHERE source LIKE '%PRIMARY KEY'",

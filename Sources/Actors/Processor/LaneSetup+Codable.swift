@@ -23,7 +23,8 @@ extension LaneSetup: Codable {
             if let handover { return .handover(handover) }
             if takesOver == true { return .takeover }
             var replay = Replay(
-                from: baseline.map(Start.snapshot) ?? taps.map { .state($0, donors: donors, rows: rows) } ?? .log(rows: rows),
+                from: baseline.map(Start.snapshot) ?? taps.map { .state($0, donors: donors, rows: rows) }
+                    ?? .log(rows: rows),
                 only: splice.map(Slice.rows) ?? cut.map(Slice.vnodes) ?? .whole)
             replay.copies = copies
             replay.hasCheckpoints = hasCheckpoints == true
@@ -43,7 +44,8 @@ extension LaneSetup: Codable {
 
     package func encode(to encoder: any Encoder) throws {
         try Message(
-            nodes: nodes, sources: sources, spread: spread, rows: rows, suspects: suspects, copies: copies, baseline: baseline,
+            nodes: nodes, sources: sources, spread: spread, rows: rows, suspects: suspects, copies: copies,
+            baseline: baseline,
             inherited: inherited, handover: handover, splice: splice, taps: taps, donors: donors, cut: cut,
             takesOver: kind == .takeover ? true : nil, hasCheckpoints: replay?.hasCheckpoints == true ? true : nil
         ).encode(to: encoder)

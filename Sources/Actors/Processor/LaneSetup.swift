@@ -161,6 +161,10 @@ extension LaneSetup {
 extension LaneSetup.Start {
     /// The same taps, but with these rows in the place of any others, and of a snapshot.
     package func with(rows: SnapshotRows?) -> LaneSetup.Start {
-        if case .state(let taps, let donors, _) = self { .state(taps, donors: donors, rows: rows) } else { .log(rows: rows) }
+        if case .state(let taps, let donors, _) = self {
+            .state(taps, donors: donors, rows: rows)
+        } else {
+            .log(rows: rows)
+        }
     }
 }

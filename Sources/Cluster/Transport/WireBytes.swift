@@ -42,7 +42,8 @@ extension WireReader {
     mutating func node() throws(CallError) -> NodeID {
         let text = try text()
         guard let name = NodeName(text) else {
-            throw CallError(.corrupt, "a handshake's message whose node name is not 1 to \(NodeName.lengthMax) of a-z, 0-9, - _ .")
+            throw CallError(
+                .corrupt, "a handshake's message whose node name is not 1 to \(NodeName.lengthMax) of a-z, 0-9, - _ .")
         }
         return NodeID(name, Incarnation(try little(Int64.self)))
     }

@@ -13,7 +13,9 @@ struct WireCursor {
 
     var remaining: Int { cursor.remaining }
 
-    init(_ start: UnsafePointer<UInt8>, count: Int) { cursor = Cursor(UnsafeRawBufferPointer(start: start, count: max(count, 0))) }
+    init(_ start: UnsafePointer<UInt8>, count: Int) {
+        cursor = Cursor(UnsafeRawBufferPointer(start: start, count: max(count, 0)))
+    }
 
     init(_ bytes: UnsafeBufferPointer<UInt8>) {
         self.init(bytes.baseAddress ?? ("" as StaticString).utf8Start, count: bytes.count)

@@ -109,7 +109,9 @@ package enum ControlCodec {
     }
 
     /// nil if it has something that is not known.
-    private static func earlier<Body: EarlierChange>(_: Body.Type, _ header: Header, _ bytes: [UInt8]) throws -> ControlEntry? {
+    private static func earlier<Body: EarlierChange>(_: Body.Type, _ header: Header, _ bytes: [UInt8]) throws
+        -> ControlEntry?
+    {
         let envelope = try decoder.decode(Envelope<Body>.self, from: Data(bytes))
         guard JSONKeys(bytes).isCovered(by: JSONKeys(try encode(envelope))) else { return nil }
         var change: ControlRecord.Change = envelope.body.change

@@ -70,7 +70,8 @@ struct BackfillPlanner {
         let own: Set<RelationID> = change.tables
         // Shared operators may have rows even before the first record, such as a count of nothing.
         guard inputs.shared.isEmpty, !wereRead(inputs.tables.union(own)) else { return backfillFromLog(new, inputs) }
-        var setup = LaneSetup(nodes: new, sources: [], .live(inherited: change.departed?.lane.map { [change.ids[0]: $0] }))
+        var setup = LaneSetup(
+            nodes: new, sources: [], .live(inherited: change.departed?.lane.map { [change.ids[0]: $0] }))
         for topic in fold.orderedTopics where fold.isRead(topic) {
             let isNew: Bool = !lane.sources.read.contains(topic.frontierName)
             // A table that is being backfilled brings its own feed. With a second one, its records would count twice.
@@ -176,7 +177,8 @@ struct BackfillPlanner {
             copiesErrors: donors != nil && !find(repeatsErrors: true).lost.isEmpty,
             holdsWatermarks: fromViews || new.contains { if case .watermark = $0.kind { true } else { false } })
         return backfill(
-            new, behind: catalog.nodes(ownedBy: supply.tables) + standIns + supply.copies, from: .state(supply.taps, donors: donors),
+            new, behind: catalog.nodes(ownedBy: supply.tables) + standIns + supply.copies,
+            from: .state(supply.taps, donors: donors),
             shared: inputs.shared.union(views), taps: taps)
     }
 

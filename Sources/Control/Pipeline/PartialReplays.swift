@@ -28,7 +28,9 @@ package struct PartialReplays: Sendable {
     package static func version(of record: ReplayRecord) -> Int64 { .min + Int64(record.head.number) }
 
     private static func isDiscarded(_ version: Int64, _ fold: ControlState) -> Bool {
-        fold.catalog.releases.jobs.compactMap(\.replay).contains { $0.state == .discarded && Self.version(of: $0) == version }
+        fold.catalog.releases.jobs.compactMap(\.replay).contains {
+            $0.state == .discarded && Self.version(of: $0) == version
+        }
     }
 
     /// A lane has done a step. A replay ends if its record has ended.

@@ -40,6 +40,7 @@ extension Coordinator {
 
     /// Tells of a replay that no client waits for.
     package func noteFailure(of replay: ReplayRecord, _ message: String) {
-        context.logger.warning("a replay has failed", metadata: ["replay": "\(replay.head.source)", "error": "\(message)"])
+        context.logger.warning(
+            "a replay has failed", metadata: ["replay": "\(replay.head.source)", "error": "\(message)"])
     }
 }

@@ -21,7 +21,8 @@ struct AlterTable: RowCheckingStatement {
             let topic: String = await context.services.catalog().0[named: table.name]?.schema?.topic ?? job.copy.topic
             return StatementResult(
                 .session("ALTER TABLE"),
-                notice: "the rows of \"\(table.name)\" were copied to the new topic \"\(topic)\"; pushes must go there now")
+                notice:
+                    "the rows of \"\(table.name)\" were copied to the new topic \"\(topic)\"; pushes must go there now")
         }
     }
 }

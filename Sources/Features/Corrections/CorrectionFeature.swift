@@ -51,7 +51,8 @@ package struct CorrectionFeature: AmendingFeature {
     }
 }
 
-typealias CorrectionServices = any AccessService & AppendService & CatalogService & ErasureService & ReplayService & RowService
+typealias CorrectionServices = any AccessService & AppendService & CatalogService & ErasureService & ReplayService
+    & RowService
     & SnapshotService & StatusService
 
 extension Sessions {

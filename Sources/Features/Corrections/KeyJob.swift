@@ -23,7 +23,11 @@ struct KeyJob: StoredJob {
     var stage: Stage = .copying(spoilt: [])
 
     var activity: String {
-        if case .copying = stage { "the rows of \"\(table.name)\" are being copied" } else { "\"\(table.name)\" is getting its copy" }
+        if case .copying = stage {
+            "the rows of \"\(table.name)\" are being copied"
+        } else {
+            "\"\(table.name)\" is getting its copy"
+        }
     }
 
     func step(_ context: Action.Context, isCancelled: Bool) async throws(SessionError) -> KeyJob? {
@@ -37,8 +41,9 @@ struct KeyJob: StoredJob {
                 guard !isCancelled else { throw SessionError.cancelled }
                 return try await copyRows(after: spoilt, session, context)
             case .exchanging(let token, let numbers):
-                let end: Frontier = Frontier(token: token) ?? Frontier()
-                guard let keyed: Relation = try await exchange(end, numbers, isCancelled: isCancelled, session, context) else {
+                let end = Frontier(token: token) ?? Frontier()
+                guard let keyed: Relation = try await exchange(end, numbers, isCancelled: isCancelled, session, context)
+                else {
                     return self
                 }
                 try await set(numbers, of: keyed, session)
@@ -61,14 +66,18 @@ struct KeyJob: StoredJob {
     }
 
     private func refusal(_ cause: String) -> SessionError {
-        SessionError(.execution, .serializationFailure, "\(cause) while it got its key", hint: "Stop its writers, and try again.")
+        SessionError(
+            .execution, .serializationFailure, "\(cause) while it got its key", hint: "Stop its writers, and try again."
+        )
     }
 
     private var lateRows: SessionError { refusal("rows were added to \"\(table.name)\"") }
 
     // MARK: Copying
 
-    private func copyRows(after spoilt: [String], _ session: SQLSession, _ context: Action.Context) async throws -> KeyJob {
+    private func copyRows(after spoilt: [String], _ session: SQLSession, _ context: Action.Context) async throws
+        -> KeyJob
+    {
         let catalog: Catalog = await context.services.catalog().0
         let old: Relation = try serving(in: catalog)
         var next: KeyJob = self
@@ -81,7 +90,8 @@ struct KeyJob: StoredJob {
         try await session.execute(try copy.create(old, catalog))
         try await noteOrigin(context.services)
         let own: String = SQLText.typed(old)
-        let written: [StatementResult] = try await session.execute("INSERT INTO \(copy.name) OVERRIDING SYSTEM VALUE SELECT * FROM \(own)")
+        let written: [StatementResult] = try await session.execute(
+            "INSERT INTO \(copy.name) OVERRIDING SYSTEM VALUE SELECT * FROM \(own)")
         guard case .inserted(let count)? = written.first?.effect else { preconditionFailure("an INSERT inserts") }
         let end: Frontier = try await context.services.end(of: table)
         try await context.services.catchUp(beforeAmending: table)
@@ -139,7 +149,8 @@ struct KeyJob: StoredJob {
             // No former version would keep them.
             guard end.covers(try await context.services.end(of: table)) else { throw lateRows }
             let owner: String = SQLText.identifier(old.owner ?? Access.admin)
-            try await session.execute("BEGIN; \(statements); ALTER TABLE \(SQLText.typed(old)) OWNER TO \(owner); COMMIT")
+            try await session.execute(
+                "BEGIN; \(statements); ALTER TABLE \(SQLText.typed(old)) OWNER TO \(owner); COMMIT")
         } else {
             try await session.execute("DROP TABLE IF EXISTS \(copy.name)")
             _ = try await context.rebuild(try copy.release(old, catalog))
@@ -156,14 +167,17 @@ struct KeyJob: StoredJob {
         guard let schema: TableSchema = keyed.schema else { return }
         for (place, stored) in numbers {
             let own: Int64? = try await Self.nextNumber(of: place, in: schema, session)
-            let all: [Int64] = [stored, own, try await Self.nextNumber(of: place, in: table, session)].compactMap(\.self)
+            let all: [Int64] = [stored, own, try await Self.nextNumber(of: place, in: table, session)].compactMap(
+                \.self)
             let next: Int64? = table.columns[place].identity?.step ?? 1 > 0 ? all.max() : all.min()
             if let next, next != own { try await session.setNumber(of: place, in: keyed, to: next, isUsed: false) }
         }
     }
 
     /// Rows may have come while the views were built. The former version still has them.
-    private func copyLateRows(behind copied: Frontier, into keyed: Relation, _ session: SQLSession, _ services: CorrectionServices)
+    private func copyLateRows(
+        behind copied: Frontier, into keyed: Relation, _ session: SQLSession, _ services: CorrectionServices
+    )
         async throws
     {
         let last: Frontier = try await services.end(of: table)

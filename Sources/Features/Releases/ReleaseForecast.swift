@@ -71,7 +71,8 @@ extension Releaser {
             }.map(\.name)
         }
         for other in catalog.rivals(of: plan.release) where other.state == .staged {
-            forecast.notes.append(Self.busy(with: .release(other)).message + ". The first of both that switches ends the other")
+            forecast.notes.append(
+                Self.busy(with: .release(other)).message + ". The first of both that switches ends the other")
         }
         var meter: BuildMeter? = measuring ? await BuildMeter(plan, catalog, services) : nil
         if measuring { forecast.notes += await callNotes(of: plan) }

@@ -124,9 +124,11 @@ extension Releaser {
                 : own
         }
         guard let release: Release = try await meant(among: all, where: fits) else {
-            let named: JobRecord? = number.map(catalog.releases.job) ?? (project == nil ? catalog.releases.jobs.last : nil)
-            guard let job: JobRecord = all.last(where: { $0.keep > 0 }).map(JobRecord.release) ?? named
-                ?? all.last.map(JobRecord.release),
+            let named: JobRecord? =
+                number.map(catalog.releases.job) ?? (project == nil ? catalog.releases.jobs.last : nil)
+            guard
+                let job: JobRecord = all.last(where: { $0.keep > 0 }).map(JobRecord.release) ?? named
+                    ?? all.last.map(JobRecord.release),
                 try await list().contains(where: { $0.number == job.head.number })
             else {
                 throw Self.refusal(lack)
@@ -134,8 +136,10 @@ extension Releaser {
             guard let last: Release = job.release else {
                 let number: Int = job.head.number
                 throw job.isRunning
-                    ? Self.refusal("\(lack): release \(number) is a partial replay", hint: "DISCARD RELEASE \(number) stops it.")
-                    : Self.refusal("\(lack): release \(number) (\(job.head.source)) is \(job.state), and has no other version")
+                    ? Self.refusal(
+                        "\(lack): release \(number) is a partial replay", hint: "DISCARD RELEASE \(number) stops it.")
+                    : Self.refusal(
+                        "\(lack): release \(number) (\(job.head.source)) is \(job.state), and has no other version")
             }
             let gone: Bool = !last.isKept && last.state != .discarded
             throw Self.refusal(

@@ -131,7 +131,9 @@ extension Releaser {
     /// Waits until a job that goes on by itself is over. One that waits for a copy may take hours, so that is refused.
     package func awaitEnd(of running: JobRecord) async throws(SessionError) {
         let news: News = services.news(of: .catalog)
-        while case let catalog = await platform.catalog().0, catalog.releases.job(running.head.number)?.isRunning == true {
+        while case let catalog = await platform.catalog().0,
+            catalog.releases.job(running.head.number)?.isRunning == true
+        {
             if let release: Release = running.release, await awaitedCopy(of: release, catalog) != nil {
                 throw Self.busy(with: running)
             }

@@ -23,7 +23,8 @@ package protocol Workflow: Job {
 extension Workflow {
     package mutating func step() async throws -> Wake {
         let (catalog, version) = await sessions.services.catalog()
-        guard let record: Record = catalog.releases.job(number).flatMap(Self.record), await sessions.services.findsRows else {
+        guard let record: Record = catalog.releases.job(number).flatMap(Self.record), await sessions.services.findsRows
+        else {
             return .on(.catalog, within: .seconds(1))
         }
         return try await advance(record, catalog, version)

@@ -11,7 +11,7 @@ extension BinaryFormat {
     package static func read(
         _ bytes: UnsafeRawBufferPointer, as wire: WireType, _ take: (UnsafeRawBufferPointer) -> Void
     ) throws(RowFailure) {
-        var reader: Reader = Reader(bytes)
+        var reader = Reader(bytes)
         func give<Value: FixedWidthValue>(_ value: Value) throws(RowFailure) {
             guard reader.remaining == 0 else { throw malformed }
             withUnsafeBytes(of: value, take)
@@ -43,7 +43,8 @@ extension BinaryFormat {
             }
             try give(time)
         case .interval:
-            let (time, days): (Int64, Int32) = (try reader.big(Int64.self), try reader.big(Int32.self))
+            let time: Int64 = try reader.big()
+            let days: Int32 = try reader.big()
             try give(Interval(months: try reader.big(Int32.self), days: days, microseconds: time))
         case .numeric: try numeric(&reader, take)
         case .bytea: take(bytes)
@@ -81,11 +82,12 @@ extension BinaryFormat {
         func invalid(_ part: String) -> RowFailure {
             RowFailure(.invalidBinaryRepresentation, "invalid \(part) in external \"numeric\" value")
         }
-        let (count, weight): (Int, Int) = (Int(try reader.big(UInt16.self)), Int(try reader.big(Int16.self)))
-        guard let sign: NumericSign = NumericSign(rawValue: try reader.big(UInt16.self)) else {
+        let count = Int(try reader.big(UInt16.self))
+        let weight = Int(try reader.big(Int16.self))
+        guard let sign = NumericSign(rawValue: try reader.big(UInt16.self)) else {
             throw invalid("sign")
         }
-        let scale: Int = Int(try reader.big(UInt16.self))
+        let scale = Int(try reader.big(UInt16.self))
         guard scale <= 0x3FFF else { throw invalid("scale") }
         let digits: UnsafeRawBufferPointer = try reader.take(count * 2)
         guard reader.remaining == 0 else { throw malformed }
@@ -153,7 +155,7 @@ extension BinaryFormat {
     private static func array(_ reader: inout Reader, _ wire: WireType, _ element: DataType) throws(RowFailure)
         -> [UInt8]
     {
-        let dimensions: Int = Int(try reader.big(Int32.self))
+        let dimensions = Int(try reader.big(Int32.self))
         guard dimensions >= 0 else {
             throw RowFailure(.invalidBinaryRepresentation, "invalid number of dimensions: \(dimensions)")
         }
@@ -170,7 +172,7 @@ extension BinaryFormat {
         var writer: ArrayBytes.Writer = ArrayBytes.Writer(element: element)
         var (count, size): (Int, Int) = (dimensions == 0 ? 0 : 1, 0)
         for _ in 0..<dimensions {
-            let length: Int = Int(try reader.big(Int32.self))
+            let length = Int(try reader.big(Int32.self))
             count *= length
             guard length >= 0, count <= ArrayBytes.countMax else { throw tooLarge }
             writer.shape.append(try ArrayBytes.indices(from: Int(try reader.big(Int32.self)), count: length))

@@ -38,9 +38,9 @@ extension Lowering {
                 }
             }
         }
-            let limits: (left: Expiry?, right: Expiry?) = IntervalJoin.expiries(join.condition, left, right)
-            spec.leftExpiry = spec.leftExpiry ?? limits.left
-            spec.rightExpiry = spec.rightExpiry ?? limits.right
+        let limits: (left: Expiry?, right: Expiry?) = IntervalJoin.expiries(join.condition, left, right)
+        spec.leftExpiry = spec.leftExpiry ?? limits.left
+        spec.rightExpiry = spec.rightExpiry ?? limits.right
         let isWide = join.kind.isWide
         let types = isWide ? left.types + right.types : left.types
         let id = node(

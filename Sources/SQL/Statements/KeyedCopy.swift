@@ -20,7 +20,9 @@ package struct KeyedCopy: Codable, Sendable {
 
     /// Puts the copy in the table's place. nil if others depend on the table.
     package func exchange(_ table: Relation, _ catalog: Catalog) -> String? {
-        guard catalog.state.readers(of: table.id).isEmpty, catalog.relations(with: .refers(table.id)).isEmpty else { return nil }
+        guard catalog.state.readers(of: table.id).isEmpty, catalog.relations(with: .refers(table.id)).isEmpty else {
+            return nil
+        }
         let renaming: [String] = [
             "DROP TABLE \(SQLText.typed(table))", "ALTER TABLE \(name) RENAME TO \(SQLText.typed(table.localName))",
         ]

@@ -208,24 +208,24 @@ package enum DeltaCodec {
 private typealias Reader = ByteCursor<UnsafeRawBufferPointer, DeltaCodecError>
 
 extension Reader {
-        fileprivate mutating func values(_ count: Int, width: Int, isPacked: Bool) throws(DeltaCodecError) -> ColumnBuffer {
-            guard isPacked else { return try buffer(count * width) }
-            let first = try take(width)
-            let places = try take(Int(try byte()))
-            guard BytePlanes.counts.contains(count), places.allSatisfy({ $0 < width }) else {
-                throw DeltaCodecError("\(count) values of \(width) bytes are not packed like this")
-            }
-            return BytePlanes.unpack(
-                first: first, places: places, planes: try take(places.count * count), count: count)
+    fileprivate mutating func values(_ count: Int, width: Int, isPacked: Bool) throws(DeltaCodecError) -> ColumnBuffer {
+        guard isPacked else { return try buffer(count * width) }
+        let first = try take(width)
+        let places = try take(Int(try byte()))
+        guard BytePlanes.counts.contains(count), places.allSatisfy({ $0 < width }) else {
+            throw DeltaCodecError("\(count) values of \(width) bytes are not packed like this")
         }
-
-        fileprivate mutating func buffer(_ count: Int) throws(DeltaCodecError) -> ColumnBuffer {
-            let source = try take(count)
-            let buffer = ColumnBuffer(capacity: count)
-            UnsafeMutableRawBufferPointer(start: buffer.base, count: count).copyMemory(from: source)
-            return buffer
-        }
+        return BytePlanes.unpack(
+            first: first, places: places, planes: try take(places.count * count), count: count)
     }
+
+    fileprivate mutating func buffer(_ count: Int) throws(DeltaCodecError) -> ColumnBuffer {
+        let source = try take(count)
+        let buffer = ColumnBuffer(capacity: count)
+        UnsafeMutableRawBufferPointer(start: buffer.base, count: count).copyMemory(from: source)
+        return buffer
+    }
+}
 
 /// Bytes that are not a delta.
 package struct DeltaCodecError: CursorError, Equatable, CustomStringConvertible {

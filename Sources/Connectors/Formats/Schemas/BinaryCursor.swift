@@ -25,7 +25,9 @@ struct RecordRefusal: CursorError {
         return refusal
     }
 
-    static func cut(wanted: Int, remaining: Int) -> RecordRefusal { wanted < 0 ? RecordRefusal("it has a length of \(wanted)") : cut }
+    static func cut(wanted: Int, remaining: Int) -> RecordRefusal {
+        wanted < 0 ? RecordRefusal("it has a length of \(wanted)") : cut
+    }
 }
 
 /// Reads the numbers and bytes that Avro and Protobuf are made of.

@@ -20,7 +20,10 @@ struct Eraser: Sendable {
     /// How long it waits for sinks to write the deletions.
     private static let waitLimit: Duration = .seconds(15)
 
-    init(_ head: JobRecord.Head, _ erasure: ErasureRecord.Work, _ catalog: Catalog, _ version: Int64, _ sessions: Sessions) {
+    init(
+        _ head: JobRecord.Head, _ erasure: ErasureRecord.Work, _ catalog: Catalog, _ version: Int64,
+        _ sessions: Sessions
+    ) {
         self.head = head
         self.erasure = erasure
         self.catalog = catalog
@@ -33,14 +36,14 @@ struct Eraser: Sendable {
         case .deleteRows: try await find(&attempt)
         case .rebuild(let records):
             guard let table else { return }
-            let amendment: Amendment = Amendment(.erase, void: records, user: head.begun.user)
+            let amendment = Amendment(.erase, void: records, user: head.begun.user)
             _ = try await context.amend(
                 [try await context.numbered(amendment, of: table)], acceptsLoss: erasure.acceptsLoss)
         case .makeWay(let operations): try await context.releaser.drop(operations, after: version)
         case .amend(let kind, let records):
             guard let table else { return }
             try await services.checkErasable(table, rebuilds: false)
-            let amendment: Amendment = Amendment(kind, void: records, user: head.begun.user)
+            let amendment = Amendment(kind, void: records, user: head.begun.user)
             try await services.change(
                 [.dismiss(table.id, try await context.numbered(amendment, of: table).changed)], after: version)
         case .replaceSnapshots: try await replaceSnapshots(&attempt)

@@ -52,7 +52,8 @@ extension Sessions {
             if erasing == nil, case let records = try await unused(own, texts, catalog), !records.isEmpty {
                 var work = ErasureRecord.Work(topic: own.schema.topic, acceptsLoss: false)
                 work.records = records
-                erasing = try await services.begin(work, of: table, by: Release.Act(user: user, time: WallClock.microseconds))
+                erasing = try await services.begin(
+                    work, of: table, by: Release.Act(user: user, time: WallClock.microseconds))
             }
             guard let erasing, let note: String = try await Erasure.wait(for: erasing, services) else { continue }
             reasons.append("answers of \"\(table.name)\": \(note)")

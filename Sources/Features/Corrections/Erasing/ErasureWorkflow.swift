@@ -51,7 +51,8 @@ struct ErasureWorkflow: Workflow {
                     && other.ids.contains { catalog.standsBy($0) && catalog[$0]?.schema?.topic == topic }
         }
         let way: [CatalogOperation] = catalog.giving(
-            wayTo: "release \(record.head.number) (\(record.head.source))", others.filter(\.isKept), keeps: table != nil)
+            wayTo: "release \(record.head.number) (\(record.head.source))", others.filter(\.isKept), keeps: table != nil
+        )
         guard way.isEmpty else { return .makeWay(way) }
         // Tombstones must count until the snapshots are replaced.
         let counting: OffsetSet = table?.schema.map { all.subtracting(tombstones).subtracting($0.void) } ?? OffsetSet()
@@ -70,13 +71,15 @@ struct ErasureWorkflow: Workflow {
     /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
     private static let patience: Int64 = 14_000_000
 
-    mutating func advance(_ record: ErasureRecord, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+    mutating func advance(_ record: ErasureRecord, _ catalog: Catalog, _ version: Int64) async throws(SessionError)
+        -> Wake
+    {
         guard let work: ErasureRecord.Work = record.work,
             let step: Step = Self.step(of: record, in: catalog, attempt)
         else { return .on(.catalog) }
         var next: ErasureRecord = record
         do {
-            let eraser: Eraser = Eraser(record.head, work, catalog, version, sessions)
+            let eraser = Eraser(record.head, work, catalog, version, sessions)
             try await eraser.take(step, &attempt)
             guard step == .overwrite else { return .now }
             next.head.note = attempt.reasons.isEmpty ? nil : attempt.reasons.joined(separator: "; ")

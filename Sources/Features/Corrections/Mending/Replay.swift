@@ -83,8 +83,11 @@ struct Replay: OwnStatement {
     {
         let record = ReplayRecord(
             JobRecord.Head(
-                number: catalog.releases.nextNumber, source: "REPLAY \(view.name)", begun: try await context.releaser.act()),
-            views: views.compactMap { catalog[$0] }.map { Release.Version($0, kind: "MATERIALIZED VIEW", statement: "") })
+                number: catalog.releases.nextNumber, source: "REPLAY \(view.name)",
+                begun: try await context.releaser.act()),
+            views: views.compactMap { catalog[$0] }.map {
+                Release.Version($0, kind: "MATERIALIZED VIEW", statement: "")
+            })
         let job: JobRecord = .replay(record)
         for other in catalog.releases.jobs
         where (other.isRunning || other.release?.isOpen == true) && job.overlaps(other, catalog) {
@@ -137,12 +140,16 @@ extension Action.Context {
     func replay(_ splice: Splice, of record: ReplayRecord, _ catalog: Catalog, after version: Int64) async throws
         -> SpliceReport
     {
-        guard catalog.releases.job(record.head.number)?.replay?.state == .replaying else { throw PartialReplays.discarded }
+        guard catalog.releases.job(record.head.number)?.replay?.state == .replaying else {
+            throw PartialReplays.discarded
+        }
         return try await services.replay(splice, after: version)
     }
 
     /// Runs the replay of a slice, and ends its record. Returns also what the client should know.
-    func end(_ given: ReplayRecord, after replay: () async throws -> SpliceReport) async throws -> (SpliceReport, [String]) {
+    func end(_ given: ReplayRecord, after replay: () async throws -> SpliceReport) async throws -> (
+        SpliceReport, [String]
+    ) {
         var record: ReplayRecord = given
         let report: SpliceReport
         // If the record is not ended here, the driver's job takes the steps again.

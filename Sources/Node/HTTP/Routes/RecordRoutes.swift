@@ -67,7 +67,9 @@ struct RecordRoutes {
             try await caller.require([.write(topic: topic, deletes: ingest.deletes)], rights, for: "push")
             // Its next pushes may take the ``PushShortcut``.
             ClientConnection.current?.admission.with {
-                if !tables.isEmpty { $0?.allow(pushTo: topic, deletes: ingest.deletes, for: context.admission, under: rights?.policy) }
+                if !tables.isEmpty {
+                    $0?.allow(pushTo: topic, deletes: ingest.deletes, for: context.admission, under: rights?.policy)
+                }
             }
         }
         let requests: [AppendRequest] = [AppendRequest(count: ingest.records.count, origin: origin)]

@@ -14,7 +14,7 @@ struct StoredPlan {
     /// nil unless both versions mean the same. They do if today's planner gives them the same operators.
     init?(of old: Relation, for create: CreateViewSyntax, _ query: BoundQuery, _ catalog: Catalog) {
         guard old.kind == .materializedView, let state: CatalogState = catalog.beforeRelease else { return nil }
-        var (before, after): (Catalog, Catalog) = (catalog, catalog)
+        var before: Catalog = catalog
         before.state = state
         before.refusal = nil
         before.restriction = nil
@@ -23,8 +23,11 @@ struct StoredPlan {
             let binder = QueryBinder(catalog: before, mode: .maintained)
             binder.seesAllRows = stored.seesAllRows
             let rows: Plan = try binder.inlined(old, at: -1).plan
-            let new: Lowering = try Self.plan(.shared(query.visiblePlan, isFence: false), create, &after, from: catalog.nextOperator)
-            let former: Lowering = try old.style.apply { () throws(Failure) in try Self.plan(rows, stored, &before, from: new.nextID) }
+            let new: Lowering = try Self.plan(
+                .shared(query.visiblePlan, isFence: false), create, catalog, from: catalog.nextOperator)
+            let former: Lowering = try old.style.apply { () throws(Failure) in
+                try Self.plan(rows, stored, before, from: new.nextID)
+            }
             guard let own: OperatorID = new.root, let other: OperatorID = former.root,
                 let twins = ViewTwins(own, other, added: new.nodes + former.nodes, catalog)
             else { return nil }
@@ -38,9 +41,11 @@ struct StoredPlan {
     }
 
     /// Neither statistics nor other views have a say.
-    private static func plan(_ rows: Plan, _ create: CreateViewSyntax, _ catalog: inout Catalog, from first: Int) throws(Failure)
+    private static func plan(_ rows: Plan, _ create: CreateViewSyntax, _ given: Catalog, from first: Int)
+        throws(Failure)
         -> Lowering
     {
+        var catalog: Catalog = given
         catalog.sharing = .nothing
         catalog.statistics = nil
         var options = try ViewOptions(create)
@@ -49,7 +54,8 @@ struct StoredPlan {
         lowering.closesWindows = options.closesWindows
         lowering.recursionLimit = options.recursionLimit
         let plan: Plan = try Planning(.maintained, catalog).optimise(ArrivalOrder(mode: .maintained).apply(rows))
-        let result: Lowered = try options.windows(of: try lowering.lower(try options.knownRows(of: plan, lowering)), lowering)
+        let result: Lowered = try options.windows(
+            of: try lowering.lower(try options.knownRows(of: plan, lowering)), lowering)
         lowering.finish(lowering.node(.view(OperatorKind.View(id: "", key: [])), [result.id], result.types, ""))
         return lowering
     }
@@ -62,13 +68,17 @@ struct StoredPlan {
         guard let root: OperatorID = old.node.flatMap({ copy($0, lowering, &copies) })?.id else { return nil }
         lowering.finish(root)
         let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog.state).lost
-        guard lost.isEmpty else { return lost.isSubset(of: unshared) ? nil : carried(to: planned, unshared: unshared.union(lost)) }
+        guard lost.isEmpty else {
+            return lost.isSubset(of: unshared) ? nil : carried(to: planned, unshared: unshared.union(lost))
+        }
         new.graph = Graph(nodes: lowering.nodes)
         new.relation.node = root
         // What is known of the rows goes with the operators.
         new.relation.key = old.key
         new.relation.isAppendOnly = old.isAppendOnly
-        new.relation.eventTimes = old.eventTimes.map { EventTimeColumn(column: $0.column, offset: $0.offset, sources: heirs($0.sources)) }
+        new.relation.eventTimes = old.eventTimes.map {
+            EventTimeColumn(column: $0.column, offset: $0.offset, sources: heirs($0.sources))
+        }
         new.relation.joinOrders = old.joinOrders
         new.relation.onlyCalls = old.onlyCalls
         for place in old.columns.indices { new.relation.columns[place].isNullable = old.columns[place].isNullable }
@@ -97,7 +107,9 @@ struct StoredPlan {
             guard let own: Copy = copy(input, lowering, &copies) else { return nil }
             inputs.append(own)
         }
-        var (kind, types, columns) = (node.kind.mappingRelations(heirs, view: lowering.owner), node.types, same)
+        var kind: OperatorKind = node.kind.mappingRelations(heirs, view: lowering.owner)
+        var types: [DataType] = node.types
+        var columns: [Int?] = same
         switch kind {
         case .filter, .project:
             let places: [Int?] = inputs[0].columns
