@@ -176,10 +176,10 @@ package struct Rights: Sendable {
         return frontier.part(of: topics)
     }
 
-    /// The limits that hold for it, with the role that each belongs to.
+    /// The limits that hold for it, with the role that each belongs to. `SET ROLE` leaves those of the user itself.
     package func limits(_ limit: RoleLimit) -> [(role: String, most: Int)] {
         if mayDoAll { return [] }
-        return roles.union(login.roles).compactMap { name in policy.access[role: name]?.limits[limit].map { (name, $0) }
+        return roles.union([login.user]).compactMap { name in policy.access[role: name]?.limits[limit].map { (name, $0) }
         }
     }
 
