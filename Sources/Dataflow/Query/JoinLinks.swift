@@ -92,6 +92,12 @@ package struct JoinLinks: Sendable {
         return narrowed
     }
 
+    /// The relations that say which values a column of this one must have.
+    func sources(of column: Int, _ fragment: QueryFragment, of id: RelationID) -> [RelationID] {
+        links.filter { $0.target.relation == id && fragment.source(of: $0.target.column) == column }
+            .map(\.source.relation)
+    }
+
     /// Which of the relations to read next: one that is narrowed, or else the one that seems to give the fewest rows.
     package func next(
         among ids: [RelationID], _ fragments: [RelationID: QueryFragment], read: [RelationID: [Delta]]

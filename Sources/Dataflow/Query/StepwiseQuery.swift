@@ -41,9 +41,22 @@ package struct StepwiseQuery: Sendable {
         var leader: (relation: RelationID, order: [SortKey])? {
             guard let own = links.leader, fragments.count > 1, let fragment: QueryFragment = fragments[own.relation],
                 fragment.top == nil, !fragment.hasGroups, rest.limit ?? .max < QueryFragment.topMax - rest.offset,
-                !fragments.keys.contains(where: { $0 != own.relation && isLookedUp($0) })
+                guide != nil || !fragments.keys.contains(where: { $0 != own.relation && isLookedUp($0) })
             else { return nil }
             return own
+        }
+
+        /// The scan to read before the leader, because only with its values an index gives the order. A policy's list
+        /// of tenants is one.
+        var guide: RelationID? {
+            guard let (id, order) = links.leader, let fragment: QueryFragment = fragments[id],
+                let column: Int = fragment.sources(of: order).first?.column
+            else { return nil }
+            if case .index(let scan) = RowAccess(fragment.first(1, by: order), key: []).path, scan.ordering > 0 {
+                return nil
+            }
+            return (fragment.indexes ?? []).filter { $0.count > 1 && $0[1].column == column }
+                .flatMap { links.sources(of: $0[0].column, fragment, of: id) }.first { fragments[$0] != nil }
         }
     }
 
@@ -102,13 +115,19 @@ package struct StepwiseQuery: Sendable {
             guard let rows: [Delta] = await rows(of: recursion, known, fetch) else { return nil }
             known[recursion.name] = rows
         }
-        guard let (id, order) = main.leader, let limit: Int = query.limit, let relation: Relation = main.relations[id]
+        guard let (id, order) = main.leader, let limit: Int = query.limit, let relation: Relation = main.relations[id],
+            var fragment: QueryFragment = main.fragments[id]
         else {
             return await read(main, known, fetch)
         }
+        if let guide = main.guide, let source = main.relations[guide], let own = main.fragments[guide] {
+            guard let rows: [Delta] = await fetch(source.id, own) else { return nil }
+            known[guide] = rows
+            fragment = main.links.narrowed(fragment, of: id, by: known) ?? fragment
+        }
         var count: Int = limit + query.offset + 1
-        while count <= QueryFragment.topMax, let fragment: QueryFragment = main.fragments[id]?.first(count, by: order) {
-            guard let first: [Delta] = await fetch(relation.id, fragment) else { return nil }
+        while count <= QueryFragment.topMax {
+            guard let first: [Delta] = await fetch(relation.id, fragment.first(count, by: order)) else { return nil }
             let isAll: Bool = first.reduce(0) { $0 + $1.count } < count
             known[id] = isAll ? first : Self.rows(first, before: count - 1, by: order)
             guard let rows: [RelationID: [Delta]] = await read(main, known, fetch) else { return nil }

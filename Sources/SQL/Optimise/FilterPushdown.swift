@@ -22,14 +22,9 @@ enum FilterPushdown {
         case .join(let left, let right, let join): return try JoinPushdown.push(conditions, left, right, join)
         case .asOf(let left, let right, let join): return try push(conditions, left, right, join)
         case .repeated(let input): return .repeated(try push(conditions, into: input))
-        case .shared(let input, true) where input.onlySelects:
-            // They cannot fail on a hidden row, and a look-up needs them.
-            let (below, above) = split(conditions) { condition in
-                guard let (first, second, _) = JoinSides.equality(condition) else { return false }
-                return [first, second].allSatisfy {
-                    $0.columnIndex != nil || $0.literalValue != nil || $0.parameterIndex != nil
-                }
-            }
+        case .shared(let input, true):
+            // Keys and indexes need these.
+            let (below, above) = split(conditions) { $0.onlyCompares && $0.columnsUsed.allSatisfy(input.isStored) }
             return .filtered(.shared(try push(below, into: input)), above)
         case .shared(let input, _): return .filtered(.shared(try push([], into: input)), conditions)
         case .aggregate(let input, let groupBy, let calls):
@@ -82,14 +77,32 @@ enum FilterPushdown {
 }
 
 extension Plan {
-    /// Whether it only leaves out rows and columns of one relation.
-    fileprivate var onlySelects: Bool {
+    /// Whether a column is one of a relation. A condition on it then computes nothing, however far down it goes.
+    fileprivate func isStored(_ column: Int) -> Bool {
         switch self {
         case .leaf: true
-        case .filter(let input, _): input.onlySelects
+        case .filter(let input, _), .shared(let input, _): input.isStored(column)
         case .project(let input, let values):
-            values.allSatisfy { $0.columnIndex != nil || $0.literalValue != nil } && input.onlySelects
+            values[column].columnIndex.map(input.isStored) ?? (values[column].literalValue != nil)
+        case .join(let left, _, _), .cross(let left, _, _): column < left.types.count && left.isStored(column)
         default: false
         }
     }
+}
+
+extension Expression {
+    /// Whether it only compares columns and constants. An error would tell something about a hidden row.
+    fileprivate var onlyCompares: Bool {
+        switch self {
+        case .column, .literal: true
+        case .and, .or, .not, .isNull: children.allSatisfy(\.onlyCompares)
+        case .call(let key, let operands, _):
+            parameterIndex != nil
+                || (self != unwidened || Self.safeCalls.contains(key.prefix { $0 != "(" }))
+                    && operands.allSatisfy { $0.onlyCompares }
+        default: false
+        }
+    }
+
+    private static let safeCalls: Set<Substring> = ["=", "<>", "<", "<=", ">", ">=", "= any", "is_distinct"]
 }
