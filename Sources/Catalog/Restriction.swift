@@ -13,8 +13,11 @@ package struct RowCondition: Hashable, Sendable, Codable {
     package var isTrue: Bool { text.lowercased() == "true" }
 }
 
-/// The part of a relation that a client may read, if it may not read all of it.
+/// The part of a relation that a client may use, if it may not use all of it.
 package struct Restriction: Hashable, Sendable {
+    /// The rows of a write that policies judge.
+    package enum Write: Sendable { case inserted, beforeUpdate, afterUpdate, deleted }
+
     /// A row is shown if it meets one of `any`, and each of `all`.
     package struct Rows: Hashable, Sendable {
         package var any: [RowCondition]

@@ -25,6 +25,8 @@ package enum Demand: Hashable, Sendable {
     case change(RelationID, Right)
     /// The same for a statement that gives values only to these columns.
     case changeColumns(RelationID, Right, [String])
+    /// One of these two for a statement that tests its rows against the policies itself.
+    indirect case withinPolicies(Demand)
     /// To grant or revoke this by a grant option.
     case pass(Grant)
     /// To insert, update or delete anything there.
@@ -120,7 +122,7 @@ package struct Rights: Sendable {
 
     /// What its queries may read of a relation. nil if that is nothing.
     package func restriction(on id: RelationID, in catalog: CatalogState) -> Restriction? {
-        var part: Restriction = Restriction(user: user, columns: nil, rows: nil)
+        var part: Restriction = restriction(to: nil)
         if !allows(.readSome(id, column: nil), in: catalog) {
             part.columns = Set(
                 grantable(columnsOf: id, catalog).filter { allows(.readSome(id, column: $0), in: catalog) })
@@ -128,6 +130,26 @@ package struct Rights: Sendable {
         }
         guard let security: RowSecurity = security(of: id, catalog) else { return nil }
         part.rows = security.rows(.select, for: roles)
+        return part
+    }
+
+    /// The rows of a table that policies allow in a write. nil for all.
+    package func restriction(on id: RelationID, for write: Restriction.Write, in catalog: CatalogState) -> Restriction? {
+        guard let security: RowSecurity = security(of: id, catalog) else {
+            return restriction(to: Restriction.Rows(any: [], all: []))
+        }
+        let rows: Restriction.Rows? =
+            switch write {
+            case .inserted: security.rows(.insert, isNew: true, for: roles)
+            case .beforeUpdate: security.rows(.update, for: roles)
+            case .afterUpdate: security.rows(.update, isNew: true, for: roles)
+            case .deleted: security.rows(.delete, for: roles)
+            }
+        return rows.map(restriction)
+    }
+
+    private func restriction(to rows: Restriction.Rows?) -> Restriction {
+        var part = Restriction(user: user, columns: nil, rows: rows)
         part.roles = roles
         part.settings = session.settings
         part.login = login.user
@@ -188,6 +210,7 @@ package struct Rights: Sendable {
         /// A scope that may create may also do what owners do, as far as its user is one.
         let canOwn: Bool
         var isScope: Bool = false
+        var testsRows: Bool = false
     }
 
     private func holds(_ grant: Grant, _ roles: Set<String>) -> Bool { policy.holds(grant, roles) }
@@ -246,7 +269,9 @@ package struct Rights: Sendable {
         /// Policies go by the user's roles, whatever the scope.
         func needAllRows(_ right: Right, of id: RelationID) -> String? {
             if holder.isScope { return nil }
-            if let own: RowSecurity = security(of: id, catalog), own.rows(right, for: roles) == nil { return nil }
+            if let own: RowSecurity = security(of: id, catalog), holder.testsRows || own.allowsAll(right, for: roles) {
+                return nil
+            }
             return "a policy that allows \(right.rawValue.uppercased()) on all rows of \(view.name(of: id))"
         }
         func need(_ right: Right, on id: RelationID) -> String? {
@@ -277,6 +302,10 @@ package struct Rights: Sendable {
             guard need(right, column: nil, on: id) != nil, hasAny([right], on: id) else { return need(right, on: id) }
             for column in columns { if let lack: String = need(right, column: column, on: id) { return lack } }
             return needAllRows(right, of: id)
+        case .withinPolicies(let change):
+            var tester: Holder = holder
+            tester.testsRows = true
+            return lack(change, of: tester, view)
         case .pass(let grant):
             let mayPass: Bool = holder.isScope && holder.canOwn || policy.grantor(of: grant, among: holder.roles) != nil
             return mayPass ? nil : grant.option.text(view)

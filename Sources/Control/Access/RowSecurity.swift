@@ -13,8 +13,8 @@ package struct RowPolicy: Hashable, Sendable, Codable {
 
     package init(name: String) { self.name = name }
 
-    /// Writes are not judged row by row, so only such a policy allows any.
-    package var allowsAllWrites: Bool { (using ?? check) != nil && using?.isTrue != false && check?.isTrue != false }
+    /// One clause that is `true` is enough for that.
+    var allowsAllWrites: Bool { (using ?? check) != nil && using?.isTrue != false && check?.isTrue != false }
 }
 
 /// The policies of one relation. They hold for all but its owner and administrators.
@@ -22,17 +22,21 @@ package struct RowSecurity: Hashable, Sendable, Codable {
     package var isEnabled: Bool = false
     package var policies: [RowPolicy] = []
 
-    /// The rows that these roles may use. nil for all.
-    func rows(_ right: Right, for roles: Set<String>) -> Restriction.Rows? {
+    /// The rows that these roles may use, or with `isNew` those that they may leave behind. nil for all.
+    func rows(_ right: Right, isNew: Bool = false, for roles: Set<String>) -> Restriction.Rows? {
         guard isEnabled else { return nil }
         let own: [RowPolicy] = policies.filter { ($0.command ?? right) == right && !roles.isDisjoint(with: $0.roles) }
         let (any, all): ([RowPolicy], [RowPolicy]) = (own.filter { !$0.isRestrictive }, own.filter(\.isRestrictive))
-        guard right == .select else {
-            let isAllowed: Bool = any.contains(where: \.allowsAllWrites) && all.allSatisfy(\.allowsAllWrites)
-            return isAllowed ? nil : Restriction.Rows(any: [], all: [])
-        }
-        let rows: Restriction.Rows = Restriction.Rows(any: any.compactMap(\.using), all: all.compactMap(\.using))
+        if right != .select, any.contains(where: \.allowsAllWrites), all.allSatisfy(\.allowsAllWrites) { return nil }
+        func condition(_ policy: RowPolicy) -> RowCondition? { isNew ? policy.check ?? policy.using : policy.using }
+        let rows = Restriction.Rows(any: any.compactMap(condition), all: all.compactMap(condition))
         return rows.any.contains(where: \.isTrue) && rows.all.allSatisfy(\.isTrue) ? nil : rows
+    }
+
+    /// Whether no row needs to be looked at.
+    func allowsAll(_ right: Right, for roles: Set<String>) -> Bool {
+        (right == .insert || rows(right, for: roles) == nil)
+            && (right == .select || right == .delete || rows(right, isNew: true, for: roles) == nil)
     }
 
     /// For another version of its relation. A policy on a column that is gone refuses all its readers.

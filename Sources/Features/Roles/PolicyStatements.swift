@@ -142,11 +142,6 @@ private struct PolicyClauses: Sendable {
         if using != nil, policy.command == .insert {
             throw Failure(.syntaxError, "only WITH CHECK expression allowed for INSERT")
         }
-        guard policy.command == nil || policy.command == .select || policy.allowsAllWrites else {
-            throw .unsupported(
-                "a policy that allows writes to only some rows", at: nil,
-                hint: "Write the condition as (true), for the roles that may write all rows.")
-        }
         return policy
     }
 }
@@ -189,13 +184,8 @@ extension StatementBinder {
             } catch { throw SessionError(error) }
             var result: StatementResult = try await context.change(operations, needs: [.own(relation.id)], tag: tag)
             var notes: [String?] = [context.sinksThatGoOn(since: before)]
-            for case .policy(_, _, let policy?) in operations {
-                if security?.isEnabled != true {
-                    notes.append("it holds after ALTER TABLE \(SQLText.typed(relation)) ENABLE ROW LEVEL SECURITY")
-                }
-                if relation.schema != nil, policy.command == nil, !policy.allowsAllWrites {
-                    notes.append("it allows no writes, because only a policy for all rows does")
-                }
+            for case .policy(_, _, _?) in operations where security?.isEnabled != true {
+                notes.append("it holds after ALTER TABLE \(SQLText.typed(relation)) ENABLE ROW LEVEL SECURITY")
             }
             let notice: String = notes.compactMap { $0 }.joined(separator: "; ")
             result.notice = notice.isEmpty ? nil : notice

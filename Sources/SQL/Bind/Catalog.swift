@@ -13,6 +13,8 @@ package struct Catalog: CatalogView, Equatable {
     package var refusal: (@Sendable (Use, RelationID) -> String?)?
     /// What that client's queries may read of a relation that it may not read whole. nil if there is no such part.
     package var restriction: (@Sendable (RelationID) -> Restriction?)?
+    /// The rows that policies allow in that client's writes. nil for all.
+    package var writeRestriction: (@Sendable (RelationID, Restriction.Write) -> Restriction?)?
 
     /// The relations and functions of the node itself.
     package var system: SystemObjects = SystemObjects()

@@ -127,6 +127,7 @@ extension Catalog {
             return rights.refusal(of: demand, in: self)
         }
         limited.restriction = { rights.restriction(on: $0, in: state) }
+        limited.writeRestriction = { rights.restriction(on: $0, for: $1, in: state) }
         return limited
     }
 }

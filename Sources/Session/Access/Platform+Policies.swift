@@ -32,13 +32,19 @@ extension PolicyCheck {
             {
                 next = written
             }
-            guard let condition = policy.using, next?.using?.text == condition.text,
-                let reason = harm(to: condition, on: old, new)
-            else { continue }
+            let kept: [(clause: String, condition: RowCondition?)] = [
+                ("USING", next?.using?.text == policy.using?.text ? policy.using : nil),
+                ("WITH CHECK", next?.check?.text == policy.check?.text ? policy.check : nil),
+            ]
+            let harms = kept.compactMap { own in
+                own.condition.flatMap { harm(to: $0, on: old, new) }.map { (clause: own.clause, reason: $0) }
+            }
+            guard let reason: String = harms.first?.reason else { continue }
+            let clauses: String = harms.map { "\($0.clause) (false)" }.joined(separator: " ")
             throw Failure(
                 .dependentObjectsStillExist, "policy \"\(policy.name)\" on \"\(old.name)\" \(reason)",
                 hint:
-                    "Run ALTER POLICY \(SQLText.typed(policy.name)) ON \(SQLText.typed(old)) USING (false) first, and set its condition again afterwards. Or change both in one release."
+                    "Run ALTER POLICY \(SQLText.typed(policy.name)) ON \(SQLText.typed(old)) \(clauses) first, and set its condition again afterwards. Or change both in one release."
             )
         }
     }

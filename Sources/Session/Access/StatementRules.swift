@@ -13,7 +13,7 @@ extension Caller {
         switch bound {
         case .query, .analyze, .explain, .show, .nothing: break
         case .write(var plan):
-            demands = plan.targets.flatMap { Self.write(plan, to: $0, replacesRows) }
+            demands = plan.targets.flatMap { Self.write(plan, to: $0, replacesRows && !plan.isUnderPolicies) }
             for place in plan.operations.indices {
                 demands += try await change(&plan.operations[place], rights, catalog)
             }
@@ -60,10 +60,11 @@ extension Caller {
         if rights == [.insert], replacesRows, plan.conflict == nil, !target.schema.primaryKey.isEmpty {
             rights.append(.update)
         }
+        var demands: [Demand] = rights.map { .change(target.schema.id, $0) }
         if rights == [.insert] || rights == [.update], let assigned: [Int] = plan.rewrite?.assigned {
-            return [.changeColumns(target.schema.id, rights[0], assigned.map { target.schema.columns[$0].name })]
+            demands = [.changeColumns(target.schema.id, rights[0], assigned.map { target.schema.columns[$0].name })]
         }
-        return rights.map { .change(target.schema.id, $0) }
+        return plan.isUnderPolicies ? demands.map(Demand.withinPolicies) : demands
     }
 
     private func change(

@@ -55,6 +55,7 @@ extension SQLSession {
     private func update(_ present: Delta, with excluded: Delta, _ write: RunningWrite) async throws(SessionError) {
         guard case .update(let update)? = write.plan.conflict, let query: WritePlan.Query = update.query else { return }
         guard present.count == excluded.count else { throw Self.deletedMeanwhile }
+        try await require(update.oldRowTest, of: present, isNew: false, write)
         let places: Column = Column.bigints(excluded.offsets(at: excluded.columns.count - 1).map { $0 + 1 })
         var pairs: Delta = Delta(columns: present.columns + excluded.columns, count: excluded.count)
         pairs.columns[pairs.columns.count - 1] = places
@@ -219,7 +220,23 @@ extension SQLSession {
         for index in rules.rewrite.numbered {
             rows.columns[index] = try await numbered(rows.columns[index], index, write)
         }
+        try await require(rules.rewrite.newRowTest, of: rows, isNew: true, write)
         try rules.check(rows)
         return rows
+    }
+
+    /// Refuses the statement unless policies allow all these rows.
+    func require(_ test: WritePlan.Query?, of rows: Delta, isNew: Bool, _ write: RunningWrite)
+        async throws(SessionError)
+    {
+        guard let test, rows.count > 0, let rights else { return }
+        let given: [Delta] = [Delta(columns: Array(rows.columns[..<write.table.columns.count]), count: rows.count)]
+        let passed: [Delta] = try await self.rows(of: test, given: given.withPlaces, in: write.statement).collected()
+        guard passed.reduce(0, { $0 + $1.count }) < rows.count else { return }
+        let error = SessionError(
+            .statement, .insufficientPrivilege,
+            "\(isNew ? "new" : "target") row violates row-level security policy for table \"\(write.target.relation.localName)\"",
+            hint: "pg_policies shows which rows \"\(rights.user)\" may write.")
+        throw await platform.caller.refused(error, rights, write.plan.verb.rawValue.lowercased())
     }
 }

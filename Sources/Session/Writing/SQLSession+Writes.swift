@@ -92,7 +92,12 @@ extension SQLSession {
             }
             return try await end(write)
         }
-        let source: Rows = try await rows(of: query, in: statement)
+        var source: Rows = try await rows(of: query, in: statement)
+        if rewrite.oldRowTest != nil {
+            let old: [Delta] = try await source.collected()
+            for rows in old { try await require(rewrite.oldRowTest, of: rows, isNew: false, write) }
+            source = Rows(QueryResult(columns: source.columns, batches: old))
+        }
         if given.verb == .update || given.verb == .delete {
             try await change(source, rules, write)
         } else {
@@ -105,7 +110,7 @@ extension SQLSession {
         async throws(SessionError) -> RunningWrite
     {
         let open: Transaction = statement.open
-        let replaces: Bool = settings.replacesRows && statement.before == nil
+        let replaces: Bool = settings.replacesRows && statement.before == nil && !given.isUnderPolicies
         if target.relation.isTemporary {
             borrow(temporary: target.schema, for: open)
         } else {

@@ -195,7 +195,8 @@ extension SystemFunction {
                 if let role { return seen.policy.has(role, right, on: relation.id, column: column) }
                 if right == .select { return seen.context.allows(.readSome(relation.id, column: column)) }
                 return seen.context.allows(
-                    column.map { .changeColumns(relation.id, right, [$0]) } ?? .change(relation.id, right))
+                    .withinPolicies(
+                        column.map { .changeColumns(relation.id, right, [$0]) } ?? .change(relation.id, right)))
             }
     }
 }

@@ -94,6 +94,8 @@ final class QueryBinder {
     /// In a policy's sub-query: the client, and the relations whose policies are being bound.
     var reader: Restriction?
     var guarded: [RelationID] = []
+    /// Where an UPDATE or DELETE names its table, and what restricts the rows there.
+    var changed: (id: RelationID, location: Int, parts: [Restriction])?
     /// Whether the statement itself takes columns by their places, or whole rows.
     private(set) var usesPlaces = false
 
@@ -334,7 +336,7 @@ final class QueryBinder {
         try count(1, at: name.location)
         if let sequence = try sequenceRow(name) { return sequence }
         if let relation = relation(named: name), relation.kind != .type {
-            let part: Restriction? = readsAsClient ? try restriction(on: relation, at: name.location) : nil
+            let parts: [Restriction] = readsAsClient ? try restrictions(on: relation, at: name.location) : []
             note(relation.id, as: bindingKey(name, relation))
             if views.count == 1 { mentions.append((name, relation)) }
             var (plan, columns): (Plan, [Scope.Column]) = try rows(of: relation, at: name.location)
@@ -343,7 +345,7 @@ final class QueryBinder {
                 columns[place].label.origin = oid.map { ColumnSchema.Origin(relation: $0, number: Int16(place + 1)) }
             }
             plan = try excluding(from: plan, columns, of: relation, in: views.last)
-            if let part { plan = try part.apply(to: plan, &columns, of: relation, self) }
+            for part in parts { plan = try part.apply(to: plan, &columns, of: relation, self) }
             return (plan, columns)
         }
         if let system = try systemRelation(name) { return system }

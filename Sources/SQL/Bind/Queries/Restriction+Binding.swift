@@ -3,12 +3,15 @@ package import Dataflow
 /// Rights on columns, and row policies. Only a query can leave out what its client may not read. All that is kept, such
 /// as a view or a sink, needs the whole relation.
 extension QueryBinder {
-    /// nil if the client may read the whole relation.
-    func restriction(on relation: Relation, at location: Int) throws(Failure) -> Restriction? {
-        guard catalog.refusal?(.read, relation.id) != nil else { return nil }
-        if mode == .adHoc, let part: Restriction = catalog.restriction?(relation.id) { return part }
+    /// Empty if the client may read the whole relation.
+    func restrictions(on relation: Relation, at location: Int) throws(Failure) -> [Restriction] {
+        if let changed, innermostView == nil, changed.id == relation.id, changed.location == location {
+            return changed.parts
+        }
+        guard catalog.refusal?(.read, relation.id) != nil else { return [] }
+        if mode == .adHoc, let part: Restriction = catalog.restriction?(relation.id) { return [part] }
         try catalog.check(.read, relation.id, at: location)
-        return nil
+        return []
     }
 
     fileprivate func forPolicy(on relation: Relation, _ reader: Restriction) throws(Failure) -> QueryBinder {
@@ -72,9 +75,26 @@ extension Restriction {
                     tests += values
                 }
             }
-            if group.count != 1 { plan = .selecting(.filter(plan, Self.any(tests)), Array(given.types.indices)) }
+            if group.count != 1 { plan = .filter(plan, Self.any(tests)) }
+            if plan.types.count > given.types.count { plan = .selecting(plan, Array(given.types.indices)) }
         }
         return plan
+    }
+
+    /// A query that is given rows of the relation, and answers with the places of those that all `parts` allow.
+    package static func test(_ parts: [Restriction], of relation: Relation, _ catalog: Catalog) throws(Failure)
+        -> WritePlan.Query
+    {
+        let binder = QueryBinder(catalog: catalog, mode: .adHoc)
+        var columns: [Scope.Column] = relation.columns.map(QueryBinder.scopeColumn)
+        // Constraints are checked later.
+        for place in columns.indices { columns[place].isNullable = true }
+        binder.give(columns)
+        for part in parts {
+            guard let (plan, scope) = binder.given else { break }
+            binder.given = (try part.filter(plan, scope.columns, of: relation, binder), scope)
+        }
+        return try binder.query(QuerySyntax(items: [(.place, nil)], from: [.given])).query
     }
 
     private static func any(_ tests: [Expression]) -> Expression {

@@ -25,6 +25,8 @@ extension WriteBinder {
                     hint: "Use OVERRIDING SYSTEM VALUE to override.", detail: Self.alwaysDetail(column.name))
             }
         }
+        let namesKey: Bool = syntax.conflict.map { !$0.parts.isEmpty || $0.constraint != nil } == true
+        rewrite.newRowTest = try test(.inserted, of: target, reads: namesKey || !syntax.target.clauses.items.isEmpty)
         var plan: WritePlan = WritePlan(verb: .insert, targets: [target], rewrite: rewrite)
         if let conflict: ConflictSyntax = syntax.conflict {
             let arbiters: [TableKey] = try Self.arbiters(conflict, target.relation, as: syntax.target.tableName)
@@ -34,7 +36,14 @@ extension WriteBinder {
             }
         }
         plan.returning = try returning(syntax.target, target)
+        plan.isUnderPolicies = restrictsInserts(into: target, updates: plan.conflict != nil)
         return plan
+    }
+
+    /// A new row may replace the one that has its key.
+    private func restrictsInserts(into target: WriteTarget, updates: Bool) -> Bool {
+        isRestricted(target, in: .inserted)
+            || (updates || !target.schema.primaryKey.isEmpty) && isRestricted(target, in: .beforeUpdate, .afterUpdate)
     }
 
     func copy(into name: NameSyntax, _ names: [String]) throws(Failure) -> WritePlan {
@@ -44,7 +53,11 @@ extension WriteBinder {
         let values: [Expression] = input.enumerated().map {
             Coercion.applying($1.modifier, to: .column($0, type: $1.type), isExplicit: false)
         }
-        return WritePlan(verb: .copy, targets: [target], rewrite: Self.rewrite(named, values, target), input: input)
+        var rewrite: WritePlan.Rewrite = Self.rewrite(named, values, target)
+        rewrite.newRowTest = try test(.inserted, of: target, reads: false)
+        return WritePlan(
+            verb: .copy, targets: [target], rewrite: rewrite, input: input,
+            isUnderPolicies: restrictsInserts(into: target, updates: false))
     }
 
     private func indices(of names: [(name: String, location: Int)], in target: WriteTarget) throws(Failure) -> [Int] {
@@ -199,7 +212,7 @@ extension WriteBinder {
     ) throws(Failure) -> WritePlan.Conflict {
         let relation: Relation = target.relation
         guard !syntax.assignments.isEmpty else { return .nothing }
-        try catalog.check(.read, relation.id, at: table.name.location)
+        try checkReadsColumns(of: relation, at: table.name.location)
         try checkChangeable(target, by: .update, at: table.name.location)
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
         // Without a key, the partition and the offset of the old row come last.
@@ -213,6 +226,8 @@ extension WriteBinder {
             QuerySyntax(items: $0, from: [.given], where: syntax.condition, within: table)
         }
         update.carried = update.carried.dropLast(record.count)
+        update.oldRowTest = try test(.beforeUpdate, of: target, reads: true)
+        update.newRowTest = try test(.afterUpdate, of: target, reads: true)
         return .update(update)
     }
 }

@@ -62,7 +62,7 @@ extension WriteBinder {
     func merge(_ syntax: MergeSyntax) throws(Failure) -> WritePlan {
         let table: TargetSyntax = syntax.target
         let relation: Relation = try target(table.name, for: .update).relation
-        try catalog.check(.read, relation.id, at: table.name.location)
+        try checkReadsColumns(of: relation, at: table.name.location)
         let own: FromSyntax = .relation(
             NameSyntax(relation, at: table.name.location), table.alias(of: relation))
         let from: [FromSyntax] = [.join(syntax.source, own, .left, .on(syntax.condition), nil)]

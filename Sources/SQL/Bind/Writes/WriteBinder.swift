@@ -40,7 +40,7 @@ struct WriteBinder {
     }
 
     /// The query for the rows that an UPDATE or DELETE changes.
-    private func found(
+    func found(
         by syntax: TargetSyntax, items: [(expression: ExpressionSyntax, alias: String?)]? = nil,
         from rows: FromSyntax? = nil
     ) throws(Failure) -> QuerySyntax {
@@ -146,39 +146,23 @@ struct WriteBinder {
         let names: [String] =
             target.schema.primaryKey.isEmpty ? ["_partition", "_offset"] : readsOffset ? ["_offset"] : []
         let place: [ExpressionSyntax] = names.map { ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0)) }
-        let reading: Catalog = rows == nil && !carries ? try readingWholeRows(of: target, syntax, assignments) : catalog
+        let write: Restriction.Write = verb == .update ? .beforeUpdate : .deleted
+        let (binder, reads): (QueryBinder, Bool) =
+            rows == nil
+            ? try finder(write, of: target, syntax, assignments)
+            : (QueryBinder(catalog: catalog, mode: .adHoc), true)
         var (rewrite, scope): (WritePlan.Rewrite, Scope) = try rewrite(
-            target, assignments, beside: [all] + place, QueryBinder(catalog: reading, mode: .adHoc)
+            target, assignments, beside: [all] + place, binder
         ) { items throws(Failure) in try found(by: syntax, items: items, from: rows) }
+        if rows != nil { rewrite.oldRowTest = try test(write, of: target, reads: false) }
+        if verb == .update { rewrite.newRowTest = try test(.afterUpdate, of: target, reads: reads) }
         rewrite.carried = rewrite.carried.dropLast(place.count)
         rewrite.readsOffset = readsOffset
         let carried: [Scope.Column] =
             carries ? try scope.star(nil, at: -1)[rewrite.carried].map { scope.columns[$0] } : []
         return WritePlan(
-            verb: verb, targets: [target], rewrite: rewrite, returning: try returning(syntax, target, carried))
-    }
-
-    /// A changed row is written whole. As in PostgreSQL, the client needs SELECT only on the columns that its statement reads.
-    private func readingWholeRows(of target: WriteTarget, _ syntax: TargetSyntax, _ assignments: [AssignmentSyntax])
-        throws(Failure) -> Catalog
-    {
-        let id: RelationID = target.relation.id
-        guard let lack: String = catalog.refusal?(.read, id), !target.schema.primaryKey.isEmpty,
-            let others = catalog.restriction
-        else { return catalog }
-        var part: Restriction = others(id) ?? Restriction(user: "", columns: [], rows: nil)
-        var own: Catalog = catalog
-        own.restriction = { [part] in $0 == id ? part : others($0) }
-        let values = assignments.map(\.value).filter { !$0.isDefault }.map { (expression: $0, alias: String?.none) }
-        do throws(Failure) {
-            _ = try QueryBinder(catalog: own, mode: .adHoc).bind(try found(by: syntax, items: values), isTop: true)
-        } catch {
-            throw error.code == .insufficientPrivilege && part.user.isEmpty
-                ? Failure(error.code, "permission denied: \(lack)") : error
-        }
-        part.columns = nil
-        own.restriction = { [part] in $0 == id ? part : others($0) }
-        return own
+            verb: verb, targets: [target], rewrite: rewrite, returning: try returning(syntax, target, carried),
+            isUnderPolicies: isRestricted(target, in: write, verb == .update ? .afterUpdate : write))
     }
 
     /// How old rows become new ones. `query` selects the `first` items, which begin with the old row, and the new values.
@@ -225,7 +209,7 @@ struct WriteBinder {
         _ syntax: TargetSyntax, _ target: WriteTarget, _ carried: [Scope.Column] = []
     ) throws(Failure) -> WritePlan.Query? {
         guard !syntax.clauses.items.isEmpty else { return nil }
-        try catalog.check(.read, target.relation.id, at: syntax.name.location)
+        try checkReadsColumns(of: target.relation, at: syntax.name.location)
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
         binder.give(target.relation.scopeColumns(as: syntax.tableName) + carried)
         let query: QuerySyntax = QuerySyntax(items: syntax.clauses.items, from: [.given], within: syntax)

@@ -41,6 +41,12 @@ package struct WritePlan: Sendable {
         package var movesKey: Bool = false
         /// Whether the offset of the old row's record comes behind what is carried, in a table with a key.
         package var readsOffset: Bool = false
+        /// The policies that new rows must meet, and those that old ones must if ``query`` does not leave them out.
+        /// Each is given rows, and answers with the places of those that pass.
+        package var newRowTest: Query?
+        package var oldRowTest: Query?
+
+        fileprivate var queries: [Query?] { [query, newRowTest, oldRowTest] }
     }
 
     /// What an INSERT does with a row whose key is there already.
@@ -69,6 +75,8 @@ package struct WritePlan: Sendable {
     package var restartsNumbers: Bool = false
     /// For COPY, the columns that its rows must have.
     package var input: [ColumnSchema] = []
+    /// Whether policies allow it only some rows. It then tests each, and replaces none unseen.
+    package var isUnderPolicies: Bool = false
 
     /// What runs before it. All parts of a statement see the tables as they were at its beginning.
     package var steps: [WritePlan] = []
@@ -78,8 +86,8 @@ package struct WritePlan: Sendable {
     package static func rows(ofStep place: Int) -> RelationID { RelationID("_dataprism.step\(place)") }
 
     package var queries: [Query] {
-        var all: [Query?] = [rewrite?.query, returning]
-        if case .update(let update) = conflict { all.append(update.query) }
+        var all: [Query?] = (rewrite?.queries ?? []) + [returning]
+        if case .update(let update) = conflict { all += update.queries }
         return all.compactMap { $0 } + steps.flatMap(\.queries)
     }
 
@@ -92,6 +100,8 @@ package struct WritePlan: Sendable {
         func mapped(_ given: Rewrite) -> Rewrite {
             var rewrite: Rewrite = given
             rewrite.query = given.query.map(mapped)
+            rewrite.newRowTest = given.newRowTest.map(mapped)
+            rewrite.oldRowTest = given.oldRowTest.map(mapped)
             (rewrite.values, rewrite.row) = (given.values.map { $0.map(expressions) }, given.row.map(expressions))
             return rewrite
         }
