@@ -22,12 +22,6 @@ package struct Restriction: Hashable, Sendable {
     package struct Rows: Hashable, Sendable {
         package var any: [RowCondition]
         package var all: [RowCondition]
-        /// The policies of the relations in a sub-query may do so too.
-        package var asksForRoles: Bool {
-            (any + all).contains { own in
-                ["pg_has_role", "select", "table"].contains { own.text.lowercased().contains($0) }
-            }
-        }
 
         package init(any: [RowCondition], all: [RowCondition]) { (self.any, self.all) = (any, all) }
     }
@@ -45,6 +39,16 @@ package struct Restriction: Hashable, Sendable {
 
     package init(user: String, columns: Set<String>?, rows: Rows?) {
         (self.user, self.columns, self.rows) = (user, columns, rows)
+    }
+
+    /// Its conditions, and at least those facts of the session that they use.
+    package var meaning: [String] {
+        let groups: [[RowCondition]] = [rows?.any ?? [], rows?.all ?? []]
+        let texts: [String] = groups.map { "\($0.map(\.text).sorted())" }
+        let words: String = texts.joined().lowercased()
+        let named: [String] = (settings ?? [:]).filter { words.contains($0.key) }.map { "\($0)=\($1)" }
+        return texts + named.sorted() + (words.contains("user") || words.contains("role") ? [user, login] : [])
+            + (words.contains("pg_has_role") ? roles.sorted() : [])
     }
 }
 

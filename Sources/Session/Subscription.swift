@@ -5,176 +5,141 @@ internal import Log
 internal import SQL
 internal import Synchronization
 
-/// One client's subscription to a view, for any protocol. It ends when it is released.
+/// One client's subscription to a view, for any protocol. It follows the client's rights, and ends when it is released.
 package final class Subscription: Sendable {
-    package struct Options: Sendable {
-        package var start: SubscriptionStart = .rows
-        /// The bytes of merged changes that may wait for the client.
-        package var budget: Int = Subscriber.budgetDefault
-        /// How long to wait for a node that has not reached the token yet.
-        package var timeout: Duration = .seconds(30)
+    package typealias Options = SubscriptionRequest
 
-        package init() {}
+    private struct State {
+        var subscriber: Subscriber
+        /// What the subscriber has begun with.
+        var request: Options
+        /// The version whose rights count.
+        var followed: (id: RelationID, name: String)
+        /// The policy that has allowed it until a time.
+        var policy: Policy?
+        var until: Int64 = .min
+        /// Why its rights could not be followed.
+        var failure: SessionError?
+        var listener: (@Sendable () -> Void)?
     }
 
     package let view: Relation
-    /// Wait and listen with it, but take the changes from here.
-    package let subscriber: Subscriber
+    /// It keeps the role and the settings that it began with.
     private let caller: Caller
-    /// The rows that policies leave to the client, and the same as a condition. Both are nil for all rows.
-    private let rows: Restriction.Rows?
-    /// The roles that its policies were evaluated with.
-    private let roles: Set<String>
-    private let condition: Expression?
-    /// The last token that the client got, and the policy that allowed it until a time.
-    private let last: Mutex<(token: String?, policy: Policy?, until: Int64)> = Mutex((nil, nil, .min))
-    /// The version whose rights count.
-    private let followed: Mutex<(id: RelationID, name: String)>
+    private let sessions: Sessions
+    private let state: Mutex<State>
+
+    /// Wait with it, but take the changes from here. Other rights bring another one.
+    package var subscriber: Subscriber { state.withLock { $0.subscriber } }
 
     /// The caller must be allowed to read all columns of the view.
     package init(to view: Relation, _ options: Options, for client: Client, _ sessions: Sessions)
         async throws(SessionError)
     {
-        // It keeps the role and the settings that it began with.
+        self.view = view
+        self.sessions = sessions
         let caller = Caller(client, sessions.coordinator)
+        self.caller = caller
         let rights: Rights? = try await caller.rights()
-        let part: Restriction? = rights.flatMap { rights in
-            let catalog: CatalogState = rights.policy.catalog
-            return Self.serving((view.id, view.name), like: view, catalog).flatMap {
-                rights.restriction(on: $0.id, in: catalog)
-            }
-        }
-        let queries: [String] = (part?.rows.map { $0.any + $0.all } ?? []).flatMap(\.subqueries).map(\.query)
-        // Only a query checks whose relations they read.
-        if !queries.isEmpty {
-            try await sessions.open(SessionSettings(), for: client).execute(
-                "SELECT FROM \(SQLText.typed(view)) LIMIT 0")
-        }
-        let results: [String: String] = try await Self.run(queries, of: view, client, sessions)
-        var condition: Expression?
-        if var part, let own: Restriction.Rows = part.rows {
-            part.rows = Restriction.Rows(
-                any: own.any.map { $0.filled(with: results) }, all: own.all.map { $0.filled(with: results) })
-            do throws(SQLError) {
-                let bound: Expression? = try await SQLCompiler.binding { [part] () throws(Failure) -> Expression? in
-                    try part.condition(on: view)
-                }
-                condition = bound
-            } catch { throw SessionError(error) }
-        }
-        (self.view, self.caller) = (view, caller)
-        rows = part?.rows
-        roles = part?.roles ?? []
-        self.condition = condition
-        followed = Mutex((view.id, view.name))
-        do throws(CoordinationError) {
-            subscriber = try await caller.coordinator.subscribe(
-                to: view, from: options.start, budget: options.budget, timeout: options.timeout, rights: rights)
-        } catch {
-            var error: SessionError = SessionError(ofThePast: error)
-            if [.snapshotTooOld, .invalidParameterValue].contains(error.code) {
-                error.hint = "Subscribe without a token to begin with all rows."
-            }
-            throw error
-        }
-        guard !queries.isEmpty else { return }
-        subscriber.vet {
-            do throws(SessionError) {
-                guard try await Self.run(queries, of: view, client, sessions) != results else { return nil }
-            } catch {
-                return CoordinationError(
-                    .notReady, "the policies on \"\(view.name)\" cannot be checked: \(error.message)")
-            }
-            return CoordinationError(.refused, Self.otherRows)
-        }
-    }
-
-    private static let otherRows: String = "the sub-queries of its policies now give you other rows"
-
-    /// The values of its policies' sub-queries.
-    private static func run(_ queries: [String], of view: Relation, _ client: Client, _ sessions: Sessions)
-        async throws(SessionError) -> [String: String]
-    {
-        var results: [String: String] = [:]
-        for query in queries {
-            var settings = SessionSettings()
-            settings.searchPath = view.policyPath
-            do throws(SessionError) {
-                results[query] = TextFormat.string(try await sessions.open(settings, for: client).rows(of: query)[0][0])
-            } catch {
-                guard [.undefinedColumn, .undefinedTable].contains(error.code) else { throw error }
-                throw SessionError(
-                    .statement, .featureNotSupported,
-                    "a subscription cannot follow a policy whose sub-query names a column of \"\(view.name)\"",
-                    hint: "Write it as column IN (SELECT …).")
-            }
-        }
-        return results
+        var request: Options = options
+        request.filter = try await Self.filter(of: view, (view.id, view.name), rights, client, sessions)
+        let first: Subscriber = try await Self.subscribe(to: view, request, rights, sessions)
+        state = Mutex(State(subscriber: first, request: request, followed: (view.id, view.name)))
+        begin(first, request, rights)
     }
 
     deinit { subscriber.close(CoordinationError(.stopped, "the client has gone")) }
+
+    private static func subscribe(to view: Relation, _ request: Options, _ rights: Rights?, _ sessions: Sessions)
+        async throws(SessionError) -> Subscriber
+    {
+        do throws(CoordinationError) {
+            return try await sessions.coordinator.subscribe(to: view, request, rights: rights)
+        } catch {
+            var error: SessionError = SessionError(ofThePast: error)
+            if [.snapshotTooOld, .invalidParameterValue].contains(error.code) { error.hint = beginAgain }
+            throw error
+        }
+    }
+
+    private static let beginAgain: String = "Subscribe without a token to begin with all rows."
+
+    private func begin(_ next: Subscriber, _ request: Options, _ rights: Rights?) {
+        // Its sub-queries have run at an earlier epoch.
+        if next.filter?.relations.isEmpty == false { next.hold() }
+        state.withLock { state in
+            state.subscriber = next
+            state.request = request
+            state.policy = rights?.policy
+            state.until = rights?.expires ?? .min
+            if let listener = state.listener { next.listen(listener) }
+        }
+        next.vet { [weak self] in await self?.review($0) }
+    }
+
+    /// From now on, `listener` is called when there may be news. It must return at once.
+    package func listen(_ listener: @escaping @Sendable () -> Void) {
+        state.withLock { state in
+            state.listener = listener
+            state.subscriber.listen(listener)
+        }
+    }
 
     /// The next changes. nil if there are none yet, or if they have more than `bytesMax` bytes.
     ///
     /// - Throws: why the subscription has ended, at each call.
     package func take(upTo bytesMax: Int = .max) throws(SessionError) -> ViewChanges? {
-        try checkRights()
-        guard let all: ViewChanges = try takeAll(upTo: bytesMax) else { return nil }
-        let changes: ViewChanges = try shown(all)
-        last.withLock { $0.token = changes.token }
-        return changes
-    }
-
-    private func shown(_ changes: ViewChanges) throws(SessionError) -> ViewChanges {
-        guard let condition, !changes.rows.isEmpty else { return changes }
-        var errors: [RowError] = []
-        let test: CompiledExpression
-        do throws(GraphError) { test = try CompiledExpression(condition) } catch {
-            throw SessionError(.execution, .internalError, error.message)
-        }
-        let kept: [Delta] = changes.rows.map { rows in
-            let holds: Column = test.evaluate(rows.columns, count: rows.count, errors: &errors)
-            return holds.withValues(as: UInt8.self) { values in rows.kept { values[$0] != 0 && !holds.isNull($0) } }
-        }
-        guard let error: RowError = errors.first else { return changes.keeping(kept, in: caller.coordinator.memory) }
-        // Its own message may have a value of a hidden row.
-        let failure: SessionError = SessionError(.execution, error.code, "a policy on \"\(view.name)\" fails for a row")
-        subscriber.close(CoordinationError(.stopped, failure.message))
-        throw failure
-    }
-
-    private func takeAll(upTo bytesMax: Int) throws(SessionError) -> ViewChanges? {
-        do throws(CoordinationError) {
-            return try subscriber.take(upTo: bytesMax)
-        } catch {
-            if error.message == Self.otherRows {
-                throw SessionError(
-                    .statement, .insufficientPrivilege, error.message,
-                    hint: "Subscribe without a token to begin with all rows.")
-            }
+        let own: Subscriber = subscriber
+        try checkRights(own)
+        do throws(CoordinationError) { return try own.take(upTo: bytesMax) } catch {
+            guard own === subscriber else { return try take(upTo: bytesMax) }
+            if let failure: SessionError = state.withLock({ $0.failure }) { throw failure }
             var ended: SessionError = SessionError(ofThePast: error)
-            if error.code != .relationUnknown, let token: String = last.withLock({ $0.token }) {
+            if error.code != .relationUnknown, let token: String = own.lastToken {
                 ended.hint =
                     ended.code == .snapshotTooOld
-                    ? "Subscribe without a token to begin with all rows."
-                    : "Subscribe again, on any node, after the last token that you got: \(token)"
+                    ? Self.beginAgain : "Subscribe again, on any node, after the last token that you got: \(token)"
             }
             throw ended
         }
     }
 
+    // MARK: Rights
+
     /// After a release, it is the version that serves that counts, unless the client has named another one.
-    private static func serving(_ known: (id: RelationID, name: String), like view: Relation, _ catalog: CatalogState)
-        -> Relation?
+    private static func serving(_ known: (id: RelationID, name: String), like view: Relation, _ rights: Rights)
+        throws(SessionError) -> (relation: Relation, part: Restriction)
     {
-        guard let own: Relation = catalog[known.id] ?? catalog[named: known.name] else { return nil }
-        return view.standby == nil ? catalog[catalog.serving(for: own.id)] : own
+        let catalog: CatalogState = rights.policy.catalog
+        guard let own: Relation = catalog[known.id] ?? catalog[named: known.name],
+            let now: Relation = view.standby == nil ? catalog[catalog.serving(for: own.id)] : own
+        else { throw SessionError(ofThePast: CoordinationError(.relationUnknown, "\"\(view.name)\" was dropped")) }
+        let lack: String? = rights.refusal(of: .readSome(now.id, column: nil))
+        guard lack == nil, let part: Restriction = rights.restriction(on: now.id, in: catalog) else {
+            throw SessionError(
+                .statement, .insufficientPrivilege, "permission denied: \(lack ?? "its policies have changed")")
+        }
+        return (now, part)
+    }
+
+    /// nil for all rows.
+    private static func filter(
+        of view: Relation, _ known: (id: RelationID, name: String), _ rights: Rights?, _ client: Client,
+        _ sessions: Sessions
+    ) async throws(SessionError) -> RowFilter? {
+        guard let rights, !rights.mayDoAll else { return nil }
+        var (now, part): (Relation, Restriction) = try serving(known, like: view, rights)
+        guard part.rows != nil else { return nil }
+        now.columns = view.columns
+        return try await sessions.open(SessionSettings(), for: client).filter(of: now, part, rights)
     }
 
     /// A node reads the control log up to an epoch before it serves that. So its last policy holds for all changes here.
-    private func checkRights() throws(SessionError) {
+    private func checkRights(_ own: Subscriber) throws(SessionError) {
         guard let policy: Policy = caller.coordinator.lastPolicy else { return }
-        if last.withLock({ $0.policy === policy && ($0.until == .max || $0.until > WallClock.microseconds) }) { return }
+        if state.withLock({ $0.policy === policy && ($0.until == .max || $0.until > WallClock.microseconds) }) {
+            return
+        }
         let identity: Identity = caller.client.identity
         guard identity != .anyone || !policy.hasUsers,
             let rights: Rights = policy.rights(ofClient: caller.client, now: WallClock.microseconds)
@@ -185,22 +150,85 @@ package final class Subscription: Sendable {
                 .statement, .invalidAuthorizationSpecification, reason,
                 hint: "Log in, and subscribe after the last token that you got.")
         }
-        if !rights.mayDoAll || rows != nil {
-            guard let now: Relation = Self.serving(followed.withLock({ $0 }), like: view, policy.catalog) else {
-                throw SessionError(ofThePast: CoordinationError(.relationUnknown, "\"\(view.name)\" was dropped"))
+        if !rights.mayDoAll || own.filter != nil {
+            let (now, part) = try Self.serving(state.withLock { $0.followed }, like: view, rights)
+            state.withLock { $0.followed = (now.id, now.name) }
+            if part.rows != nil || own.filter != nil { own.hold() }
+        }
+        state.withLock { state in
+            guard state.subscriber === own else { return }
+            state.policy = policy
+            state.until = rights.expires
+        }
+    }
+
+    /// If policies give the client other rows now, it resumes after its last token, and so gets the difference.
+    private func review(_ own: Subscriber) async {
+        do throws(SessionError) {
+            let rights: Rights? = try await caller.rights()
+            let known: (id: RelationID, name: String) = state.withLock { $0.followed }
+            var request: Options = state.withLock { $0.request }
+            request.filter = try await Self.filter(of: view, known, rights, caller.client, sessions)
+            if case let read: [RelationID] = request.filter?.relations ?? [], read != own.watched {
+                // They may have changed while nothing watched them.
+                own.watched = read
+                own.hold()
             }
-            followed.withLock { $0 = (now.id, now.name) }
-            if let reason: String = rights.refusal(of: .readSome(now.id, column: nil)) {
-                throw SessionError(.statement, .insufficientPrivilege, "permission denied: \(reason)")
+            guard request.filter?.digest != own.filter?.digest else { return }
+            own.hold()
+            if let token: String = own.lastToken {
+                request.start = .after(token)
+                request.former = own
             }
-            guard let part: Restriction = rights.restriction(on: now.id, in: policy.catalog), part.rows == rows,
-                rows?.asksForRoles != true || part.roles == roles
-            else {
+            let now: Relation =
+                try rights.map { own throws(SessionError) in
+                    try Self.serving(known, like: view, own).relation
+                } ?? view
+            guard ColumnMap(from: now.columns, to: view.columns).isSame else {
                 throw SessionError(
                     .statement, .insufficientPrivilege, "the policies on \"\(view.name)\" now give you other rows",
-                    hint: "Subscribe without a token to begin with all rows.")
+                    hint: Self.beginAgain)
             }
+            let next: Subscriber = try await Self.subscribe(to: now, request, rights, sessions)
+            let end = CoordinationError(.stopped, "the subscription has ended")
+            if own.isOver { next.close(end) }
+            begin(next, request, rights)
+            own.close(end)
+        } catch {
+            state.withLock { $0.failure = error }
+            own.close(CoordinationError(.stopped, error.message))
         }
-        last.withLock { ($0.policy, $0.until) = (policy, rights.expires) }
+    }
+}
+
+extension SQLSession {
+    /// Plans the policies as a write does, and runs what their sub-queries need no row for.
+    fileprivate func filter(of view: Relation, _ part: Restriction, _ own: Rights) async throws(SessionError)
+        -> RowFilter
+    {
+        rights = own
+        let catalog: Catalog = await platform.catalogForQueries().limited(to: own).with(
+            platform.sessions.system.objects)
+        let test: WritePlan.Query
+        do throws(SQLError) {
+            test = try await SQLCompiler.binding { () throws(Failure) in try Restriction.test([part], of: view, catalog)
+            }
+        } catch { throw SessionError(error) }
+        let (rest, parts) = test.plan.cut(around: WritePlan.given)
+        let read: [RelationID] = Set(parts.values.flatMap(\.relations)).sorted()
+        var pin: PinnedEpoch?
+        do throws(CoordinationError) {
+            if parts.count > 1 {
+                pin = try await platform.coordinator.pin(
+                    for: read, after: Frontier(), needsClock: false, timeout: settings.waitLimit)
+            }
+        } catch { throw SessionError(error) }
+        var known: [RelationID: [Delta]] = [:]
+        for (name, (plan, relations)) in parts {
+            known[name] = try await query(plan, relations, isExplained: false, pin: pin).result.rows?.collected()
+        }
+        return RowFilter(
+            rest, over: WritePlan.given, width: view.columns.count, known: known, reading: read,
+            conditions: part.meaning)
     }
 }

@@ -134,7 +134,8 @@ package struct Rights: Sendable {
     }
 
     /// The rows of a table that policies allow in a write. nil for all.
-    package func restriction(on id: RelationID, for write: Restriction.Write, in catalog: CatalogState) -> Restriction? {
+    package func restriction(on id: RelationID, for write: Restriction.Write, in catalog: CatalogState) -> Restriction?
+    {
         guard let security: RowSecurity = security(of: id, catalog) else {
             return restriction(to: Restriction.Rows(any: [], all: []))
         }
@@ -201,7 +202,8 @@ package struct Rights: Sendable {
     /// The limits that hold for it, with the role that each belongs to. `SET ROLE` leaves those of the user itself.
     package func limits(_ limit: RoleLimit) -> [(role: String, most: Int)] {
         if mayDoAll { return [] }
-        return roles.union([login.user]).compactMap { name in policy.access[role: name]?.limits[limit].map { (name, $0) }
+        return roles.union([login.user]).compactMap { name in
+            policy.access[role: name]?.limits[limit].map { (name, $0) }
         }
     }
 

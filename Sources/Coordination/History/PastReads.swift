@@ -257,8 +257,10 @@ extension Coordinator {
         }
     }
 
-    /// All rows of one view at a committed moment.
-    func rows(of view: RelationID, at moment: Moment) async throws(CoordinationError) -> [Delta] {
+    /// All rows of one view at a committed moment. It may leave out those that `fragment` does.
+    func rows(of view: RelationID, at moment: Moment, through fragment: QueryFragment? = nil)
+        async throws(CoordinationError) -> [Delta]
+    {
         // Shards keep a version that a release has dropped for a while. Later generations never had it.
         if let serving: Serving = served.serving,
             serving.hasSeen(moment.epoch, of: view)
@@ -266,6 +268,12 @@ extension Coordinator {
                     && serving.activeSince.values.contains(where: { $0 <= moment.epoch })
         {
             do throws(CoordinationError) {
+                if let fragment,
+                    case .success(let rows) = try await serving.group.rows(
+                        .views, of: view, asOf: moment.epoch, through: fragment)
+                {
+                    return rows
+                }
                 return try await serving.group.rows(.views, of: view, asOf: moment.epoch)
             } catch {
                 guard error.code == .superseded else { throw error }

@@ -1,16 +1,20 @@
 internal import Actors
+internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Writes and reads the tokens of one view's subscriptions: `s2.EPOCH.CLOCK.OFFSETS.SUM`. They need nothing that a node keeps.
+/// Writes and reads the tokens of one view's subscriptions: `s3.EPOCH.CLOCK.OFFSETS.SUM`. They need nothing that a node keeps.
 ///
 /// The offsets are those of the clock and of the view's partitions, in order and without names. If they do not fit, `_`
 /// and a hash take their place, and the epoch's record has them. `s1` has the text of a frontier there.
+///
+/// If policies hide rows, `~` and the digest of the ``RowFilter`` follow. `s1` and `s2` do not say which rows were hidden.
 struct ResumeTokens: Sendable {
     let lineage: Lineage
     /// Tells the view from all others, also from those of other logs.
     private let identity: UInt64
     private let partitions: [TopicPartition]
+    private let format: String
 
     /// What a token says.
     enum Reading {
@@ -28,12 +32,13 @@ struct ResumeTokens: Sendable {
         let created: [String] = lineage.topics.map { "\($0.createdTime)" }.sorted()
         identity = "\(view.id.rawValue) \(view.sequence) \(created)".fnv1a(from: String.fnvBasis)
         partitions = [PlatformTopic.clock] + lineage.topics.flatMap(\.partitions)
+        format = state.member(below: WireVersions.filteredTokens) == nil ? "s3" : "s2"
     }
 
     func token(of moment: Moment) -> String {
         let part: Moment = lineage.part(of: moment)
         let offsets: String = offsets(of: part.frontier) ?? hash(of: part.frontier)
-        return signed("s2.\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
+        return signed("\(format).\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
     }
 
     /// Whether the token of a moment needs its epoch's record.
@@ -54,8 +59,19 @@ struct ResumeTokens: Sendable {
         return "_" + String(sum, radix: 36)
     }
 
+    /// The token for a subscriber with this filter.
+    static func marked(_ token: String, by filter: RowFilter) -> String {
+        token.hasPrefix("s3") ? "\(token)~\(filter.digest)" : token
+    }
+
+    /// False if the token was given under other rights.
+    static func fits(_ token: String, _ filter: RowFilter?) -> Bool {
+        !token.hasPrefix("s3") || token.drop { $0 != "~" }.dropFirst() == filter?.digest ?? ""
+    }
+
     /// nil unless it is a token of this view.
-    func read(_ token: String) -> Reading? {
+    func read(_ whole: String) -> Reading? {
+        let token: String = whole.hasPrefix("s3") ? String(whole.prefix { $0 != "~" }) : whole
         guard let end: String.Index = token.lastIndex(of: "."), signed(String(token[..<end])) == token else {
             return nil
         }
@@ -67,9 +83,9 @@ struct ResumeTokens: Sendable {
         var frontier: Frontier?
         if fields[0] == "s1" {
             frontier = Frontier(token: String(fields[3]))
-        } else if fields[0] == "s2", fields[3].hasPrefix("_") {
+        } else if ["s2", "s3"].contains(fields[0]), fields[3].hasPrefix("_") {
             return .epoch(Epoch(number), clock: Int64(fields[2]), hash: fields[3])
-        } else if fields[0] == "s2" {
+        } else if ["s2", "s3"].contains(fields[0]) {
             let offsets: [Int64] = fields[3].split(separator: "-").compactMap { Int64($0, radix: 36) }
             guard offsets.count == partitions.count else { return nil }
             frontier = Frontier(Dictionary(uniqueKeysWithValues: zip(partitions, offsets)))
@@ -81,4 +97,9 @@ struct ResumeTokens: Sendable {
 
     /// With a sum that shows a token that is cut, or of another view. It is no secret.
     private func signed(_ text: String) -> String { text + "." + String(text.fnv1a(from: identity), radix: 36) }
+}
+
+extension WireVersions {
+    /// The token of a subscription says under which policies it was given.
+    fileprivate static let filteredTokens: Int = 12
 }

@@ -1,6 +1,6 @@
 internal import Actors
-internal import Dataflow
-internal import Log
+package import Dataflow
+package import Log
 internal import Synchronization
 
 /// The changes that one client has still to take. If it falls behind, they are merged into their net change.
@@ -17,12 +17,13 @@ package final class Subscriber: Sendable {
         /// Comes after the queue.
         var end: CoordinationError?
         var listener: (@Sendable () -> Void)?
-        /// See ``vet(_:)``. Changes after the epoch wait for it.
-        var test: (@Sendable () async -> CoordinationError?)?
-        var tested: Epoch = .max
+        /// See ``hold(from:)``. The second is for the test after the one that runs.
+        var held: Epoch?
+        var heldNext: Epoch?
+        var test: (@Sendable (Subscriber) async -> Void)?
         var isTesting: Bool = false
 
-        var isHeldBack: Bool { (first ?? queue.first).map { $0.epoch > tested } == true }
+        var isHeldBack: Bool { (first ?? queue.first).map { $0.epoch >= held ?? .max } == true }
     }
 
     /// The bytes of merged changes that may wait, unless a client asks for another budget.
@@ -34,9 +35,20 @@ package final class Subscriber: Sendable {
     private let bell: Doorbell = Doorbell()
     private let budget: Int
     private let merger: ChangeMerger
+    /// Who has logged in. nil for an administrator.
+    private let user: String?
+    package let filter: RowFilter?
+    /// The last tokens that the user got. They outlive the subscription.
+    private let tokens: Mutex<[String]> = Mutex([])
+    private let inputs: Mutex<[RelationID]>
 
-    init(budget: Int, merger: ChangeMerger) {
+    private static let tokensMax: Int = 32
+
+    init(budget: Int, merger: ChangeMerger, user: String?, filter: RowFilter?) {
         (self.budget, self.merger) = (min(budget, Int.max / 4), merger)
+        self.user = user
+        self.filter = filter
+        inputs = Mutex(filter?.relations ?? [])
         state.withLock { $0.mergesAt = mergesAt(after: 0) }
     }
 
@@ -49,7 +61,7 @@ package final class Subscriber: Sendable {
     ///
     /// - Throws: why the subscription has ended, at each call.
     package func take(upTo bytesMax: Int = .max) throws(CoordinationError) -> ViewChanges? {
-        try state.withLock { (state) throws(CoordinationError) -> ViewChanges? in
+        let taken = try state.withLock { (state) throws(CoordinationError) -> (ViewChanges, String, isFirst: Bool)? in
             guard let next: ViewChanges = state.first ?? (state.isMerging ? nil : state.queue.first) else {
                 if let end: CoordinationError = state.end, !state.isMerging { throw end }
                 return nil
@@ -60,10 +72,27 @@ package final class Subscriber: Sendable {
                 state.weight -= next.byteCount + Self.epochWeight
                 if state.queue.isEmpty { state.mergesAt = mergesAt(after: 0) }
             }
-            state.first = nil
-            return next
+            let token: String = filter.map { ResumeTokens.marked(next.token, by: $0) } ?? next.token
+            tokens.withLock { tokens in
+                if tokens.count == (user == nil ? 1 : Self.tokensMax) { tokens.removeFirst() }
+                tokens.append(token)
+            }
+            return (next, token, state.first.take() != nil)
+        }
+        guard let (changes, token, isFirst) = taken, let filter else { return taken?.0 }
+        do throws(CoordinationError) {
+            // The first ones are filtered already. They may take back rows of a former filter.
+            let rows: [Delta] = isFirst ? changes.rows : try filter.rows(changes.rows)
+            return ViewChanges(rows, epoch: changes.epoch, token: token, in: changes.budget)
+        } catch {
+            close(error)
+            throw error
         }
     }
+
+    package var lastToken: String? { tokens.withLock { $0.last } }
+
+    func gave(_ token: String, to user: String?) -> Bool { user == self.user && tokens.withLock { $0.contains(token) } }
 
     /// Whether ``take(upTo:)`` has changes or an error.
     package var hasNews: Bool {
@@ -85,24 +114,34 @@ package final class Subscriber: Sendable {
         if let listener { listener() } else { bell.ring() }
     }
 
-    /// From now on, changes go out only after `test` has run behind their epoch. Its error ends the subscription.
-    package func vet(_ test: @escaping @Sendable () async -> CoordinationError?) {
-        state.withLock { state in
-            state.test = test
-            state.tested = .min
-        }
+    /// Sets what looks at the client's rights after a ``hold(from:)``. If it does not close the subscriber, changes go on.
+    package func vet(_ test: @escaping @Sendable (Subscriber) async -> Void) {
+        state.withLock { $0.test = test }
         wake()
     }
 
+    /// Changes from this epoch on wait until the test has run anew.
+    package func hold(from epoch: Epoch = .min) {
+        state.withLock { state in
+            state.held = min(state.held ?? epoch, epoch)
+            if state.isTesting { state.heldNext = min(state.heldNext ?? epoch, epoch) }
+            beginTest(&state)
+        }
+    }
+
+    /// A change of these relations may give it another filter.
+    package var watched: [RelationID] {
+        get { inputs.withLock { $0 } }
+        set { inputs.withLock { $0 = newValue } }
+    }
+
     private func beginTest(_ state: inout State) {
-        guard let test = state.test, !state.isTesting, let epoch: Epoch = (state.queue.last ?? state.first)?.epoch,
-            epoch > state.tested
-        else { return }
+        guard let test = state.test, !state.isTesting, state.held != nil else { return }
         state.isTesting = true
         Task {
-            if let error: CoordinationError = await test() { return close(error) }
+            await test(self)
             self.state.withLock { state in
-                state.tested = epoch
+                state.held = state.heldNext.take()
                 state.isTesting = false
             }
             wake()
@@ -111,7 +150,7 @@ package final class Subscriber: Sendable {
 
     // MARK: The node
 
-    var isOver: Bool { state.withLock { $0.end != nil } }
+    package var isOver: Bool { state.withLock { $0.end != nil } }
 
     var waitingBytes: Int { state.withLock { $0.queue.reduce($0.first?.byteCount ?? 0) { $0 + $1.byteCount } } }
 
@@ -161,5 +200,14 @@ package final class Subscriber: Sendable {
             return state.listener
         }
         if let listener { listener() } else { bell.ring() }
+    }
+}
+
+extension RowFilter {
+    func rows(_ all: [Delta]) throws(CoordinationError) -> [Delta] {
+        // The error's own message may have a value of a hidden row.
+        do throws(QueryError) { return try apply(all) } catch {
+            throw CoordinationError(.notWritable, "a policy fails for a row (\(error.code))")
+        }
     }
 }

@@ -11,6 +11,24 @@ package enum SubscriptionStart: Sendable, Equatable {
     case after(String)
 }
 
+/// What one client asks of a view.
+package struct SubscriptionRequest: Sendable {
+    package var start: SubscriptionStart = .rows
+    /// The bytes of merged changes that may wait for the client.
+    package var budget: Int = Subscriber.budgetDefault
+    /// How long to wait for a node that has not reached the token yet.
+    package var timeout: Duration = .seconds(30)
+    /// nil for all rows.
+    package var filter: RowFilter?
+    /// The subscriber that has given the token, if it is known.
+    package var former: Subscriber?
+
+    package init() {}
+
+    /// The filter under which the client has got its rows.
+    fileprivate var formerFilter: RowFilter? { if let former { former.filter } else { filter } }
+}
+
 /// The subscribers of one view on this node, as operators see them.
 package struct SubscriptionLine: Sendable {
     package let view: RelationID
@@ -27,12 +45,10 @@ extension Coordinator {
     /// Close the subscriber when its client has gone.
     ///
     /// - Throws: as a read of the view; `refused` if the token is too old; `conflict` if it is none of this view.
-    package func subscribe(
-        to view: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration, rights: Rights?
-    )
+    package func subscribe(to view: Relation, _ request: SubscriptionRequest, rights: Rights?)
         async throws(CoordinationError) -> Subscriber
     {
-        try await subscriptions.subscribe(to: view, from: start, budget: budget, timeout: timeout, rights)
+        try await subscriptions.subscribe(to: view, request, rights)
     }
 }
 
@@ -45,6 +61,8 @@ extension Coordinator {
     private let served: Served
     private let past: PastReads
     private var feeds: [Feed] = []
+    /// The newest subscribers that are over. A client that comes back with other rights needs its former filter.
+    private var ended: [Subscriber] = []
     /// A late resume compares two whole versions of a view. After a restart, all subscribers want that at once.
     private nonisolated let comparisons: WaitingLine = WaitingLine()
     private let merger: ChangeMerger
@@ -52,7 +70,7 @@ extension Coordinator {
     /// One view's way through the epochs.
     @NodeActor private final class Feed {
         /// The version that it follows now.
-        var view: RelationID
+        var relation: Relation
         let name: String
         /// Those that its subscribers get.
         let columns: [ColumnSchema]
@@ -82,11 +100,14 @@ extension Coordinator {
 
         init(_ view: Relation, _ state: ControlState, version: Int64, at moment: Moment, in memory: MemoryBudget) {
             recent = RecentChanges(after: moment.epoch, in: memory)
-            (self.view, name, tokens) = (view.id, view.name, ResumeTokens(for: view, state))
+            relation = view
+            name = view.name
+            tokens = ResumeTokens(for: view, state)
             (self.moment, told, columns, self.version) = (moment, moment, view.columns, version)
             gate.commit(moment.reach, isOpen: true)
         }
 
+        var view: RelationID { relation.id }
         var width: Int { columns.count }
 
         /// Rows of the view's shards in the subscribers' columns, and maybe others behind them.
@@ -101,6 +122,8 @@ extension Coordinator {
     private static let tokenEpochsMax: Int64 = 100
     /// How long subscribers wait for a node or a view that is not ready. Then they can try another node.
     private static let patience: Duration = .seconds(30)
+    private static let endedMax: Int = 1_000
+    private static let endedBytesMax: Int = 16 << 20
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
@@ -118,7 +141,11 @@ extension Coordinator {
         }
         control.accepted.listen(self) { part, accepted in
             for feed in part.feeds {
-                if case .access = accepted.record { feed.isWakeDue = true }
+                switch accepted.record {
+                // A change of the catalog may give a relation another owner.
+                case .access, .change: feed.isWakeDue = true
+                default: break
+                }
                 feed.bell.ring()
             }
         }
@@ -138,9 +165,13 @@ extension Coordinator {
 
     // MARK: Beginning
 
-    func subscribe(to named: Relation, from start: SubscriptionStart, budget: Int, timeout: Duration, _ rights: Rights?)
+    func subscribe(to named: Relation, _ given: SubscriptionRequest, _ rights: Rights?)
         async throws(CoordinationError) -> Subscriber
     {
+        var request: SubscriptionRequest = given
+        let start: SubscriptionStart = request.start
+        let timeout: Duration = request.timeout
+        let user: String? = rights?.login.roles.contains(Access.admin) == true ? nil : rights?.login.user
         await served.awaitBuilds(of: [named.id], atMost: timeout)
         // A release may have given its name to another version since the client's statement was bound.
         var view: Relation = named
@@ -161,11 +192,21 @@ extension Coordinator {
             guard since != nil else {
                 throw CoordinationError(.conflict, "\"\(token.prefix(60))\" is not a token of \"\(feed.name)\"")
             }
+            if request.former == nil, !ResumeTokens.fits(token, request.filter) {
+                // A token proves nothing. The difference shows former rows, so this node must know that the user had them.
+                request.former = (ended + feeds.flatMap(\.subscribers)).last { $0.gave(token, to: user) }
+                guard request.former != nil else {
+                    throw CoordinationError(
+                        .refused, "policies give you other rows of \"\(feed.name)\" than at that token")
+                }
+            }
         }
         // The difference to another version would show that one's rows.
-        if let other: RelationID = since?.view.id, other != view.id, rights?.allows(.own(view.id)) == false {
+        if let other: RelationID = since?.view.id, other != view.id, given.former == nil,
+            rights?.allows(.own(view.id)) == false
+        {
             throw CoordinationError(
-                .refused, "the token is of another version of \"\(feed.name)\", which is its owner's")
+                .refused, "\"\(feed.name)\" was replaced since that token, and only its owner may read its former rows")
         }
         var wanted = Frontier(epoch: serving.epoch)
         // Another version may have read topics that this one does not.
@@ -174,13 +215,13 @@ extension Coordinator {
             throw feed.end ?? CoordinationError(.timeout, "this node did not reach that epoch within \(timeout)")
         }
         if start != .rows,
-            let subscriber: Subscriber = try await join(feed, start, since: since, compares: false, budget: budget)
+            let subscriber: Subscriber = try await join(feed, request, of: user, since: since, compares: false)
         {
             return subscriber
         }
         let late: Subscriber? = try await (start == .rows ? feed.starts : comparisons).serve {
-            [since] () async throws(CoordinationError) in
-            try await join(feed, start, since: since, compares: true, budget: budget)
+            [request, since] () async throws(CoordinationError) in
+            try await join(feed, request, of: user, since: since, compares: true)
         }
         guard let late else { preconditionFailure("a comparison needs no kept changes") }
         return late
@@ -218,28 +259,39 @@ extension Coordinator {
         return nil
     }
 
-    private func rows(at place: Place, for feed: Feed) async throws(CoordinationError) -> [Delta] {
+    /// The rows that a filter leaves there, in the subscribers' columns.
+    private func rows(at place: Place, for feed: Feed, _ filter: RowFilter?) async throws(CoordinationError) -> [Delta]
+    {
+        let map: ColumnMap = ColumnMap(from: place.view.columns, to: feed.columns)
         let rows: [Delta]
         do throws(CoordinationError) {
-            rows = try await past.rows(of: place.view.id, at: place.moment)
+            rows = try await past.rows(
+                of: place.view.id, at: place.moment, through: map.isSame ? filter?.fragment(of: place.view) : nil)
         } catch  where error.code == .relationUnknown && place.view.id != feed.view {
             throw CoordinationError(.refused, "the version of \"\(feed.name)\" that the token is of is no longer kept")
         }
-        let map: ColumnMap = ColumnMap(from: place.view.columns, to: feed.columns)
-        return map.isSame ? rows : map.apply(rows)
+        return try await Self.apply(filter, to: map.isSame ? rows : map.apply(rows))
+    }
+
+    @concurrent private nonisolated static func apply(_ filter: RowFilter?, to rows: [Delta])
+        async throws(CoordinationError) -> [Delta]
+    {
+        try filter?.rows(rows) ?? rows
     }
 
     /// Adds a subscriber at the feed's moment. nil if the shards have forgotten `since`, unless it `compares` rows.
-    private func join(_ feed: Feed, _ start: SubscriptionStart, since: Place?, compares: Bool, budget: Int)
+    private func join(_ feed: Feed, _ request: SubscriptionRequest, of user: String?, since: Place?, compares: Bool)
         async throws(CoordinationError) -> Subscriber?
     {
         if let end: CoordinationError = feed.end { throw end }
-        let (subscriber, now): (Subscriber, Moment) = (Subscriber(budget: budget, merger: merger), feed.moment)
+        let subscriber = Subscriber(budget: request.budget, merger: merger, user: user, filter: request.filter)
+        let now: Moment = feed.moment
         // The feed may go on to another version meanwhile.
         let (view, tokens, map): (RelationID, ResumeTokens, ColumnMap?) = (feed.view, feed.tokens, feed.map)
+        let wantsAll: Bool = request.start == .rows && request.filter == nil
         var hasBegun: Bool = false
         feed.subscribers.append(subscriber)
-        if start == .rows, let shared: ViewChanges = feed.allRows, shared.epoch == now.epoch {
+        if wantsAll, let shared: ViewChanges = feed.allRows, shared.epoch == now.epoch {
             subscriber.begin(with: shared)
             return subscriber
         }
@@ -248,29 +300,35 @@ extension Coordinator {
             served.release(now.epoch)
             if !hasBegun { subscriber.close(CoordinationError(.stopped, "it has not begun")) }
         }
+        let present = Place(view: served.catalog[view] ?? feed.relation, moment: now)
+        let former: RowFilter? = request.formerFilter
         var (rows, before): ([Delta], [Delta]) = ([], [])
-        var isShown: Bool = false
-        if start == .rows || compares { rows = try await past.rows(of: view, at: now) }
-        if let since, compares {
-            before = try await self.rows(at: since, for: feed)
-        } else if let since, since.view.id != view {
-            return nil
-        } else if let from: Moment = since?.moment, feed.since <= from.epoch, from.epoch <= now.epoch,
-            let recent: [Delta] = feed.recent.rows(after: from.epoch)
-        {
-            (rows, isShown) = (recent, true)
-        } else if let from: Moment = since?.moment, !tokens.lineage.part(of: now).hasInput(of: from) {
-            guard let kept: [Delta] = try await keptChanges(of: view, after: from.epoch, upTo: now.epoch) else {
-                return nil
+        if compares {
+            rows = try await self.rows(at: present, for: feed, request.filter)
+            if let since { before = try await self.rows(at: since, for: feed, former) }
+        } else if let since {
+            guard since.view.id == view else { return nil }
+            let from: Moment = since.moment
+            if feed.since <= from.epoch, from.epoch <= now.epoch, let recent = feed.recent.rows(after: from.epoch) {
+                rows = recent
+            } else if !tokens.lineage.part(of: now).hasInput(of: from) {
+                guard let kept: [Delta] = try await keptChanges(of: view, after: from.epoch, upTo: now.epoch) else {
+                    return nil
+                }
+                rows = map?.apply(kept) ?? kept
             }
-            rows = kept
+            rows = try await Self.apply(former, to: rows)
+            // That brings the client up to date under its former rights. Then its rows give way to those of its new ones.
+            if former?.digest != request.filter?.digest {
+                before = try await self.rows(at: present, for: feed, former)
+                rows += try await self.rows(at: present, for: feed, request.filter)
+            }
         }
-        if let map, !isShown { rows = map.apply(rows) }
         let epoch: Epoch = max(now.epoch, since?.moment.epoch ?? .min)
         let first: ViewChanges = await ViewChanges.make(
             rows, without: before, width: feed.width, epoch: epoch, token: tokens.token(of: now), in: memory)
         guard first.fits else { throw CoordinationError(.tooLarge, first.memory.refusal("the subscription's start")) }
-        if start == .rows, view == feed.view { feed.allRows = first }
+        if wantsAll, view == feed.view { feed.allRows = first }
         subscriber.begin(with: first)
         hasBegun = true
         return subscriber
@@ -350,6 +408,30 @@ extension Coordinator {
         served.release(feed.moment.epoch)
         feed.gate.close()
         for subscriber in feed.subscribers { subscriber.end(end) }
+        remember(feed.subscribers)
+    }
+
+    private func remember(_ over: [Subscriber]) {
+        ended += over.filter { $0.lastToken != nil }
+        var bytes: Int = 0
+        let kept = ended.suffix(Self.endedMax).reversed().prefix { subscriber in
+            bytes += subscriber.filter?.byteCount ?? 0
+            return bytes <= Self.endedBytesMax
+        }
+        ended = kept.reversed()
+    }
+
+    /// Holds back the subscribers whose policies read a relation that has changed since `former`.
+    private func holdWatchers(of feed: Feed, after former: Moment) {
+        var changed: [[RelationID]: Bool] = [[]: false]
+        for subscriber in feed.subscribers where subscriber.filter != nil {
+            let relations: [RelationID] = subscriber.watched
+            if changed[relations] == nil {
+                let lineage = Lineage(of: relations, state)
+                changed[relations] = !lineage.part(of: feed.moment).hasInput(of: lineage.part(of: former))
+            }
+            if changed[relations] == true { subscriber.hold(from: feed.moment.epoch) }
+        }
     }
 
     /// Brings the subscribers to the newest epoch.
@@ -389,6 +471,7 @@ extension Coordinator {
         served.pin(next.epoch)
         served.release(feed.moment.epoch)
         let former: Moment = exchange(&feed.moment, with: next)
+        holdWatchers(of: feed, after: former)
         if let changes, !changes.rows.isEmpty {
             tell(changes, feed)
             feed.recent.add(changes, after: former.epoch)
@@ -425,8 +508,12 @@ extension Coordinator {
         // From here on, nothing is awaited.
         served.pin(serving.epoch)
         served.release(feed.moment.epoch)
-        (feed.view, feed.map, feed.tokens, feed.version) = (heir, map.isSame ? nil : map, tokens, version)
-        (feed.moment, feed.since) = (serving.moment, serving.epoch)
+        feed.relation = view
+        feed.map = map.isSame ? nil : map
+        feed.tokens = tokens
+        feed.version = version
+        feed.since = serving.epoch
+        holdWatchers(of: feed, after: exchange(&feed.moment, with: serving.moment))
         // Even if no row differs, they need a token that outlives the former version.
         tell(changes, feed)
         feed.gate.commit(serving.moment.reach, isOpen: true)
@@ -461,6 +548,7 @@ extension Coordinator {
 
     /// Records that do not change the view move the token on as well, so that it never needs old records.
     private func beat(_ feed: Feed) {
+        remember(feed.subscribers.filter(\.isOver))
         feed.subscribers.removeAll(where: \.isOver)
         feed.recent.forgetOld()
         let lineage: Lineage = feed.tokens.lineage

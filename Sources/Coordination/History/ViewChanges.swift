@@ -44,11 +44,6 @@ package final class ViewChanges: Sendable {
         return ViewChanges(parts, epoch: epoch, token: token, in: budget)
     }
 
-    /// The same step with only these of its rows.
-    package func keeping(_ kept: [Delta], in budget: MemoryBudget) -> ViewChanges {
-        ViewChanges(kept, epoch: epoch, token: token, in: budget)
-    }
-
     private static func rows(of part: Delta, retracted: Bool) -> Delta {
         guard let weights: Column = part.weights else { return part.kept { _ in !retracted } }
         return weights.withValues(as: Int64.self) { values in part.kept { (values[$0] < 0) == retracted } }

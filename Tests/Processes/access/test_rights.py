@@ -165,7 +165,7 @@ def test_other_versions_are_closed_to_readers(admin, bare, schema):
     with Events(bare, other) as events:
         events.next()
     bare.token = guest.authorization.split()[1]
-    with pytest.raises(Refused, match="another version"):
+    with pytest.raises(Refused, match="only its owner may read its former rows"):
         Events(bare, "directory", f"after={events.token}")
 
 

@@ -100,7 +100,7 @@ final class EventStream: @unchecked Sendable {
 
     /// Call it once the answer's header is written. It returns after the event that says why the subscription has ended.
     func run() async throws {
-        subscription.subscriber.listen { [weak self] in if let self { line.add(self) } }
+        subscription.listen { [weak self] in if let self { line.add(self) } }
         channel.closeFuture.whenComplete { [bell] _ in bell.ring() }
         try await withTaskCancellationHandler {
             try await withGracefulShutdownHandler {

@@ -45,7 +45,7 @@ package struct PolicyCheck {
 
     /// What the change does to a condition, as the end of a sentence about its policy. nil if it does no harm.
     package func harm(to condition: RowCondition, on old: Relation, _ new: Successor) -> String? {
-        let hasSubqueries = !condition.subqueries.isEmpty
+        let hasSubqueries = condition.hasSubqueries
         // A view knows its columns only by name. While one is missing, the policy refuses all readers.
         guard hasSubqueries || old.schema != nil else { return nil }
         for column in old.columns where condition.columns.values.contains(column.name) && new.names[column.name] == nil

@@ -26,7 +26,7 @@ extension QueryBinder {
             )
         }
         var own: Catalog = catalog
-        own.searchPath = relation.policyPath
+        own.searchPath = [relation.schemaName, Namespace.standard]
         let inner = QueryBinder(catalog: own, mode: .adHoc)
         inner.reader = reader
         inner.guarded = guarded + [relation.id]
@@ -101,17 +101,7 @@ extension Restriction {
         tests.count > 1 ? .or(tests) : tests.first ?? .literal(.boolean(false), type: .boolean)
     }
 
-    /// What a row of the relation must meet. nil if all rows are shown. The conditions must have no sub-queries.
-    package func condition(on relation: Relation) throws(Failure) -> Expression? {
-        guard let rows else { return nil }
-        let scope: [Scope.Column] = relation.columns.map(QueryBinder.scopeColumn)
-        func bound(_ conditions: [RowCondition]) throws(Failure) -> [Expression] {
-            try conditions.map { condition throws(Failure) in try bind(condition, scope, of: relation, nil).0 }
-        }
-        return Plan.conjunction(try [Self.any(bound(rows.any))] + bound(rows.all))
-    }
-
-    private func bind(_ condition: RowCondition, _ scope: [Scope.Column], of relation: Relation, _ outer: QueryBinder?)
+    private func bind(_ condition: RowCondition, _ scope: [Scope.Column], of relation: Relation, _ outer: QueryBinder)
         throws(Failure) -> (Expression, ExpressionBinder)
     {
         func refusal(_ reason: String) -> Failure {
@@ -167,7 +157,7 @@ extension Restriction {
 extension RowCondition {
     /// The client's search path, time zone and tables of WITH mean nothing to it.
     func bind(
-        over given: [Scope.Column], of relation: Relation, for reader: Restriction, _ outer: QueryBinder?,
+        over given: [Scope.Column], of relation: Relation, for reader: Restriction, _ outer: QueryBinder,
         checksOwners: Bool = true
     )
         throws(Failure) -> (Expression, ExpressionBinder)
@@ -179,7 +169,7 @@ extension RowCondition {
         for place in given.indices {
             scope.columns[place].name = columns.first { $0.value == given[place].name }?.key ?? ""
         }
-        let inner: QueryBinder? = subqueries.isEmpty ? nil : try outer?.forPolicy(on: relation, reader)
+        let inner: QueryBinder? = hasSubqueries ? try outer.forPolicy(on: relation, reader) : nil
         let binder = ExpressionBinder(scope: scope, clause: "a policy", queries: inner)
         binder.reader = reader
         let test: Expression = try TextStyle.standard.apply { () throws(Failure) in
@@ -197,7 +187,7 @@ extension RowCondition {
                 "permission denied: a policy on \(relation.name) cannot read \(inner.catalog.name(of: id)), which has another owner"
             )
         }
-        outer?.scans.formUnion(inner.scans)
+        outer.scans.formUnion(inner.scans)
         return (test, binder)
     }
 
@@ -221,6 +211,14 @@ extension RowCondition {
         throw .unsupported(
             "the time or a volatile function in a policy", at: nil,
             hint: "Subscribers could not follow it. Put it into a materialized view, and the policy on that.")
+    }
+
+    var hasSubqueries: Bool {
+        let bytes = Array(text.utf8)
+        let tokens: [Token] = Lexer.tokens(bytes)
+        return zip(tokens, tokens.dropFirst()).contains { bracket, word in
+            bracket.isSymbol("(") && ["select", "with", "table"].contains { word.isWord($0, in: bytes) }
+        }
     }
 
     /// With the present names of its columns.
