@@ -165,15 +165,21 @@ def test_a_backup_has_the_files(bare, shop, folder):
 
 
 def test_nodes_with_and_without_room_take_over_from_each_other(cluster):
-    (a,), (b,) = cluster.start(1, *COLD), cluster.start(1)
+    (a,) = cluster.start(1, *COLD)
     shop = Shop(a)
-    (c,) = cluster.start(1, *COLD)
+    shop.change(a)
+    # The node with room takes nearly all vnodes, so the next one gets its work only when that is gone.
+    (b,) = cluster.start(1)
+    shop.check(b)
+    c = cluster.add(*COLD).start()
+    until(f"{c.name} to be ready", lambda: c.cluster()["isReady"])
     for member in (a, b):
         shop.change(c)
         order(c, "snapshots/create")
         shop.change(c)
         member.kill()
-        cluster.settle()
+        until(f"no work for {member.name}", lambda gone=member.name: (seen := c.cluster())["isReady"]
+              and sum(own["vnodes"] for own in seen["members"] if own["name"] != gone) == 256)
         shop.check(c)
 
 
