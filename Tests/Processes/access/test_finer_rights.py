@@ -6,7 +6,7 @@ import psycopg
 import pytest
 from users import User
 
-from testbed.events import Ended, Events
+from testbed.events import Events
 from testbed.node import Refused
 from testbed.postgres_client import address
 
@@ -185,15 +185,15 @@ def test_policies_combine_and_stay_with_their_relation(admin, users, bare):
     assert (values(ada, "SELECT id FROM sold"), len(bob.sql("TABLE totals"))) == ([1, 2, 3], 2)
 
 
-def test_writes_need_a_policy_for_all_rows(admin, users):
+def test_pushes_need_a_policy_for_all_rows(admin, users):
     ada = users[0]
     admin.sql(f"{TENANTS}; GRANT ALL ON orders TO ada")
-    for text in ("INSERT INTO orders VALUES (2, 'ada')", "UPDATE orders SET amount = 0", "DELETE FROM orders", "TRUNCATE orders"):
-        assert "a policy that allows" in ada.refusal(text)
+    assert "a policy that allows" in ada.refusal("TRUNCATE orders")
+    assert "row-level security" in ada.refusal("INSERT INTO orders VALUES (8, 'bob')")
+    assert "duplicate key" in ada.refusal("INSERT INTO orders VALUES (2, 'ada')", 409)
     assert ada.request("POST", "/topics/orders/records", b'{"id": 2}')[0] == 403
-    admin.refusal("CREATE POLICY some_rows ON orders FOR INSERT WITH CHECK (tenant = current_user)", 400)
     admin.sql("CREATE POLICY change ON orders FOR UPDATE TO ada USING (true); CREATE POLICY push ON orders FOR INSERT TO ada WITH CHECK (true)")
-    ada.sql("UPDATE orders SET amount = 0")
+    ada.sql("UPDATE orders SET amount = 0 WHERE id > 0")
     assert values(admin, "SELECT amount FROM orders") == [0, 0, 20]
     ada.append("orders", [{"id": 9}])
     ada.refusal("INSERT INTO orders VALUES (2) ON CONFLICT (id) DO UPDATE SET amount = orders.note::int")
@@ -228,8 +228,7 @@ def test_subscribers_get_their_own_rows(admin, users):
             db.execute("DECLARE c CURSOR FOR SUBSCRIBE TO totals")
             assert [row[3:] for row in db.execute("FETCH 2 FROM c")] == [("ada", 31), (None, None)]
         admin.sql("ALTER POLICY own ON totals USING (false)")
-        with pytest.raises(Ended, match="other rows"):
-            first.change()
+        assert first.change() == [(-1, "ada", 31)]
     admin.sql("REVOKE SELECT ON totals FROM PUBLIC")
     with pytest.raises(Refused):
         subscribe(ada, "totals")

@@ -70,12 +70,8 @@ def test_each_tenant_gets_its_rows(admin, db, condition):
         assert [key for key in (1, 2, 3) if db.execute("SELECT id FROM orders WHERE id = %s", [key]).fetchall()] == [own]
         admin.sql("DROP POLICY IF EXISTS more ON orders" if own == 1 else "CREATE POLICY more ON orders USING (id < 0)")
     with db.transaction(force_rollback=True):
-        if condition.startswith("EXISTS"):
-            with pytest.raises(psycopg.errors.FeatureNotSupported):
-                db.execute("DECLARE c CURSOR FOR SUBSCRIBE orders; FETCH 1 c", prepare=False)
-        else:
-            db.execute("DECLARE c CURSOR FOR SUBSCRIBE orders", prepare=False)
-            assert [row[3] for row in db.execute("FETCH 2 c", prepare=False)] == [2, None]
+        db.execute("DECLARE c CURSOR FOR SUBSCRIBE orders", prepare=False)
+        assert [row[3] for row in db.execute("FETCH 2 c", prepare=False)] == [2, None]
 
 
 def test_a_prepared_query_follows_a_setting(admin, db):
@@ -87,16 +83,86 @@ def test_a_prepared_query_follows_a_setting(admin, db):
         assert {key for key in (1, 2, 1) if db.execute("SELECT id FROM orders WHERE id = %s", [key]).fetchall()} == {own}
 
 
-def test_a_subscription_ends_with_its_membership(admin, db):
+def changes(db):
+    """The ids that the next epoch with changes adds or takes back, and its token."""
+    found = []
+    while (row := db.execute("FETCH 1 c", prepare=False).fetchone())[1] or not found:
+        found += [row[1] * row[3]] * (row[1] != 0)
+    return sorted(found), row[2]
+
+
+def test_a_subscription_follows_its_membership(admin, db):
     guard(admin, "tenant IN (SELECT tenant FROM members WHERE who = current_user)")
-    db.execute("BEGIN; DECLARE c CURSOR FOR SUBSCRIBE orders; FETCH 2 c", prepare=False)
+    db.execute("BEGIN; DECLARE c CURSOR FOR SUBSCRIBE orders", prepare=False)
+    assert changes(db)[0] == [1]
     admin.sql("INSERT INTO members VALUES ('other', 'a'); INSERT INTO orders (id, tenant) VALUES (4, 'a')")
-    while db.execute("FETCH 1 c", prepare=False).fetchone()[3] != 4:
-        pass
-    admin.sql("DELETE FROM members WHERE who = 'pool'; INSERT INTO orders (id, tenant) VALUES (5, 'a')")
-    with pytest.raises(Denied):
-        while db.execute("FETCH 1 c", prepare=False).fetchone()[3] != 5:
-            pass
+    assert changes(db)[0] == [4]
+    admin.sql("BEGIN; UPDATE members SET tenant = 'b' WHERE who = 'pool'; INSERT INTO orders (id, tenant) VALUES (5, 'a'); COMMIT")
+    assert changes(db)[0] == [-4, -1, 2]
+    admin.sql("INSERT INTO members VALUES ('pool', 'c')")
+    assert changes(db)[0] == [3]
+
+
+def test_only_a_token_that_the_user_got_gives_former_rows(admin, db):
+    guard(admin, "tenant IN (SELECT tenant FROM members WHERE who = current_user)")
+    db.execute("BEGIN; DECLARE c CURSOR FOR SUBSCRIBE orders", prepare=False)
+    token = changes(db)[1]
+    db.execute("COMMIT")
+    admin.sql("UPDATE members SET tenant = 'b' WHERE who = 'pool'; UPDATE orders SET note = 'paid' WHERE id < 3")
+    db.execute(f"BEGIN; DECLARE c CURSOR FOR SUBSCRIBE orders AFTER '{token}'", prepare=False)
+    ids, later = changes(db)
+    assert ids == [-1, 2]
+    db.execute("COMMIT")
+    for forged in (later.split("~")[0] + "~" + token.split("~")[1], later.split("~")[0]):
+        with pytest.raises(psycopg.Error, match="policies give you other rows"), db.transaction():
+            db.execute(f"DECLARE c CURSOR FOR SUBSCRIBE orders AFTER '{forged}'; FETCH 1 c", prepare=False)
+
+
+def test_a_tenant_writes_its_own_rows(admin, db):
+    guard(admin, "tenant = current_setting('app.tenant')")
+    admin.sql("GRANT INSERT, UPDATE, DELETE ON orders TO pool")
+    db.execute("SET app.tenant = 'a'")
+    assert db.execute("INSERT INTO orders (id, tenant) VALUES (%s, %s) RETURNING id", [4, "a"]).fetchall() == [(4,)]
+    assert db.execute("UPDATE orders SET id = %s WHERE id IN (2, 4)", [5]).rowcount == 1
+    with db.cursor().copy("COPY orders (id, tenant) FROM STDIN") as copy:
+        copy.write_row((6, "a"))
+    with pytest.raises(Denied), db.cursor().copy("COPY orders (id, tenant) FROM STDIN") as copy:
+        copy.write_row((7, "b"))
+    for text in ("INSERT INTO orders (id, tenant) VALUES (7, 'b')", "UPDATE orders SET tenant = 'b'", "TRUNCATE orders",
+                 "INSERT INTO orders (id, tenant) VALUES (2, 'a') ON CONFLICT (id) DO UPDATE SET tenant = 'a' WHERE orders.secret::int > 0"):
+        with pytest.raises(Denied):
+            db.execute(text)
+    db.execute("SET duplicate_keys = replace")
+    with pytest.raises(psycopg.errors.UniqueViolation):
+        db.execute("INSERT INTO orders (id, tenant) VALUES (2, 'a')")
+    db.execute("DELETE FROM orders WHERE id < 3")
+    assert [(row["id"], row["tenant"]) for row in admin.sql("SELECT * FROM orders ORDER BY id")] == [(2, "b"), (3, "c"), (5, "a"), (6, "a")]
+
+
+def test_a_limit_belongs_to_the_current_role(admin, db):
+    query = "SELECT count(DISTINCT x) FROM generate_series(1, 500000) x"
+    admin.sql("ALTER ROLE b SET (memory = '1MB')")
+    db.execute("SET ROLE a")
+    assert db.execute(query).fetchall() == [(500000,)]
+    db.execute("SET ROLE b")
+    with pytest.raises(psycopg.Error, match='role "b"'):
+        db.execute(query)
+    admin.sql("ALTER ROLE pool SET (memory = '1MB')")
+    db.execute("SET ROLE a")
+    with pytest.raises(psycopg.Error, match='role "pool"'):
+        db.execute(query)
+
+
+def test_keys_and_indexes_work_under_a_policy(admin, db):
+    guard(admin, "tenant IN (SELECT tenant FROM members WHERE who = current_user)")
+    admin.sql("INSERT INTO orders (id, tenant, secret) SELECT n, 'a', '1' FROM generate_series(10, 30000) n; CREATE INDEX ON orders (tenant, id); UPDATE orders SET secret = '1' WHERE id = 1")
+    # The query has no room for all its tenant's rows.
+    admin.sql("ALTER ROLE pool SET (memory = '300kB')")
+    with pytest.raises(psycopg.Error, match='role "pool"'):
+        db.execute("SELECT * FROM orders WHERE id + 0 = 100")
+    for rest, wanted in {"id = 100": [100], "id IN (1, 2)": [1], "id BETWEEN 2 AND 10": [10], "true ORDER BY id DESC LIMIT 2": [30000, 29999],
+                         "secret::int = 1 AND id < 4": [1]}.items():
+        assert [row[0] for row in db.execute(f"SELECT * FROM orders WHERE {rest}")] == wanted
 
 
 def test_an_update_needs_only_the_columns_that_it_reads(admin, db):
@@ -114,13 +180,14 @@ def test_an_update_needs_only_the_columns_that_it_reads(admin, db):
     assert db.execute("SELECT note, secret FROM orders ORDER BY id").fetchall() == [("one", "hush"), ("all", "hush"), ("all", "hush")]
 
 
-def test_a_subscription_ends_with_its_role(admin, db):
+def test_a_subscription_follows_its_roles(admin, db):
     guard(admin, "pg_has_role(tenant, 'MEMBER')")
-    db.execute("BEGIN; DECLARE c CURSOR FOR SUBSCRIBE orders; FETCH 3 c", prepare=False)
+    db.execute("BEGIN; DECLARE c CURSOR FOR SUBSCRIBE orders", prepare=False)
+    assert changes(db)[0] == [1, 2]
     admin.sql("REVOKE b FROM pool; INSERT INTO orders (id, tenant) VALUES (5, 'b')")
-    with pytest.raises(Denied):
-        while db.execute("FETCH 1 c", prepare=False).fetchone()[3] != 5:
-            pass
+    assert changes(db)[0] == [-2]
+    admin.sql("ALTER TABLE orders DISABLE ROW LEVEL SECURITY")
+    assert changes(db)[0] == [2, 3, 5]
 
 
 def test_the_past_brings_no_membership_back(admin, db):
