@@ -61,37 +61,6 @@ extension SQLSession {
     }
 }
 
-extension AsOf {
-    /// Reads an epoch, a time, or `-5 minutes` or `5 minutes ago`.
-    package init?(_ text: String) {
-        if let number: Int64 = Int64(text) {
-            guard number > 0 else { return nil }
-            self = .epoch(Epoch(number))
-        } else if text.hasPrefix("-") || text.hasSuffix(" ago") {
-            let length: Substring = text.hasPrefix("-") ? text.dropFirst() : text.dropLast(4)
-            guard let age: Int64 = OptionType.microseconds(String(length)) else { return nil }
-            self = .time(max(WallClock.microseconds - age, 0))
-        } else {
-            do throws(RowError) {
-                guard case .timestamptz(let time) = try TextFormat.parse(text, as: .timestamptz), time < 1 << 60 else {
-                    return nil
-                }
-                self = .time(max(time, 0))
-            } catch { return nil }
-        }
-    }
-
-    package static let forms: String = "It is an epoch, a time such as '2026-01-31 12:00:00+00', or '-5 minutes'."
-
-    /// What SHOW answers.
-    package var text: String {
-        switch self {
-        case .epoch(let epoch): epoch.description
-        case .time(let time): TextFormat.string(.timestamptz(time))
-        }
-    }
-}
-
 extension SessionError {
     /// An error of a read of the past, or of a subscription.
     package init(ofThePast error: CoordinationError) {
