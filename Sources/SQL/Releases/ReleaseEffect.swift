@@ -72,17 +72,32 @@ extension ReleaseExchange {
 
     /// The names of the tables below a relation that its other version does not read. Empty if there are none.
     package func newTables(of new: Relation, after old: Relation) -> String {
-        func tables(_ relation: Relation, _ all: Catalog) -> [Relation] {
-            var seen: Set<RelationID> = []
-            var open: [RelationID] = relation.dependencies
-            while let id: RelationID = open.popLast() {
-                if seen.insert(id).inserted { open += all[id]?.dependencies ?? [] }
-            }
-            return all.relations(among: seen).filter { $0.schema != nil }
+        let known: [String?] = before.below(old).map(\.schema?.topic)
+        return catalog.below(new).filter { $0.schema != nil && !known.contains($0.schema?.topic) }
+            .map { "\"\($0.name)\"" }.joined(separator: ", ")
+    }
+
+    /// Names a condition of a view, or of a view below it, that its other version lacks. nil if there is none.
+    package func lostCondition(of new: Relation, after old: Relation) -> String? {
+        // A view that only follows may have got the new names of its inputs.
+        var written: [RelationID: String] = [:]
+        for case (let member, let from?, let to?) in versions where [.follows, .renamed].contains(member.change) {
+            written[to.id] = from.statement
         }
-        let known: [String?] = tables(old, before).map(\.schema?.topic)
-        return tables(new, catalog).filter { !known.contains($0.schema?.topic) }.map { "\"\($0.name)\"" }.joined(
-            separator: ", ")
+        func views(_ top: Relation, _ all: Catalog) -> [Relation] {
+            ([top] + all.below(top)).filter { $0.schema == nil }
+        }
+        var kept: [[String]] = views(new, catalog).flatMap { ViewCondition.all(in: written[$0.id] ?? $0.statement) }
+            .map(\.words)
+        for view in views(old, before) {
+            for condition in ViewCondition.all(in: view.statement) {
+                guard let place: Int = kept.firstIndex(of: condition.words) else {
+                    return view.id == old.id ? "the condition \(condition.text)" : "a condition of a view below it"
+                }
+                kept.remove(at: place)
+            }
+        }
+        return nil
     }
 
     private func drop(of old: Relation) -> ReleaseEffect {
@@ -201,6 +216,16 @@ extension Relation {
 }
 
 extension Catalog {
+    /// All that a relation reads, directly or not.
+    fileprivate func below(_ relation: Relation) -> [Relation] {
+        var seen: Set<RelationID> = []
+        var open: [RelationID] = relation.dependencies
+        while let id: RelationID = open.popLast() {
+            if seen.insert(id).inserted { open += self[id]?.dependencies ?? [] }
+        }
+        return relations(among: seen)
+    }
+
     /// Where a sink writes. nil for other relations. An address may hold a secret, so only its host is shown.
     fileprivate func target(of relation: Relation) -> String? {
         guard case .sink(let sink)? = state.node(relation.node)?.kind, sink.connector != "blackhole" else { return nil }

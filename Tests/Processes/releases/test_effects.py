@@ -97,6 +97,19 @@ def test_what_changes_values_or_shows_other_tables_needs_consent(bare: Bare, fol
         assert f"--accept '{ids}'" in shop.write({"a.sql": text.replace(old, new)}).ask("release", "apply", "--consent", code=3)
 
 
+def test_a_granted_view_that_loses_a_condition_needs_consent(bare: Bare, folder: Path) -> None:
+    text = """CREATE TABLE t (a int, b int); CREATE VIEW low AS SELECT * FROM t WHERE a BETWEEN 1 AND 5 AND b > 0;
+              CREATE VIEW v AS SELECT a, count(*) AS n FROM low WHERE a <> 3 AND b <> 3 GROUP BY a HAVING count(*) > 9; GRANT SELECT ON v TO PUBLIC"""
+    shop = project(folder, "shop", bare.start(), text, CONSENT)
+    shop.ask("release", "apply", "--accept", "grant:public:v")
+    for old, new, said in [("a <> 3 AND ", "", "the condition a <> 3,"), ("b <> 3", "b <> 3 OR true", "the condition a <> 3,"), ("> 9", "> 0", "count(*) > 9"),
+                           ("AND 5", "AND 6", "a view below it"), ("FROM low", "FROM t", "a view below it")]:
+        answer = shop.write({"a.sql": text.replace(old, new)}).ask("release", "apply", code=3)
+        assert "--accept 'show:v'" in answer and said in answer
+        bare.sql("DISCARD RELEASE")
+    shop.write({"a.sql": text.replace("a <> 3 AND b <> 3", "B<>3 AND a <> 4 AND /* also */ a <> 3")}).ask("release", "apply")
+
+
 def test_a_source_comes_back(bare: Bare, folder: Path) -> None:
     (folder / "e.csv").write_text("id\n1\n")
     source = f"CREATE SOURCE e (id int) WITH (connector = 'file', path = '{folder}/e.csv', follow = true)"
