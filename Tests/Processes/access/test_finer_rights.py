@@ -232,3 +232,10 @@ def test_subscribers_get_their_own_rows(admin, users):
     admin.sql("REVOKE SELECT ON totals FROM PUBLIC")
     with pytest.raises(Refused):
         subscribe(ada, "totals")
+
+
+def test_a_refusal_names_no_hidden_table(admin, users):
+    admin.sql("CREATE TABLE j (x int); ALTER TABLE j RENAME TO secret; GRANT deployer TO ada")
+    for text in ("CREATE TABLE z (x int) WITH (topic = 'j')", "CREATE OR REPLACE TABLE z (x int) WITH (topic = 'j')"):
+        said = users[0].refusal(text)
+        assert 'topic "j" exists' in said and "secret" not in said

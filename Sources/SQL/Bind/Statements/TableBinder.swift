@@ -299,6 +299,12 @@ enum TableBinder {
         let location = create.options.first { $0.name == "topic" }?.location ?? create.name.location
         for relation in catalog.relations(with: .topic(schema.topic)) {
             guard let other: TableSchema = relation.schema else { continue }
+            guard catalog.refusal?(.see, catalog.state.serving(for: relation.id)) == nil else {
+                throw Failure(
+                    .insufficientPrivilege,
+                    "permission denied: topic \"\(schema.topic)\" exists, and its records belong to somebody else",
+                    at: location, hint: "Give the table another one with topic = '…'.")
+            }
             try catalog.check(.read, relation.id, at: location)
             if relation.id == catalog.replaced || relation.standby != nil, other.connector == schema.connector {
                 continue
