@@ -40,7 +40,8 @@ extension Releaser {
             return try await SQLCompiler.inBackground(bytes: bytes, budget: budget) {
                 [whole, draft] () throws(SQLError) in
                 let own: ReleaseDraft =
-                    try draft.copySchema.map { schema throws(SQLError) in try draft.copy(in: schema, whole, connectors)
+                    try draft.copySchema.map { schema throws(SQLError) in
+                        try draft.copy(in: schema, whole, connectors) { rights?.allows(.read($0), in: whole) != false }
                     } ?? draft
                 return try ReleasePlan(own, whole, connectors, by: act, owner: rights?.owner) { $0.limited(to: rights) }
             }

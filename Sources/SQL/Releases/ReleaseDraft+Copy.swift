@@ -3,9 +3,11 @@ package import Dataflow
 /// A developer's copy of a project lies in one schema. It reads the project's tables, and builds only the views that differ.
 extension ReleaseDraft {
     /// The draft of its copy. That leaves out what would reach others: sinks, alerts, expectations and rights.
-    package func copy(in schema: String, _ catalog: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError)
-        -> ReleaseDraft
-    {
+    ///
+    /// - Parameter mayRead: whether its owner may read all of a relation. The copy builds the other views itself.
+    package func copy(
+        in schema: String, _ catalog: Catalog, _ connectors: [ConnectorDescription], mayRead: (RelationID) -> Bool
+    ) throws(SQLError) -> ReleaseDraft {
         let name = PipelineName(copyIn: schema)
         guard schema != Namespace.standard,
             catalog.relations(in: schema).isEmpty || catalog.releases.files.contains(where: { $0.name == name.stored })
@@ -48,8 +50,9 @@ extension ReleaseDraft {
             }
             var own: Statement = given
             let local: String = SQLText.identifier(text.name.name)
+            let isClosed: Bool = catalog[named: text.name.text].map { !mayRead($0.id) } == true
             own.text =
-                changed.contains(text.name.text)
+                changed.contains(text.name.text) || isClosed
                 ? Self.moving(names, in: given.text, to: schema)
                 : "CREATE VIEW \(local) AS SELECT * FROM \(SQLText.identifier(text.name.qualifier ?? Namespace.standard)).\(local)"
             own.searchPath = [schema, Namespace.standard]

@@ -142,6 +142,18 @@ def test_a_copy_builds_only_what_differs_and_holds_nobody_up(bare: Bare, folder:
     assert "release that first" in shop.write({"a.sql": "CREATE TABLE t (id text)"}).ask("release", "apply", "--schema", "ada", code=1)
 
 
+def test_a_copy_builds_a_view_whose_policy_holds_for_its_developer(bare: Bare) -> None:
+    text = """CREATE TABLE t (a int); CREATE MATERIALIZED VIEW own AS SELECT sum(a) AS a FROM t; CREATE MATERIALIZED VIEW big AS SELECT a FROM t WHERE a > {};
+              ALTER MATERIALIZED VIEW own ENABLE ROW LEVEL SECURITY"""
+    bare.start().sql("CREATE USER dev IN ROLE deployer, reader")
+    admin = User.keeper(bare)
+    dev = admin.token("FOR dev")
+    for user, options, least in (admin, {}, 1), (dev, {"schema": "dev"}, 2):
+        status, _, body = user.request("POST", "/admin/v1/releases/apply?" + urlencode({"file": "project shop"} | options), text.format(least).encode())
+        assert status == 200, body
+    assert admin.sql("INSERT INTO t VALUES (2), (3); SELECT o.a AS own, b.a AS big FROM dev.own o, dev.big b")[-1] == {"own": 5, "big": 3}
+
+
 class Team:
     """A project with one table, and the user who releases it."""
 
