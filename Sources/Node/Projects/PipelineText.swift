@@ -135,7 +135,7 @@ struct PipelineText: Sendable {
             try project.files(), try project.environment(source.environment).variables
         )
         let variables: [String: String] = declared.merging(source.variables) { $1 }
-        var unused: Set<String> = Set(source.variables.keys).subtracting(declared.keys)
+        var unused: Set<String> = Set(variables.keys).subtracting(try project.environment(nil).variables.keys)
         func parse(_ text: String, _ file: File) throws -> [Statement] {
             try file.reading { () throws(SQLError) in try SQLCompiler.parse(text, own: Features.all.statements) }
                 .map { Statement(file: file, parsed: $0) }
@@ -158,8 +158,11 @@ struct PipelineText: Sendable {
         let (own, standIns): ([Statement], [Statement]) = (
             try seeds + files.sql.flatMap(load), forTests ? try files.standIns.flatMap(load) : []
         )
-        if let name: String = unused.min() {
+        if let name: String = unused.subtracting(declared.keys).min() {
             throw ConfigurationFailure("var: the project has no variable \"\(name)\"")
+        }
+        for name in unused.sorted() {
+            complain("warning: environment \"\(source.environment ?? "")\" sets the variable \"\(name)\", which nothing uses")
         }
         let replaced: Set<String> = Set(standIns.compactMap(\.parsed.createdName))
         return own.filter { replaced.isEmpty || $0.parsed.createdName.map(replaced.contains) != true } + standIns

@@ -105,6 +105,8 @@ def test_errors_name_the_file_and_the_line(bare: Bare, folder: Path) -> None:
         (shop.folder / file).unlink()
     assert "no variable" in shop.run("test", "--var", "larg_order=1", code=78)
     assert "only production, staging" in shop.run("test", "--env", "prod", code=78)
+    shop.write({"project.yaml": "name: a\nvariables: {large_order: 100}\nenvironments: {production: {variables: {large_orders: 1}}}"})
+    assert '"large_orders", which nothing uses' in shop.run("test", "--env", "production")
     assert "project.yaml:2: unknown key" in shop.write({"project.yaml": "name: a\nvars:"}).run("test", code=78)
 
 
