@@ -169,7 +169,7 @@ package final class Subscription: Sendable {
             let known: (id: RelationID, name: String) = state.withLock { $0.followed }
             var request: Options = state.withLock { $0.request }
             request.filter = try await Self.filter(of: view, known, rights, caller.client, sessions)
-            if case let read: [RelationID] = request.filter?.relations ?? [], read != own.watched {
+            if case let read:[RelationID] = request.filter?.relations ?? [], read != own.watched {
                 // They may have changed while nothing watched them.
                 own.watched = read
                 own.hold()

@@ -130,7 +130,8 @@ extension Releaser {
             } else if let lost: String = exchange.lostCondition(of: new, after: old) {
                 effects.append(
                     ReleaseEffect(
-                        "show:\(new.name)", "\"\(new.name)\" loses \(lost), so it may show \(roles) more rows", .warning))
+                        "show:\(new.name)", "\"\(new.name)\" loses \(lost), so it may show \(roles) more rows", .warning
+                    ))
             }
             let known: [String: String] = new.columnNames(in: old)
             for name in new.columns.map(\.name) where known[name] == nil {

@@ -162,7 +162,9 @@ struct PipelineText: Sendable {
             throw ConfigurationFailure("var: the project has no variable \"\(name)\"")
         }
         for name in unused.sorted() {
-            complain("warning: environment \"\(source.environment ?? "")\" sets the variable \"\(name)\", which nothing uses")
+            complain(
+                "warning: environment \"\(source.environment ?? "")\" sets the variable \"\(name)\", which nothing uses"
+            )
         }
         let replaced: Set<String> = Set(standIns.compactMap(\.parsed.createdName))
         return own.filter { replaced.isEmpty || $0.parsed.createdName.map(replaced.contains) != true } + standIns

@@ -39,7 +39,8 @@ struct ViewCondition {
             if token.isSymbol("(") || token.isSymbol("[") || isWord("case") { depth += 1 }
             if token.isSymbol(")") || token.isSymbol("]") || isWord("end") { depth -= 1 }
             if depth > 0 { continue }
-            let isCall: Bool = (isWord("left") || isWord("right")) && tokens[(place + 1)...].first?.isSymbol("(") == true
+            let isCall: Bool =
+                (isWord("left") || isWord("right")) && tokens[(place + 1)...].first?.isSymbol("(") == true
             let goesOn: Bool = tokens[..<place].last.map { $0.isSymbol(".") || $0.isWord("within", in: text) } == true
             let isNextClause: Bool = !isCall && !goesOn && ends.contains(where: isWord)
             if depth < 0 || token.isSymbol(",") || token.isSymbol(";") || isNextClause {
