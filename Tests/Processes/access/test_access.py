@@ -171,9 +171,9 @@ def test_every_statement_has_a_rule(admin, users, folder):
     admin.sql(f"CREATE CONNECTION shop WITH (connector = 'postgres', host = '127.0.0.1', port = {admin.node.port}, database = 'd', user = 'u')")
     admin.sql("CREATE FUNCTION own() RETURNS text RETURN ''; CREATE TYPE level AS ENUM ('low')")
     # Whoever adds a statement must add it above.
-    sources = "".join(path.read_text() for path in Path(ROOT, "Sources").glob("S*/**/*.swift"))
+    sources = "".join(path.read_text() for path in Path(ROOT, "Sources").glob("**/*.swift"))
     forms = re.findall(r'static let form(?:: String)? =\s+"(?!MATCH_RECOGNIZE)([A-Z]+ ?[A-Z]*)', sources)
-    assert len(forms) > 20
+    assert len(forms) > 90
     assert [form for form in forms if not any(text.startswith(form) for text in STATEMENTS)] == []
     for number, (text, roles) in enumerate(STATEMENTS.items()):
         assert User(admin.node, None).status(text) == 401
