@@ -27,7 +27,7 @@ package protocol OwnStatement: Sendable {
 package protocol StatementAction: Sendable {}
 
 extension SQLCompiler {
-    /// The statements that define relations. They need no node. All others are listed in `Session/Statements`.
+    /// The statements that define relations. They need no node. Features and `Session` list the others.
     package static let definitions: [any OwnStatement.Type] = [
         CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
         PromiseSink.self, AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self,
