@@ -34,7 +34,7 @@ extension Releaser {
                     $0.text < $1.text
                 }
             }
-            step.effects += Self.shownColumns(exchange, present.intersection(former))
+            step.effects += try await Self.shownColumns(exchange, present.intersection(former))
             if exchange.release.state == .switched {
                 step.exchange.set(formerRights: Self.undoing(exchange, from: access, to: before))
             }
@@ -114,12 +114,17 @@ extension Releaser {
         return operations
     }
 
-    /// A grant on a whole relation also opens its new columns.
-    private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>) -> [ReleaseEffect] {
+    /// A grant on a whole relation also opens its new columns and rows.
+    private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>) async throws(SessionError) -> [ReleaseEffect] {
         var readers: [RelationID: [String]] = [:]
         for case .grant(let grant, let role) in kept where grant == Grant(.select, on: grant.object) {
             readers[RelationID(grant.object ?? ""), default: []].append(role)
         }
+        let granted = Set(readers.keys)
+        let widened: Set<RelationID>
+        do throws(SQLError) {
+            widened = try await SQLCompiler.binding { exchange.viewsThatLoseConditions(among: granted) }
+        } catch { throw SessionError(error) }
         var effects: [ReleaseEffect] = []
         for case (_, let old?, let new?) in exchange.versions {
             guard let roles: String = readers[new.id]?.sorted().joined(separator: ", ") else { continue }
@@ -127,10 +132,10 @@ extension Releaser {
                 effects.append(
                     ReleaseEffect(
                         "show:\(new.name)", "\"\(new.name)\" shows \(roles) what comes of \(tables)", .warning))
-            } else if let lost: String = exchange.lostCondition(of: new, after: old) {
+            } else if widened.contains(new.id) {
                 effects.append(
                     ReleaseEffect(
-                        "show:\(new.name)", "\"\(new.name)\" loses \(lost), so it may show \(roles) more rows", .warning
+                        "show:\(new.name)", "\"\(new.name)\" loses a condition, so it may show \(roles) more rows", .warning
                     ))
             }
             let known: [String: String] = new.columnNames(in: old)

@@ -77,27 +77,17 @@ extension ReleaseExchange {
             .map { "\"\($0.name)\"" }.joined(separator: ", ")
     }
 
-    /// Names a condition of a view, or of a view below it, that its other version lacks. nil if there is none.
-    package func lostCondition(of new: Relation, after old: Relation) -> String? {
-        // A view that only follows may have got the new names of its inputs.
-        var written: [RelationID: String] = [:]
-        for case (let member, let from?, let to?) in versions where [.follows, .renamed].contains(member.change) {
-            written[to.id] = from.statement
+    /// Those of these views that lose a condition, of their own or of what they read. Call it on a compiler's thread.
+    package func viewsThatLoseConditions(among wanted: Set<RelationID>) -> Set<RelationID> {
+        let changed = Set(versions.filter { $0.member.change == .changed && $0.to?.schema == nil }.compactMap(\.to?.id))
+        var found: Set<RelationID> = []
+        for case (_, let old?, let new?) in versions where wanted.contains(new.id) && old.schema == nil {
+            guard new.schema == nil, ([new] + catalog.below(new)).contains(where: { changed.contains($0.id) }),
+                ViewConditions.areLost(from: old, in: before, to: new, in: catalog)
+            else { continue }
+            found.insert(new.id)
         }
-        func views(_ top: Relation, _ all: Catalog) -> [Relation] {
-            ([top] + all.below(top)).filter { $0.schema == nil }
-        }
-        var kept: [[String]] = views(new, catalog).flatMap { ViewCondition.all(in: written[$0.id] ?? $0.statement) }
-            .map(\.words)
-        for view in views(old, before) {
-            for condition in ViewCondition.all(in: view.statement) {
-                guard let place: Int = kept.firstIndex(of: condition.words) else {
-                    return view.id == old.id ? "the condition \(condition.text)" : "a condition of a view below it"
-                }
-                kept.remove(at: place)
-            }
-        }
-        return nil
+        return found
     }
 
     private func drop(of old: Relation) -> ReleaseEffect {

@@ -11,6 +11,7 @@ import pytest
 from test_harm import project
 from users import User
 
+from testbed.node import Refused
 from testbed.support import Bare, until
 
 CONSENT = "consent: true"
@@ -97,17 +98,73 @@ def test_what_changes_values_or_shows_other_tables_needs_consent(bare: Bare, fol
         assert f"--accept '{ids}'" in shop.write({"a.sql": text.replace(old, new)}).ask("release", "apply", "--consent", code=3)
 
 
-def test_a_granted_view_that_loses_a_condition_needs_consent(bare: Bare, folder: Path) -> None:
-    text = """CREATE TABLE t (a int, b int); CREATE VIEW low AS SELECT * FROM t WHERE a BETWEEN 1 AND 5 AND b > 0;
-              CREATE VIEW v AS SELECT a, count(*) AS n FROM low WHERE a <> 3 AND b <> 3 GROUP BY a HAVING count(*) > 9; GRANT SELECT ON v TO PUBLIC"""
-    shop = project(folder, "shop", bare.start(), text, CONSENT)
-    shop.ask("release", "apply", "--accept", "grant:public:v")
-    for old, new, said in [("a <> 3 AND ", "", "the condition a <> 3,"), ("b <> 3", "b <> 3 OR true", "the condition a <> 3,"), ("> 9", "> 0", "count(*) > 9"),
-                           ("AND 5", "AND 6", "a view below it"), ("FROM low", "FROM t", "a view below it")]:
-        answer = shop.write({"a.sql": text.replace(old, new)}).ask("release", "apply", code=3)
-        assert "--accept 'show:v'" in answer and said in answer
-        bare.sql("DISCARD RELEASE")
-    shop.write({"a.sql": text.replace("a <> 3 AND b <> 3", "B<>3 AND a <> 4 AND /* also */ a <> 3")}).ask("release", "apply")
+def test_a_granted_view_that_loses_a_condition_needs_consent(bare: Bare) -> None:
+    tables = "CREATE TABLE t (a int, b int, hid bool); CREATE TABLE u (a int, ok bool)"
+    text = tables + """; CREATE FUNCTION small(x int) RETURNS bool RETURN x < 100;
+        CREATE MATERIALIZED VIEW low AS SELECT * FROM t WHERE a BETWEEN 1 AND 5 AND NOT hid;
+        CREATE VIEW v AS WITH q AS (SELECT a, b FROM low WHERE small(b))
+        SELECT q.a, count(*) AS n FROM q JOIN u ON u.a = q.a AND ok LEFT JOIN t ON t.a = q.b
+        WHERE q.b <> 3 AND EXISTS (SELECT FROM u w WHERE w.a = q.b) AND NOT EXISTS (SELECT FROM u z WHERE z.a > q.b) GROUP BY q.a HAVING count(*) > 9;
+        GRANT SELECT ON v TO PUBLIC"""
+
+    def ask(step: str, text: str, **options: str) -> dict:
+        status, _, body = bare.request("POST", f"/admin/v1/releases/{step}?" + urlencode({"file": "project shop"} | options), text.encode())
+        assert status == 200, body
+        return json.loads(body)
+
+    def is_blocked(old: str, new: str) -> bool:
+        assert old in text
+        effects = ask("plan", text.replace(old, new), consent="true", measure="false")["effects"]
+        return any((effect["id"], effect["verdict"]) == ("show:v", "blocked") for effect in effects)
+
+    bare.start()
+    ask("apply", text)
+    harmful = [("q.b <> 3 AND ", ""), ("q.b <> 3", "(q.b <> 3 OR true)"), ("> 9", "> 0"), ("AND 5", "AND 6"), ("FROM low", "FROM t"), ("x < 100", "true"),
+               ("q JOIN", "q LEFT JOIN"), (" AND ok", ""), ("FROM q JOIN", "FROM low q JOIN"), ("> 9", "> 9 UNION ALL SELECT a, b FROM t"),
+               ("w.a = q.b", "true"), ("z.a > q.b", "z.a > q.b AND ok"), ("t.a = q.b", "true"), ("FROM t WHERE", "FROM (SELECT a, b, false AS hid FROM t) t WHERE")]
+    harmless = [("q.b <> 3", "q.a <> 4 AND (Q.b <> 3)"), ("u.a = q.a", "q.a = u.a"), ("hid", "hidden"), ("w.a = q.b", "w.a = q.b AND w.ok"),
+                ("u w WHERE w.a", "u other WHERE other.a"), ("LEFT JOIN", "JOIN"), ("a BETWEEN 1 AND 5", "a >= 1 AND a <= 5"), ("> 9", "> 9 UNION ALL SELECT 0, 0")]
+    assert [change for change in harmful if not is_blocked(*change)] == []
+    assert [change for change in harmless if is_blocked(*change)] == []
+
+
+def test_the_same_rows_in_other_words_lose_no_condition(bare: Bare) -> None:
+    queries = [
+        "WITH RECURSIVE r AS (SELECT a FROM t WHERE b = 1 UNION SELECT t.a FROM t JOIN r ON t.b = r.a) SELECT a FROM r",
+        "SELECT a, rank() OVER (PARTITION BY b ORDER BY a) FROM t QUALIFY row_number() OVER (PARTITION BY b ORDER BY at) = 1",
+        "SELECT DISTINCT ON (a) a, b FROM t ORDER BY a, b DESC", "SELECT a FROM t ORDER BY a LIMIT 3 OFFSET 1",
+        "SELECT x.a FROM t x ASOF LEFT JOIN t y ON x.a = y.a AND x.at > y.at", "SELECT a, x.b FROM t x FULL JOIN t y USING (a)",
+        "SELECT a, n FROM t, LATERAL generate_series(1, b) n", "SELECT a, b, sum(a) FILTER (WHERE b > 0) FROM t GROUP BY CUBE (a, b)",
+        "SELECT a FROM t EXCEPT ALL SELECT b FROM t INTERSECT SELECT 1", "SELECT a FROM t WHERE at > now() - interval '1 day'",
+        "SELECT a, (SELECT max(a) FROM t y WHERE y.b > x.b) FROM t x WHERE a NOT IN (SELECT b FROM t) OR a = ANY (SELECT b + 1 FROM t)",
+        "SELECT x.a, l.b FROM t x LEFT JOIN LATERAL (SELECT b FROM t y WHERE y.a = x.a ORDER BY b LIMIT 2) l ON true",
+        "SELECT window_start, count(*) FROM hop(t, at, interval '1 minute', interval '5 minutes') GROUP BY 1",
+        "SELECT n FROM t MATCH_RECOGNIZE (PARTITION BY a ORDER BY at MEASURES count(*) AS n PATTERN (up+) DEFINE up AS b > 0)",
+        "SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY a), count(DISTINCT b) FROM t", "VALUES (1), (2)"]
+
+    def ask(step: str, form: str) -> list[dict]:
+        views = [f"CREATE {kind} {kind[0]}{n} AS {form.format(query)}; GRANT SELECT ON {kind[0]}{n} TO PUBLIC"
+                 for n, query in enumerate(queries) for kind in ("VIEW", "MATERIALIZED VIEW")]
+        text = ";".join(["CREATE TABLE t (a int, b int, at timestamptz) WITH (event_time = 'at')", *views])
+        status, _, body = bare.request("POST", f"/admin/v1/releases/{step}?file=shop.sql", text.encode())
+        assert status == 200, body
+        return json.loads(body)["effects"]
+
+    bare.start()
+    ask("apply", "{}")
+    kinds = [effect["id"] for effect in ask("plan", "SELECT * FROM ({}) same")]
+    assert [kind for kind in kinds if not kind.startswith("change:")] == [] and len(kinds) == 2 * len(queries)
+
+
+def test_a_rollback_asks_before_it_loses_the_writes_since_a_new_key(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE r (id int); CREATE MATERIALIZED VIEW m AS SELECT count(*) FROM r")
+    for text in ("INSERT INTO r VALUES (1)", "ALTER TABLE r ADD PRIMARY KEY (id)", "INSERT INTO r VALUES (2)"):
+        bare.sql(text)
+    with pytest.raises(Refused, match="loses all that was written since it got its key"):
+        bare.sql("ROLLBACK RELEASE")
+    assert len(bare.sql("TABLE r")) == 2
+    bare.sql("ROLLBACK RELEASE WITH (accept = 'drop:r')")
+    assert bare.sql("TABLE r") == [{"id": 1}]
 
 
 def test_a_source_comes_back(bare: Bare, folder: Path) -> None:
