@@ -58,6 +58,7 @@ extension Releaser {
         try await require(exchange, of: release, toNew: toNew, catalog)
         // A single statement says itself what it does.
         guard release.terms != nil || release.file != nil && !release.isRunning else {
+            try Self.check(judged(exchange.lostWrites, release))
             return ReleaseStep(exchange: exchange)
         }
         let step: ReleaseStep = try await step(exchange)

@@ -90,6 +90,18 @@ extension ReleaseExchange {
         return found
     }
 
+    /// The effects on tables that go back to the topic which `ADD PRIMARY KEY` has copied.
+    package var lostWrites: [ReleaseEffect] {
+        versions.compactMap { _, from, to in from.flatMap { old in to.flatMap { lostWrites(of: old, $0) } } }
+    }
+
+    private func lostWrites(of old: Relation, _ new: Relation) -> ReleaseEffect? {
+        guard let topic: String = new.schema?.topic,
+            old.schema?.amendments?.contains(where: { $0.kind == .copy && $0.topic == topic }) == true
+        else { return nil }
+        return ReleaseEffect("drop:\(old.name)", "\(old.title) loses all that was written since it got its key", .blocked)
+    }
+
     private func drop(of old: Relation) -> ReleaseEffect {
         let loss: String? =
             old.kind == .sink
@@ -155,7 +167,8 @@ extension ReleaseExchange {
         }
         guard case .table(let was) = old.kind else { return effects }
         guard let table: TableSchema = new.schema, table.topic == was.topic else {
-            return effects + [ReleaseEffect("drop:\(old.name)", "\(old.title) no longer shows its records", .warning)]
+            let text: String = "\(old.title) no longer shows its records"
+            return effects + [lostWrites(of: old, new) ?? ReleaseEffect("drop:\(old.name)", text, .warning)]
         }
         let names: [String: String] = old.columnNames(in: new)
         for name in old.columns.map(\.name) where names[name] != name {
