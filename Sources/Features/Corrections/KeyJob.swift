@@ -51,7 +51,8 @@ struct KeyJob: StoredJob {
                 return nil
             }
         } catch {
-            let failure: SessionError = (error as? SQLError).map { SessionError($0) } ?? SessionError(any: error)
+            var failure: SessionError = (error as? SQLError).map { SessionError($0) } ?? SessionError(any: error)
+            failure.message.replace(copy.name, with: table.name)
             let isOver: Bool = failure.isFinal || isCancelled && failure.code == .queryCanceled
             // A task of its own, because this one may have been cancelled.
             _ = await Task { try await session.execute("ROLLBACK") }.result
@@ -216,7 +217,7 @@ extension Policy {
         throw SessionError(
             .statement, .featureNotSupported,
             "ADD PRIMARY KEY copies \"\(table.name)\", and cannot copy its policies, grant options and rights on columns",
-            hint: "Remove them first, and add them again afterwards.")
+            hint: "Revoke the grants on it, so that nobody sees hidden rows. Then remove these, and add all again afterwards.")
     }
 
     fileprivate func grants(of relation: Relation, on copy: String) -> [String] {
