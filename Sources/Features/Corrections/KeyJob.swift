@@ -217,7 +217,9 @@ extension Policy {
         throw SessionError(
             .statement, .featureNotSupported,
             "ADD PRIMARY KEY copies \"\(table.name)\", and cannot copy its policies, grant options and rights on columns",
-            hint: "Revoke the grants on it, so that nobody sees hidden rows. Then remove these, and add all again afterwards.")
+            hint:
+                "Revoke the grants on it, so that nobody sees hidden rows. Then remove these, and add all again afterwards."
+        )
     }
 
     fileprivate func grants(of relation: Relation, on copy: String) -> [String] {

@@ -115,7 +115,9 @@ extension Releaser {
     }
 
     /// A grant on a whole relation also opens its new columns and rows.
-    private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>) async throws(SessionError) -> [ReleaseEffect] {
+    private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>) async throws(SessionError)
+        -> [ReleaseEffect]
+    {
         var readers: [RelationID: [String]] = [:]
         for case .grant(let grant, let role) in kept where grant == Grant(.select, on: grant.object) {
             readers[RelationID(grant.object ?? ""), default: []].append(role)
@@ -135,7 +137,8 @@ extension Releaser {
             } else if widened.contains(new.id) {
                 effects.append(
                     ReleaseEffect(
-                        "show:\(new.name)", "\"\(new.name)\" loses a condition, so it may show \(roles) more rows", .warning
+                        "show:\(new.name)", "\"\(new.name)\" loses a condition, so it may show \(roles) more rows",
+                        .warning
                     ))
             }
             let known: [String: String] = new.columnNames(in: old)

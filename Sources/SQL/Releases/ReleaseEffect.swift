@@ -99,7 +99,8 @@ extension ReleaseExchange {
         guard let topic: String = new.schema?.topic,
             old.schema?.amendments?.contains(where: { $0.kind == .copy && $0.topic == topic }) == true
         else { return nil }
-        return ReleaseEffect("drop:\(old.name)", "\(old.title) loses all that was written since it got its key", .blocked)
+        return ReleaseEffect(
+            "drop:\(old.name)", "\(old.title) loses all that was written since it got its key", .blocked)
     }
 
     private func drop(of old: Relation) -> ReleaseEffect {

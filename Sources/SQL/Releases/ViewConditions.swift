@@ -130,7 +130,9 @@ struct ViewConditions {
         case .project(_, let values): path.columns = values.map { number($0, over: columns) }
         case .aggregate(_, let groupBy, let calls):
             let groups: [Int] = groupBy.map { columns[$0] }
-            let results: [Term] = calls.map { call in .aggregate(call.mappingColumns { columns[$0] }, groups: Set(groups)) }
+            let results: [Term] = calls.map { call in
+                .aggregate(call.mappingColumns { columns[$0] }, groups: Set(groups))
+            }
             path.columns = groups + results.map { number($0) }
         case .rowNumber(_, let partition, let order, _):
             path.columns.append(rank(partition, order, limit: nil, over: columns))
@@ -169,7 +171,8 @@ struct ViewConditions {
         return found
     }
 
-    private static func pair(_ left: Path, _ right: Path, _ kind: OperatorKind.Join.Kind, meeting own: Set<Int>) -> Path {
+    private static func pair(_ left: Path, _ right: Path, _ kind: OperatorKind.Join.Kind, meeting own: Set<Int>) -> Path
+    {
         var path: Path = left
         if kind.isWide { path.columns += right.columns }
         path.topics.formUnion(right.topics)
