@@ -298,6 +298,7 @@ class Expire(Step):
     def apply(self, world: World) -> None:
         table = world.get(self.name)
         assume(table.rows and not any(each.is_paused for each in world.relations.values() if each.kind == SINK))
+        world.excuse(table.retention == "retention" and world.archived & {self.name, *table.former_names}, "a former table has left an archive")
         world.disturb([table.tag], "a setting was changed")
         world.expiries += 1
         table.options[table.retention] = "30 days"
