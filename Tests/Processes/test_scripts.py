@@ -49,6 +49,7 @@ SCRIPTS = [
     script("model-with-more-steps", 45, "chaos/model --seed 2 --histories 1 --steps 80 --shrink 0"),
     script("model-with-state-on-disk", 30, "env DATAPRISM_STATE_MEMORY=1kB chaos/model --seed 5001 --histories 1 --shrink 0"),
     script("model-of-a-cluster", 60, "chaos/model --seed 101 --histories 1 --nodes 3 --shrink 0"),
+    script("model-of-a-sink-after-truncate", 20, "chaos/model --script chaos/modelling/found/sink-after-truncate.script"),
     script("two-wire-versions", 40, "chaos/rolling.py --mixed --nodes 2"),
     script("races", 20, "chaos/races.py"),
     script("moves", 50, "chaos/moves.py"),

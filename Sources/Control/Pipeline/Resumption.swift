@@ -185,7 +185,13 @@ struct ResumePlanner {
             var way = resumption(
                 of: sink, input, points, passed: points.count { $0.epoch <= snapshot.epoch }, snapshot)
             if way.departure == nil || way.departure?.seeds != nil { return .resume(way) }
-            guard needsSnapshotRows(input), let frontier: Frontier = fold.frontier(of: snapshot) else { continue }
+            // The input can be computed again, but the sink's last batch may not: it is older than all snapshots, or of an
+            // input whose tables were dropped.
+            let isFormerGone: Bool = !inputs.contains { $0.sequence == next.input }
+            guard fold.cutTable(neededBy: input.nodes, fold.catalog) == nil,
+                isFormerGone || !fold.cutUpsertTables(among: GraphInputs(of: input.nodes, fold.catalog).tables).isEmpty,
+                let frontier: Frontier = fold.frontier(of: snapshot)
+            else { continue }
             var stop: SinkStop =
                 way.stops.last ?? SinkStop(epoch: snapshot.epoch, frontier: frontier, clock: snapshot.clock, sinks: [])
             stop.sinks = []
@@ -202,12 +208,6 @@ struct ResumePlanner {
             )
         }
         return .resume(resumption(of: sink, input, points, passed: passed ?? 0, nil))
-    }
-
-    /// Whether the input can be computed again, but only from a snapshot on. The sink's last batch may be older than all.
-    private func needsSnapshotRows(_ input: SinkInput) -> Bool {
-        fold.cutTable(neededBy: input.nodes, fold.catalog) == nil
-            && !fold.cutUpsertTables(among: GraphInputs(of: input.nodes, fold.catalog).tables).isEmpty
     }
 
     private struct Point {
