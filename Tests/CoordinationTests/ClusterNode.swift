@@ -84,7 +84,8 @@ struct ClusterNode: Sendable {
             group.addTask { await server.run() }
             let outcome: Swift.Result<Void, any Error>
             do {
-                outcome = .success(try await body(try await client.connect(to: endpoint, purpose: purpose)))
+                let connection = try await client.connect(to: endpoint, purpose: purpose)
+                outcome = .success(try await ClusterActorSystem.withTimeout(.ample) { try await body(connection) })
             } catch {
                 outcome = .failure(error)
             }
@@ -98,9 +99,13 @@ struct ClusterNode: Sendable {
     private static func transport(
         _ node: NodeID, listen: Endpoint?, routes: TransportRoutes
     ) throws -> ClusterTransport {
-        try ClusterTransport(
-            TransportConfiguration(local: HandshakeLocal(clusterID: "c-test", node: node), listen: listen),
-            routes: routes, group: MultiThreadedEventLoopGroup.singleton, logger: logger)
+        // Other tests of the process may keep all threads for a while.
+        var configuration = TransportConfiguration(local: HandshakeLocal(clusterID: "c-test", node: node), listen: listen)
+        configuration.limits.handshakeTimeout = .ample
+        configuration.limits.keepAliveTimeout = .ample
+        configuration.limits.callTimeoutMax = .ample
+        return try ClusterTransport(
+            configuration, routes: routes, group: MultiThreadedEventLoopGroup.singleton, logger: logger)
     }
 
     private static var logger: Logger {
