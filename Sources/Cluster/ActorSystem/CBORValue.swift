@@ -1,3 +1,5 @@
+internal import Binary
+
 /// A data item in the part of CBOR (RFC 8949) that control calls use: definite lengths, text keys, 64-bit floats, no
 /// tags.
 package enum CBORValue: Sendable {
@@ -71,27 +73,29 @@ package enum CBORValue: Sendable {
             throw CallError(.tooLarge, "a message of \(bytes.count) bytes exceeds the limit of \(limits.bytesMax)")
         }
         var reader = CBORReader(bytes, limits: limits)
-        let value = try reader.item(depth: 0)
-        guard reader.isAtEnd else {
-            throw CallError(.invalidArgument, "a message goes on after its end, at byte \(reader.position)")
+        let value: CBORValue
+        do { value = try reader.item(depth: 0) } catch  where error.status == .corrupt {
+            throw CallError(.invalidArgument, "a message of \(bytes.count) bytes ends within an item")
+        }
+        guard reader.input.isAtEnd else {
+            throw CallError(.invalidArgument, "a message goes on after its end, at byte \(reader.input.position)")
         }
         return value
     }
 }
 
-/// Reads items. It checks that the bytes are there before it trusts a length.
+/// Reads items, and counts them.
 private struct CBORReader {
-    private let input: [UInt8]
+    private(set) var input: WireReader
     private let limits: CBORValue.Limits
-    private(set) var position = 0
     private var items = 0
 
     init(_ input: [UInt8], limits: CBORValue.Limits) {
-        self.input = input
+        self.input = WireReader(input)
         self.limits = limits
     }
 
-    var isAtEnd: Bool { position == input.count }
+    private var position: Int { input.position }
 
     mutating func item(depth: Int) throws(CallError) -> CBORValue {
         guard depth <= limits.depthMax else {
@@ -101,14 +105,14 @@ private struct CBORReader {
         guard items <= limits.itemsMax else {
             throw CallError(.tooLarge, "a message has more than \(limits.itemsMax) items")
         }
-        let initial = input[try take(1).lowerBound]
+        let initial = try input.byte()
         let low = initial & 31
         if initial >> 5 == CBORWriter.Major.simple.rawValue { return try simple(low) }
         let argument = try argument(low)
         switch CBORWriter.Major(rawValue: initial >> 5) {
         case .unsigned: return .unsigned(argument)
         case .negative: return .negative(argument)
-        case .bytes: return .bytes(Array(input[try take(argument)]))
+        case .bytes: return .bytes(try input.array(Int(clamping: argument)))
         case .text: return .text(try text(argument))
         case .array:
             let count = try count(argument, bytesEach: 1)
@@ -126,7 +130,7 @@ private struct CBORReader {
         entries.reserveCapacity(min(count, CBORValue.searchedKeysMax))
         var seen: Set<String> = []
         for _ in 0..<count {
-            let initial = input[try take(1).lowerBound]
+            let initial = try input.byte()
             guard initial >> 5 == CBORWriter.Major.text.rawValue else {
                 throw CallError(.invalidArgument, "a message has a key that is not a text at byte \(position - 1)")
             }
@@ -146,7 +150,7 @@ private struct CBORReader {
         case 20: return .boolean(false)
         case 21: return .boolean(true)
         case 22: return .null
-        case 27: return .double(Double(bitPattern: try integer(8)))
+        case 27: return .double(Double(bitPattern: try input.big(8)))
         default: throw CallError(.invalidArgument, "a message has the simple value \(low) at byte \(position - 1)")
         }
     }
@@ -154,21 +158,17 @@ private struct CBORReader {
     private mutating func argument(_ low: UInt8) throws(CallError) -> UInt64 {
         switch low {
         case 0..<24: return UInt64(low)
-        case 24: return try integer(1)
-        case 25: return try integer(2)
-        case 26: return try integer(4)
-        case 27: return try integer(8)
+        case 24: return try input.big(1)
+        case 25: return try input.big(2)
+        case 26: return try input.big(4)
+        case 27: return try input.big(8)
         default: throw CallError(.invalidArgument, "a message has a length of unknown form at byte \(position - 1)")
         }
     }
 
-    private mutating func integer(_ size: UInt64) throws(CallError) -> UInt64 {
-        try take(size).reduce(0) { $0 << 8 | UInt64(input[$1]) }
-    }
-
     private mutating func text(_ count: UInt64) throws(CallError) -> String {
-        let range = try take(count)
-        let text: String? = input.withUnsafeBufferPointer {
+        let range: Range<Int> = try input.skip(Int(clamping: count))
+        let text: String? = input.bytes.withUnsafeBufferPointer {
             let bytes = UnsafeBufferPointer(rebasing: $0[range])
             return bytes.allSatisfy { $0 < 0x80 }
                 ? String(decoding: bytes, as: UTF8.self) : String(validating: bytes, as: UTF8.self)
@@ -181,19 +181,10 @@ private struct CBORReader {
 
     /// A number of elements. The bytes that they need at least must be there.
     private func count(_ argument: UInt64, bytesEach: Int) throws(CallError) -> Int {
-        guard argument <= UInt64((input.count - position) / bytesEach) else {
+        guard argument <= UInt64(input.remaining / bytesEach) else {
             throw CallError(
                 .invalidArgument, "a message announces \(argument) elements at byte \(position) but ends before them")
         }
         return Int(argument)
-    }
-
-    private mutating func take(_ count: UInt64) throws(CallError) -> Range<Int> {
-        guard count <= UInt64(input.count - position) else {
-            throw CallError(.invalidArgument, "a message of \(input.count) bytes ends within an item")
-        }
-        let end = position + Int(count)
-        defer { position = end }
-        return position..<end
     }
 }

@@ -24,7 +24,7 @@ typealias WireReader = ByteCursor<[UInt8], CallError>
 
 extension CallError: CursorError {
     package static func cut(wanted: Int, remaining: Int) -> CallError {
-        CallError(.corrupt, "a handshake's message ends \(wanted - remaining) bytes too early")
+        CallError(.corrupt, "a message ends \(wanted - remaining) bytes too early")
     }
 }
 

@@ -57,8 +57,12 @@ struct HostMessage {
 
 /// Reads a ``HostMessage`` without its size. Columns share its memory.
 struct HostReader {
+    private struct Cut: CursorError {
+        static func cut(wanted: Int, remaining: Int) -> Cut { Cut() }
+    }
+
     private let data: ColumnBuffer
-    private var place: Int = 0
+    private var cursor: ByteCursor<UnsafeRawBufferPointer, Cut>
     private(set) var head: [Int] = []
     private var note: Data = Data()
 
@@ -66,20 +70,23 @@ struct HostReader {
 
     init(_ data: ColumnBuffer) throws(RowFailure) {
         self.data = data
+        cursor = ByteCursor(UnsafeRawBufferPointer(start: data.base, count: data.capacity))
         head = try numbers(5)
         note = Data(bytes: try take(head[4]), count: head[4])
     }
 
-    var isAtEnd: Bool { place == data.capacity }
+    var isAtEnd: Bool { cursor.isAtEnd }
 
     func note<Note: Decodable>(_: Note.Type) throws(RowFailure) -> Note? {
         do { return note.isEmpty ? nil : try JSONDecoder().decode(Note.self, from: note) } catch { throw Self.garbled }
     }
 
     private mutating func take(_ size: Int) throws(RowFailure) -> UnsafeMutableRawPointer {
-        guard size >= 0, size <= data.capacity - place else { throw Self.garbled }
-        defer { place += (size + 7) & ~7 }
-        return data.base + place
+        do {
+            let start: Int = try cursor.skip(size).lowerBound
+            try cursor.skip(-size & 7)
+            return data.base + start
+        } catch { throw Self.garbled }
     }
 
     private mutating func numbers(_ count: Int) throws(RowFailure) -> [Int] {
