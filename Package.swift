@@ -170,8 +170,8 @@ let features: [Module] = [
     Module(name: "RecordedCalls", kind: .feature, on: ["Session"]),
     Module(name: "Roles", kind: .feature, on: ["Session"]),
     Module(name: "Traces", kind: .feature, on: ["Session"]),
-    Module(name: "Releases", kind: .feature, on: ["RecordedCalls"]),
-    Module(name: "Corrections", kind: .feature, on: ["Releases"]),
+    Module(name: "Releases", kind: .feature, on: ["Session"]),
+    Module(name: "Corrections", kind: .feature, on: ["Session"]),
 ]
 
 /// What clients talk to.

@@ -31,6 +31,15 @@ package protocol DraftFeature: Feature {
 
     /// Returns what to tell the client, once queries see the new versions. nil if it changes nothing.
     func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]?
+
+    /// Releases new versions that are computed from the log. Returns what becomes of other releases.
+    func rebuild(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]
+
+    /// Makes a change that drops versions, and returns once this node has it.
+    func drop(_ operations: [CatalogOperation], after version: Int64, _ platform: Platform) async throws(SessionError)
+
+    /// Waits until a job that goes on by itself is over.
+    func awaitEnd(of running: JobRecord, _ platform: Platform) async throws(SessionError)
 }
 
 /// Commits updates and deletions in tables without a key.

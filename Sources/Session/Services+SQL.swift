@@ -30,6 +30,19 @@ extension RowService {
     }
 }
 
+extension ReplayService {
+    /// The arguments that views and sinks have now, for any version of a recorded function. A replay finds them.
+    package func questionsInUse(of function: TableSchema, _ catalog: Catalog) async throws(CoordinationError)
+        -> Set<Question>
+    {
+        let versions: [Relation] = catalog.relations(with: .topic(function.topic)).filter { $0.recorded != nil }
+        let graph: [GraphNode] = catalog.questionGraph(
+            of: versions.flatMap { catalog.callers(of: $0.id) }, withAnswered: true)
+        let messages: [String] = try await questions(of: graph, in: catalog.state)
+        return Set(versions.flatMap { messages.compactMap($0.question) })
+    }
+}
+
 extension StatusService {
     @NodeActor package func measures() async -> Measures { await measures(Measures.Wanted()) }
 }

@@ -100,7 +100,8 @@ struct ClusterNode: Sendable {
         _ node: NodeID, listen: Endpoint?, routes: TransportRoutes
     ) throws -> ClusterTransport {
         // Other tests of the process may keep all threads for a while.
-        var configuration = TransportConfiguration(local: HandshakeLocal(clusterID: "c-test", node: node), listen: listen)
+        var configuration = TransportConfiguration(
+            local: HandshakeLocal(clusterID: "c-test", node: node), listen: listen)
         configuration.limits.handshakeTimeout = .ample
         configuration.limits.keepAliveTimeout = .ample
         configuration.limits.callTimeoutMax = .ample

@@ -18,6 +18,9 @@ extension Measures {
             }
         }
 
+        /// A view keeps up if no row waits for longer, in microseconds.
+        package static let shortWait: Int64 = 5_000_000
+
         package var function: RelationID
         package var made: Int64 = 0
         package var failed: Int64 = 0

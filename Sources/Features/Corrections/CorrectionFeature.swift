@@ -1,6 +1,5 @@
 package import Coordination
 package import Dataflow
-internal import Releases
 package import SQL
 package import Session
 
@@ -41,7 +40,9 @@ package struct CorrectionFeature: AmendingFeature {
         let (draft, told): (ReleaseDraft, String) = try await context.draft(
             of: tables, catalog, narrows: false, acceptsLoss: acceptsLoss)
         let operations: [CatalogOperation]
-        do throws(SessionError) { operations = try await context.releaser.atOnce(draft, catalog) ?? [] } catch {
+        do throws(SessionError) {
+            operations = try await context.drafts.operations(of: draft, catalog, context.platform) ?? []
+        } catch {
             throw error.code == .objectInUse ? SQLSession.concurrent("another change of its tables has begun") : error
         }
         guard case .job(.release(let release))? = operations.last else {

@@ -1,7 +1,6 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import Releases
 internal import SQL
 internal import Session
 
@@ -154,7 +153,7 @@ struct KeyJob: StoredJob {
                 "BEGIN; \(statements); ALTER TABLE \(SQLText.typed(old)) OWNER TO \(owner); COMMIT")
         } else {
             try await session.execute("DROP TABLE IF EXISTS \(copy.name)")
-            _ = try await context.rebuild(try copy.release(old, catalog))
+            _ = try await context.drafts.rebuild(try copy.release(old, catalog), context)
         }
         return await context.services.catalog().0.servingTable(of: copy.topic)
     }

@@ -61,8 +61,6 @@ package actor Asker {
     private static let bytesMax: Int = 32 << 20
     private static let outagesMax: Int = 5
     private static let streakMax: Int = 4
-    /// A view keeps up if no row waits for longer, in microseconds.
-    package static let shortWait: Int64 = 5_000_000
 
     private var services: CallServices { sessions.services }
 
@@ -152,7 +150,7 @@ package actor Asker {
                 next[question] = own
                 since = min(since, own.since)
             }
-            let keepsUp: Int64? = now - since < Self.shortWait ? status.waits[list.caller]?.keepsUpSince : nil
+            let keepsUp: Int64? = now - since < Measures.Calls.shortWait ? status.waits[list.caller]?.keepsUpSince : nil
             waits[list.caller] = Measures.Calls.Wait(count: list.count, since: since, keepsUpSince: keepsUp ?? now)
         }
         overflow = lists.contains { $0.count > $0.questions.count } ? overflow ?? now : nil
@@ -192,7 +190,7 @@ package actor Asker {
         var found: [[UInt8]: Question] = [:]
         for case .text(let message) in rows.joined() {
             let key: [UInt8] = Array(message.utf8)
-            found[key] = known[key] ?? recording.question(in: message)
+            found[key] = known[key] ?? recording.table.question(in: message)
         }
         return (found, rows.count < most && size[0] <= read ? found.count : size[0])
     }
@@ -232,7 +230,9 @@ package actor Asker {
         ).map { Question($0, of: table.columns) }
         guard !old.isEmpty else { return true }
         let now: Int64 = WallClock.microseconds
-        let used: Set<Question> = catalog.replaysCalls(of: table) ? try await own.questionsInUse(catalog) : Set(old)
+        let used: Set<Question> =
+            catalog.replaysCalls(of: table)
+            ? try await sessions.services.questionsInUse(of: own.schema, catalog) : Set(old)
         try await own.record(old.filter { !used.contains($0) }.map { ($0, .success(.null)) }, deleting: true)
         for question in used.intersection(old) where open[question] == nil {
             open[question] = Open(table: table.id, since: now, seen: now, isRenewal: true)

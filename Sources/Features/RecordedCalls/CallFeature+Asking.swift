@@ -18,8 +18,8 @@ extension CallFeature: AskingFeature {
         }
         guard session.settings.asOf == nil, !session.hasPinnedEpoch, asked.count < SQLSession.callsMax,
             let message: String = error.question, asked.insert(Array(message.utf8)).inserted,
-            let own: Recording = all.first(where: { $0.question(in: message) != nil }),
-            let question: Question = own.question(in: message)
+            let own: Recording = all.first(where: { $0.table.question(in: message) != nil }),
+            let question: Question = own.table.question(in: message)
         else { throw error }
         do {
             guard own.options.isOn("record_queries") else {

@@ -1,47 +1,23 @@
 internal import Actors
-package import Coordination
-package import Dataflow
+internal import Coordination
+internal import Dataflow
 internal import Log
 internal import Reading
-package import SQL
-package import Session
-
-/// The arguments of one call.
-package struct Question: Hashable, Sendable {
-    let arguments: [Datum]
-    /// Equal values may be written in several ways, such as 1.0 and 1.00.
-    private let key: [UInt64]
-
-    package init(_ arguments: [Datum], of parameters: [ColumnSchema]) {
-        self.arguments = arguments
-        key = zip(arguments, parameters).map { value, own in
-            KeyEncoder(types: [own.type], equality: .sql).encode(
-                [.repeating(value, type: own.type, count: 1)], count: 1
-            ).hash(at: 0)
-        }
-    }
-
-    /// One of so many numbers, the same on all nodes.
-    func slot(among count: Int) -> Int { Int(key.reduce(0) { $0 &* 31 &+ $1 } % UInt64(count)) }
-
-    package static func == (first: Question, second: Question) -> Bool { first.key == second.key }
-
-    package func hash(into hasher: inout Hasher) { hasher.combine(key) }
-}
+internal import SQL
+internal import Session
 
 /// One version of a recorded function: how it is asked, and where its answers go.
-package struct Recording: Sendable {
+struct Recording: Sendable {
     typealias Outcome = Result<Datum, CallFailure>
 
-    package let table: Relation
-    package let schema: TableSchema
+    let table: Relation
+    let schema: TableSchema
     let function: RecordedFunction
     let options: OptionValues
-    private let prefix: String
     private let sessions: Sessions
     private let service: (any Answerer)?
 
-    package init?(_ table: Relation, _ catalog: Catalog, _ sessions: Sessions) {
+    init?(_ table: Relation, _ catalog: Catalog, _ sessions: Sessions) {
         guard let function: RecordedFunction = table.recorded, let schema: TableSchema = table.schema else {
             return nil
         }
@@ -49,7 +25,6 @@ package struct Recording: Sendable {
         self.schema = schema
         self.function = function
         self.sessions = sessions
-        prefix = table.questionPrefix
         options = OptionValues(
             table.name, catalog.state.connected(function.options).merging(["max_bytes": "\(16 << 20)"]) { $1 },
             RecordedFunction.commonOptions + RecordedFunction.serviceOptions)
@@ -57,7 +32,7 @@ package struct Recording: Sendable {
             .answerer(parameters: table.parameters.map(\.name), result: table.resultType, options)
     }
 
-    package var batch: Int { options.text("batch").flatMap { Int($0) } ?? 1 }
+    var batch: Int { function.batch }
     var retries: Int { options.text("retries").flatMap { Int($0) } ?? 0 }
     var concurrency: Int { options.text("concurrency").flatMap { Int($0) } ?? (function.code == nil ? 8 : 1) }
     var dailyCalls: Int? { options.text("daily_calls").flatMap { Int($0) } }
@@ -65,23 +40,6 @@ package struct Recording: Sendable {
     var spacing: Duration { options.text("rate_limit").flatMap { Double($0) }.map { .seconds(1 / $0) } ?? .zero }
     /// In microseconds.
     var maxAge: Int64? { options.text("max_age").flatMap(OptionType.microseconds) }
-
-    /// What the error of a waiting row asks. nil if it asks another function.
-    package func question(in message: String) -> Question? {
-        guard message.utf8.starts(with: prefix.utf8) else { return nil }
-        do throws(RowError) {
-            let list: String = String(decoding: message.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
-            guard case .array(let texts, _, _) = try TextFormat.parse(list, as: .array(of: .text)),
-                texts.count == table.parameters.count
-            else { return nil }
-            return Question(
-                try zip(texts, table.columns).map { text, column throws(RowError) in
-                    try TextFormat.parse(TextFormat.string(text), as: column.type)
-                }, of: table.columns)
-        } catch {
-            return nil
-        }
-    }
 
     func call(_ questions: [Question]) async throws(CallFailure) -> [Outcome] {
         guard await !sessions.services.isDrill else { throw CallFailure(.outage, "a test restore makes no calls") }
@@ -185,30 +143,5 @@ package struct Recording: Sendable {
         return try await select("result, error", "\(tests.joined()) version = \(function.version)", sessions).map {
             $0[1].isNull ? .success($0[0]) : .failure(CallFailure(.lasting, TextFormat.string($0[1])))
         }
-    }
-
-    /// The arguments that views and sinks have now, for any version. A replay finds them.
-    package func questionsInUse(_ catalog: Catalog) async throws(CoordinationError) -> Set<Question> {
-        let versions: [Recording] = catalog.relations(with: .topic(schema.topic)).compactMap {
-            Recording($0, catalog, sessions)
-        }
-        let graph: [GraphNode] = catalog.questionGraph(
-            of: versions.flatMap { catalog.callers(of: $0.table.id) }, withAnswered: true)
-        let messages: [String] = try await sessions.services.questions(of: graph, in: catalog.state)
-        return Set(versions.flatMap { messages.compactMap($0.question) })
-    }
-}
-
-extension Catalog {
-    /// Whether a replay finds all arguments of a recorded function. It misses the rows of records that were deleted.
-    package func replaysCalls(of function: Relation) -> Bool {
-        nodes(upTo: Set(callers(of: function.id).compactMap(\.node))).allSatisfy { self[$0.owner]?.lostRows == nil }
-    }
-}
-
-extension Relation {
-    /// The name in SQL of its rows that wait for answers.
-    package var waitingRows: String {
-        "\(SQLText.identifier(schemaName)).\(SQLText.identifier(localName + ".waiting"))"
     }
 }

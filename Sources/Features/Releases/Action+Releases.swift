@@ -1,15 +1,15 @@
 internal import Coordination
 internal import Dataflow
-package import SQL
+internal import SQL
 package import Session
 
 extension Action.Context {
-    package var releaser: Releaser { Releaser(Platform(sessions, for: caller.client, on: connection)) }
+    package var releaser: Releaser { Releaser(platform) }
 
     /// Releases new versions that are computed from the log. Returns what becomes of other releases.
-    package func rebuild(_ draft: ReleaseDraft) async throws(SessionError) -> [String] {
+    func rebuild(_ draft: ReleaseDraft) async throws(SessionError) -> [String] {
         let (own, notes): (Release?, [String]) = try await releaser.runWithNotes(draft)
-        guard let own else { throw Self.changedMeanwhile("what it builds") }
+        guard let own else { throw SessionError.changedMeanwhile("what it builds") }
         // The client's next statement finds their versions again, unless they wait for something else.
         let news: News = services.news(of: .catalog)
         while case let catalog = await services.catalog().0,
@@ -21,11 +21,5 @@ extension Action.Context {
             guard await news.next() else { break }
         }
         return notes
-    }
-
-    package static func changedMeanwhile(_ what: String) -> SessionError {
-        SessionError(
-            .node(.conflict), .serializationFailure, "could not serialize access: \(what) was changed meanwhile",
-            hint: "Run the statement again.")
     }
 }

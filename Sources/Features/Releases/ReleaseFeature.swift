@@ -29,6 +29,20 @@ package struct ReleaseFeature: DraftFeature {
         let (release, notes): (Release?, [String]) = try await context.releaser.runWithNotes(draft)
         return release == nil ? nil : notes
     }
+
+    package func rebuild(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String] {
+        try await context.rebuild(draft)
+    }
+
+    package func drop(_ operations: [CatalogOperation], after version: Int64, _ platform: Platform)
+        async throws(SessionError)
+    {
+        try await Releaser(platform).drop(operations, after: version)
+    }
+
+    package func awaitEnd(of running: JobRecord, _ platform: Platform) async throws(SessionError) {
+        try await Releaser(platform).awaitEnd(of: running)
+    }
 }
 
 typealias ReleaseServices = any AccessService & BuildService & CatalogService & ReplayService & SnapshotService

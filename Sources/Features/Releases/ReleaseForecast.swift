@@ -72,7 +72,7 @@ extension Releaser {
         }
         for other in catalog.rivals(of: plan.release) where other.state == .staged {
             forecast.notes.append(
-                Self.busy(with: .release(other)).message + ". The first of both that switches ends the other")
+                SessionError.busy(with: .release(other)).message + ". The first of both that switches ends the other")
         }
         var meter: BuildMeter? = measuring ? await BuildMeter(plan, catalog, services) : nil
         if measuring { forecast.notes += await callNotes(of: plan) }

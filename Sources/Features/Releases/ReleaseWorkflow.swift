@@ -143,7 +143,7 @@ package struct ReleaseWorkflow: Workflow {
             let operations: [CatalogOperation] = other.restoring(
                 try await releaser.compile(other.draft(catalog), catalog))
         else {
-            throw Releaser.refusal("its relations have changed since")
+            throw SessionError.refusal("its relations have changed since")
         }
         try await releaser.change(operations, after: version)
     }

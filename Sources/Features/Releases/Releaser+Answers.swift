@@ -2,7 +2,6 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import RecordedCalls
 internal import SQL
 internal import Session
 
@@ -11,9 +10,9 @@ extension Releaser {
     /// For a plan: how many calls each function would get.
     func callNotes(of plan: ReleasePlan) async -> [String] {
         let new: Set<RelationID> = Set(plan.versions.map(\.new.relation.id))
-        let functions: [(Recording, [Relation])] = plan.after.relations(with: .recorded).compactMap { table in
+        let functions: [(Relation, [Relation])] = plan.after.relations(with: .recorded).compactMap { table in
             let callers: [Relation] = plan.after.callers(of: table.id).filter { new.contains($0.id) }
-            return callers.isEmpty ? nil : Recording(table, plan.after, platform.sessions).map { ($0, callers) }
+            return callers.isEmpty ? nil : (table, callers)
         }
         let graph: [GraphNode] = plan.after.questionGraph(of: functions.flatMap(\.1), withAnswered: false)
         let messages: [String]
@@ -24,10 +23,11 @@ extension Releaser {
         let isExact: Bool = messages.isEmpty || graph.count { if case .sink = $0.kind { true } else { false } } == 1
         return functions.map { own, _ in
             let count: Int = Set(messages.compactMap(own.question)).count
-            let calls: Int = (count + own.batch - 1) / own.batch
-            return "\"\(own.table.name)\" gets \(isExact ? "" : "at least ")\(calls) \(calls == 1 ? "call" : "calls")"
+            let batch: Int = own.recorded?.batch ?? 1
+            let calls: Int = (count + batch - 1) / batch
+            return "\"\(own.name)\" gets \(isExact ? "" : "at least ")\(calls) \(calls == 1 ? "call" : "calls")"
                 + (count == 0
-                    ? isExact ? ": all its answers are recorded" : "" : own.batch > 1 ? ", for \(count) arguments" : "")
+                    ? isExact ? ": all its answers are recorded" : "" : batch > 1 ? ", for \(count) arguments" : "")
         }
     }
 
@@ -61,7 +61,7 @@ extension Releaser {
             }
             // In a stream, some rows always wait.
             let steady: Int64 = calls.compactMap { $0.waits[view.id]?.keepsUpSince }.max() ?? .max
-            if count == .bigint(0) || steady < WallClock.microseconds - 2 * Asker.shortWait { continue }
+            if count == .bigint(0) || steady < WallClock.microseconds - 2 * Measures.Calls.shortWait { continue }
             let isDown: Bool = calls.contains { $0.isDown && $0.waits[view.id] != nil }
             return "\"\(view.name)\" waits for \(TextFormat.string(count)) answers"
                 + (isDown ? ", and calls fail; dataprism.calls says why" : "")

@@ -47,7 +47,7 @@ extension Releaser {
                 status?.state == .paused ? "it is paused" : status?.isFailing == true ? status?.lastError : nil
             failures = reason == nil ? 0 : failures + 1
             if let reason, failures > 2 {
-                throw Self.refusal(
+                throw SessionError.refusal(
                     "release \(number) needs a copy of \"\(name)\", but that source does not go on: \(reason)",
                     hint: release.isAutomatic ? "Fix or pause the source." : "Fix the source, or switch with --force."
                 )

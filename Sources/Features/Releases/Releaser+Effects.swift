@@ -53,7 +53,7 @@ extension Releaser {
     static func check(_ effects: [ReleaseEffect]) throws(SessionError) {
         let open: [ReleaseEffect] = effects.filter { $0.verdict == .blocked }
         guard !open.isEmpty else { return }
-        throw refusal(
+        throw SessionError.refusal(
             "nothing has changed, because this was not accepted: " + open.map(\.text).joined(separator: "; "),
             hint: open.consentHint)
     }

@@ -29,7 +29,9 @@ extension Releaser {
 
     func compile(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
         let draft: ReleaseDraft = try await withColumns(given, catalog)
-        let (rights, act): (Rights?, Release.Act) = (try await platform.caller.rights(), try await act())
+        let (rights, act): (Rights?, Release.Act) = (
+            try await platform.caller.rights(), try await platform.caller.act()
+        )
         let connectors: [ConnectorDescription] = services.connectors.descriptions
         var whole: Catalog = catalog.with(platform.sessions.system.objects)
         whole.refusal = nil
@@ -96,7 +98,7 @@ extension Releaser {
     package func atOnce(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
         var plan: ReleasePlan = try await compile(draft, catalog)
         guard !plan.isEmpty else { return nil }
-        if let running: JobRecord = plan.after.running(beside: plan.release) { throw Self.busy(with: running) }
+        if let running: JobRecord = plan.after.running(beside: plan.release) { throw SessionError.busy(with: running) }
         // The change drops the other versions of its rivals, so the new ones must not share their operators.
         let way: [CatalogOperation] = catalog.makingWay(for: plan.release)
         if !way.isEmpty {
@@ -113,7 +115,7 @@ extension Releaser {
             !(self.accepted + (release.terms?.accepted ?? [])).contains("history:\($0)")
         }.map { "\"\($0)\"" }
         guard !accepted, !lost.isEmpty else { return }
-        throw Self.refusal(
+        throw SessionError.refusal(
             "\(lost.joined(separator: ", ")) cannot be computed again, because records were deleted",
             hint: "To begin with the records that are left, add --force, or use APPLY RELEASE '…' WITH (force = true).")
     }

@@ -1,6 +1,6 @@
 internal import Actors
 internal import Coordination
-package import Dataflow
+internal import Dataflow
 internal import Log
 internal import SQL
 internal import Session
@@ -17,7 +17,7 @@ extension Releaser {
     ) async throws(SessionError) -> (release: Release?, notes: [String]) {
         var draft: ReleaseDraft = draft
         if !isAutomatic { draft.addsAtOnce = false }
-        let user: String = try await act().user
+        let user: String = try await platform.caller.act().user
         return try await retrying { catalog, version async throws(SessionError) in
             // Its client has lost the connection, and asks again.
             if let same: Release = catalog.releases.open.last(where: {
@@ -167,7 +167,7 @@ extension Releaser {
             guard let table: Relation = member.new?.id.flatMap({ catalog[$0] }), table.cut != nil, !table.key.isEmpty,
                 let topic: String = table.schema?.topic, topics.contains(topic)
             else { continue }
-            throw refusal(
+            throw SessionError.refusal(
                 "\"\(member.name)\" would lack rows that it had in release \(other.number), because records were deleted",
                 hint:
                     "SWITCH RELEASE \(other.number) brings it back with its rows. FINISH RELEASE \(other.number) drops them."
@@ -199,21 +199,6 @@ extension ReleaseDraft {
         guard let id: RelationID = ids.first(where: { catalog.entry($0) == nil }) else {
             return
         }
-        throw Action.Context.changedMeanwhile("\"\(id.label)\"")
-    }
-}
-
-extension Catalog {
-    /// What to tell the client about the releases that give way to its own.
-    package func fates(ofRivalsOf release: Release) -> [String] {
-        rivals(of: release).filter { !$0.onlyRebuilds }.compactMap { other in
-            let loss: String = other.state == .switched ? "can no longer be rolled back" : "must be staged again"
-            guard release.onlyRebuilds else { return other.isOpen ? "release \(other.number) \(loss)" : nil }
-            if let obstacle: String = obstacle(toRebuilding: other) {
-                return "Release \(other.number) \(loss): \(obstacle)."
-            }
-            let stands: Bool = other.isOutdated || other.ids.contains { standsBy($0) }
-            return stands ? "The other version of release \(other.number) is being built again." : nil
-        }
+        throw SessionError.changedMeanwhile("\"\(id.label)\"")
     }
 }

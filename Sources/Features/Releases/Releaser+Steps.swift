@@ -131,18 +131,18 @@ extension Releaser {
                     ?? all.last.map(JobRecord.release),
                 try await list().contains(where: { $0.number == job.head.number })
             else {
-                throw Self.refusal(lack)
+                throw SessionError.refusal(lack)
             }
             guard let last: Release = job.release else {
                 let number: Int = job.head.number
                 throw job.isRunning
-                    ? Self.refusal(
+                    ? SessionError.refusal(
                         "\(lack): release \(number) is a partial replay", hint: "DISCARD RELEASE \(number) stops it.")
-                    : Self.refusal(
+                    : SessionError.refusal(
                         "\(lack): release \(number) (\(job.head.source)) is \(job.state), and has no other version")
             }
             let gone: Bool = !last.isKept && last.state != .discarded
-            throw Self.refusal(
+            throw SessionError.refusal(
                 "\(lack): release \(last.number) is \(last.state.rawValue)\(gone ? ", and its other version is no longer kept" : "")"
                     + (last.note.map { " (\($0))" } ?? ""),
                 hint: gone ? "Release the file that you want to serve." : nil)
@@ -155,12 +155,12 @@ extension Releaser {
     /// changed names last. So a step that is sent twice never reaches an older release.
     private func meant(among all: [Release], where fits: (Release) -> Bool) async throws(SessionError) -> Release? {
         guard all.count > 1 else { return all.first { $0.isKept && fits($0) } }
-        let user: String = try await act().user
+        let user: String = try await platform.caller.act().user
         var open: [Release] = all.filter { $0.isOpen && !$0.onlyRebuilds && fits($0) }
         if open.contains(where: { $0.staged.user == user }) { open.removeAll { $0.staged.user != user } }
         guard open.count <= 1 else {
             let names: String = open.map { "\($0.number) (\($0.source))" }.joined(separator: ", ")
-            throw Self.refusal("several releases are staged: \(names)", hint: "Give the number of one.")
+            throw SessionError.refusal("several releases are staged: \(names)", hint: "Give the number of one.")
         }
         func time(_ release: Release) -> Int64 { max(release.switched?.time ?? 0, release.rolledBack?.time ?? 0) }
         let exchanged: [Release] = all.filter {

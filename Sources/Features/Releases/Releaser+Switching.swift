@@ -15,7 +15,7 @@ extension Releaser {
             guard (release.state == .switched) != toNew else { return release }
             // The old version of an amendment has given its state away.
             guard release.isKept, toNew || release.keep > 0 else {
-                throw Self.refusal(
+                throw SessionError.refusal(
                     "the other version of release \(number) is no longer kept\(release.note.map { ": \($0)" } ?? "")")
             }
             if !release.isRunning, let running: JobRecord = catalog.running(beside: release) {
@@ -77,7 +77,7 @@ extension Releaser {
     private func exchange(of release: Release, toNew: Bool, note: String?, _ catalog: Catalog)
         async throws(SessionError) -> ReleaseExchange
     {
-        var act: Release.Act = try await act()
+        var act: Release.Act = try await platform.caller.act()
         if platform.caller.client.identity == .node { act.user = release.staged.user }
         do throws(SQLError) {
             return try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in

@@ -135,7 +135,7 @@ extension Releaser {
             catalog.releases.job(running.head.number)?.isRunning == true
         {
             if let release: Release = running.release, await awaitedCopy(of: release, catalog) != nil {
-                throw Self.busy(with: running)
+                throw SessionError.busy(with: running)
             }
             try await news.wait()
         }

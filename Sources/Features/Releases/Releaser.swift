@@ -31,24 +31,6 @@ package struct Releaser: Sendable {
         return releaser
     }
 
-    package func act() async throws(SessionError) -> Release.Act {
-        Release.Act(user: try await platform.caller.rights()?.user ?? Access.admin, time: WallClock.microseconds)
-    }
-
-    package static func refusal(_ message: String, hint: String? = nil) -> SessionError {
-        SessionError(.node(.notWritable), .objectNotInPrerequisiteState, message, hint: hint)
-    }
-
-    package static func busy(with job: JobRecord) -> SessionError {
-        let head: JobRecord.Head = job.head
-        return SessionError(
-            .node(.notWritable), .objectInUse,
-            "release \(head.number) (\(head.source)) of \"\(head.begun.user)\" is \(job.state) since "
-                + TextFormat.string(.timestamptz(head.begun.time / 1_000_000 * 1_000_000)),
-            hint: "It changes the same relations. Wait for it"
-                + (job.release?.isOpen == true ? ", or end it with SWITCH RELEASE or DISCARD RELEASE." : "."))
-    }
-
     /// Runs `step` on the newest catalog, and again if another change came first or if it returns nil.
     func retrying<Value>(
         _ step: (Catalog, Int64) async throws(SessionError) -> Value?
@@ -97,6 +79,6 @@ package struct Releaser: Sendable {
         let release: Release? = catalog.releases[number]
         if let release, release.state != .discarded { return release }
         if let failure: Release.Failure = release?.failure { throw SessionError(failure, release?.note ?? "") }
-        throw refusal("release \(number) was discarded\(release?.note.map { ": \($0)" } ?? "")")
+        throw SessionError.refusal("release \(number) was discarded\(release?.note.map { ": \($0)" } ?? "")")
     }
 }

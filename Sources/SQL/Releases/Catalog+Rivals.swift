@@ -144,3 +144,18 @@ extension Release {
         if state == .switched { members[place].old = version } else { members[place].new = version }
     }
 }
+
+extension Catalog {
+    /// What to tell the client about the releases that give way to its own.
+    package func fates(ofRivalsOf release: Release) -> [String] {
+        rivals(of: release).filter { !$0.onlyRebuilds }.compactMap { other in
+            let loss: String = other.state == .switched ? "can no longer be rolled back" : "must be staged again"
+            guard release.onlyRebuilds else { return other.isOpen ? "release \(other.number) \(loss)" : nil }
+            if let obstacle: String = obstacle(toRebuilding: other) {
+                return "Release \(other.number) \(loss): \(obstacle)."
+            }
+            let stands: Bool = other.isOutdated || other.ids.contains { standsBy($0) }
+            return stands ? "The other version of release \(other.number) is being built again." : nil
+        }
+    }
+}

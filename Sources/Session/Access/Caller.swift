@@ -43,6 +43,10 @@ package struct Caller: Sendable {
         return rights
     }
 
+    package func act() async throws(SessionError) -> Release.Act {
+        Release.Act(user: try await rights()?.user ?? Access.admin, time: WallClock.microseconds)
+    }
+
     /// Whether ``rights()`` would give these again. It does not wait.
     func stillHas(_ known: Rights?) -> Bool {
         let client: Client = client

@@ -17,8 +17,11 @@ package struct Action: StatementAction {
         package let connection: OpenSession?
         /// Set if a change of rights must wait for COMMIT.
         package var held: HeldGrant?
-
         var coordinator: Coordinator { sessions.coordinator }
+        package var platform: Platform { Platform(sessions, for: caller.client, on: connection) }
+        package var drafts: any DraftFeature {
+            get throws(SessionError) { try sessions.features.first((any DraftFeature).self) }
+        }
     }
 
     /// The statement, as errors name it.

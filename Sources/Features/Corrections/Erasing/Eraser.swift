@@ -2,7 +2,6 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import Releases
 internal import SQL
 internal import Session
 
@@ -39,7 +38,7 @@ struct Eraser: Sendable {
             let amendment = Amendment(.erase, void: records, user: head.begun.user)
             _ = try await context.amend(
                 [try await context.numbered(amendment, of: table)], acceptsLoss: erasure.acceptsLoss)
-        case .makeWay(let operations): try await context.releaser.drop(operations, after: version)
+        case .makeWay(let operations): try await context.drafts.drop(operations, after: version, context.platform)
         case .amend(let kind, let records):
             guard let table else { return }
             try await services.checkErasable(table, rebuilds: false)

@@ -2,7 +2,6 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import RecordedCalls
 internal import SQL
 internal import Session
 
@@ -45,12 +44,11 @@ extension Sessions {
         }
         if !isQuiet { reasons.append("a call of a recorded function is still under way") }
         for table in functions.filter({ $0.standby == nil }) + functions {
-            guard let own = Recording(table, catalog, self), topics.insert(own.schema.topic).inserted
-            else { continue }
-            var erasing: Int? = catalog.releases.erasures.first { $0.work?.topic == own.schema.topic }?.head.number
+            guard let own: TableSchema = table.schema, topics.insert(own.topic).inserted else { continue }
+            var erasing: Int? = catalog.releases.erasures.first { $0.work?.topic == own.topic }?.head.number
             if erasing != nil { reasons.append("answers of \"\(table.name)\" were being erased already") }
-            if erasing == nil, case let records = try await unused(own, texts, catalog), !records.isEmpty {
-                var work = ErasureRecord.Work(topic: own.schema.topic, acceptsLoss: false)
+            if erasing == nil, case let records = try await unused(table, own, texts, catalog), !records.isEmpty {
+                var work = ErasureRecord.Work(topic: own.topic, acceptsLoss: false)
                 work.records = records
                 erasing = try await services.begin(
                     work, of: table, by: Release.Act(user: user, time: WallClock.microseconds))
@@ -62,17 +60,19 @@ extension Sessions {
     }
 
     /// If a replay cannot tell all that is used, only arguments with one of the erased `texts` go.
-    private func unused(_ own: Recording, _ texts: Set<String>, _ catalog: Catalog) async throws -> OffsetSet {
-        let end: Int64 = try await services.end(of: own.schema).offsets.values.max() ?? 0
-        try await services.catchUp(with: own.schema)
-        let used: Set<Question> = try await own.questionsInUse(catalog)
-        let isSure: Bool = catalog.replaysCalls(of: own.table)
+    private func unused(_ table: Relation, _ own: TableSchema, _ texts: Set<String>, _ catalog: Catalog) async throws
+        -> OffsetSet
+    {
+        let end: Int64 = try await services.end(of: own).offsets.values.max() ?? 0
+        try await services.catchUp(with: own)
+        let used: Set<Question> = try await services.questionsInUse(of: own, catalog)
+        let isSure: Bool = catalog.replaysCalls(of: table)
         var offsets: [Int64] = []
-        try await services.forEachRow(of: own.table.id, at: OffsetSet([0: [0..<end]]).subtracting(own.schema.erased)) {
+        try await services.forEachRow(of: table.id, at: OffsetSet([0: [0..<end]]).subtracting(own.erased)) {
             rows in
-            for (row, place) in rows.places(at: own.table.columns.count).enumerated() {
-                let arguments: [Datum] = own.table.parameters.indices.map { rows.columns[$0].datum(at: row) }
-                guard !used.contains(Question(arguments, of: own.table.columns)) else { continue }
+            for (row, place) in rows.places(at: table.columns.count).enumerated() {
+                let arguments: [Datum] = table.parameters.indices.map { rows.columns[$0].datum(at: row) }
+                guard !used.contains(Question(arguments, of: table.columns)) else { continue }
                 let text: String = arguments.map { TextFormat.string($0).lowercased() }.joined(separator: "\n")
                 if isSure || texts.contains(where: { text.contains($0) }) { offsets.append(place.offset) }
             }

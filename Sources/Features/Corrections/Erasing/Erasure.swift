@@ -2,7 +2,6 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import Releases
 internal import SQL
 internal import Session
 
@@ -108,7 +107,7 @@ struct Erasure: Sendable {
             for sink in catalog.sinks(over: schema.topic) {
                 _ = try await services.eraseDeadLetters(of: sink, where: search.isNamed)
             }
-            let number: Int = try await services.begin(erasure, of: table, by: try await context.releaser.act())
+            let number: Int = try await services.begin(erasure, of: table, by: try await context.caller.act())
             if let note: String = try await Self.wait(for: number, services) {
                 answer.append([.text("unfinished"), .null, .text("release \(number) goes on by itself: \(note)")])
             }

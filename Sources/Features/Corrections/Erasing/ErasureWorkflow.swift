@@ -2,7 +2,6 @@ internal import Actors
 internal import Coordination
 package import Dataflow
 internal import Log
-internal import Releases
 package import SQL
 internal import Session
 
@@ -99,7 +98,7 @@ struct ErasureWorkflow: Workflow {
         do { if next != record { try await sessions.services.store { [next] _ in .erasure(next) } } } catch {
             throw SessionError(any: error)
         }
-        if let note: String = next.head.note { throw Releaser.refusal(note) }
+        if let note: String = next.head.note { throw SessionError.refusal(note) }
         return .on(.catalog)
     }
 }

@@ -1,7 +1,6 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import Releases
 internal import SQL
 internal import Session
 
@@ -14,7 +13,7 @@ extension Action.Context {
     func amend(_ tables: [AmendedTable], acceptsLoss: Bool) async throws(SessionError) -> String {
         let (draft, told): (ReleaseDraft, String) = try await draft(
             of: tables, await services.catalog().0, narrows: tables.count == 1, acceptsLoss: acceptsLoss)
-        return ([told] + (try await rebuild(draft))).filter { !$0.isEmpty }.joined(separator: " ")
+        return ([told] + (try await drafts.rebuild(draft, self))).filter { !$0.isEmpty }.joined(separator: " ")
     }
 
     /// The table with one more amendment, if there is room for it.
@@ -50,7 +49,7 @@ extension Action.Context {
         for own in tables {
             let table: Relation = own.table
             guard catalog.entry(table.id)?.kind == table.kind else {
-                throw Self.changedMeanwhile("\"\(table.name)\"")
+                throw SessionError.changedMeanwhile("\"\(table.name)\"")
             }
             try checkLosses(below: [table.id], catalog, accepted: acceptsLoss, emptied: emptied)
             let isNew: Bool = own.all.last == own.changed

@@ -3,7 +3,6 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 internal import Reading
-internal import Releases
 internal import SQL
 internal import Session
 
@@ -15,7 +14,7 @@ extension Action.Context {
         for own in all {
             // A version that is gone has no owner.
             guard catalog[own.table.id] != nil else {
-                throw Self.changedMeanwhile("\"\(own.table.name)\"")
+                throw SessionError.changedMeanwhile("\"\(own.table.name)\"")
             }
             try await caller.require([.own(own.table.id)], rights, in: catalog, for: "amend \(own.table.name)")
             try checkLosses(below: [own.table.id], catalog, accepted: acceptsLoss, emptied: emptied)

@@ -1,7 +1,6 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import Releases
 internal import SQL
 internal import Session
 
@@ -66,7 +65,7 @@ struct Replay: OwnStatement {
         while true {
             let (catalog, version): (Catalog, Int64) = await context.services.catalog()
             guard catalog.readers(ofServing: view.id) == readers else {
-                throw Action.Context.changedMeanwhile("\"\(view.name)\" or what reads it")
+                throw SessionError.changedMeanwhile("\"\(view.name)\" or what reads it")
             }
             do { return try await step(catalog, version) } catch {
                 guard (error as? CoordinationError)?.code == .conflict else { throw error }
@@ -84,15 +83,15 @@ struct Replay: OwnStatement {
         let record = ReplayRecord(
             JobRecord.Head(
                 number: catalog.releases.nextNumber, source: "REPLAY \(view.name)",
-                begun: try await context.releaser.act()),
+                begun: try await context.caller.act()),
             views: views.compactMap { catalog[$0] }.map {
                 Release.Version($0, kind: "MATERIALIZED VIEW", statement: "")
             })
         let job: JobRecord = .replay(record)
         for other in catalog.releases.jobs
         where (other.isRunning || other.release?.isOpen == true) && job.overlaps(other, catalog) {
-            guard other.isRunning else { throw Releaser.busy(with: other) }
-            try await context.releaser.awaitEnd(of: other)
+            guard other.isRunning else { throw SessionError.busy(with: other) }
+            try await context.drafts.awaitEnd(of: other, context.platform)
             throw CoordinationError(.conflict, "release \(other.head.number) came first")
         }
         try await context.services.change([.job(job)], after: version)
@@ -181,7 +180,7 @@ extension Action.Context {
         draft.prepare = { _, catalog in catalog.sharing = .nothing }
         draft.keep = 0
         try checkLosses(below: draft.rebuilt, await services.catalog().0, accepted: false)
-        return try await rebuild(draft)
+        return try await drafts.rebuild(draft, self)
     }
 }
 

@@ -1,6 +1,5 @@
 internal import Coordination
 internal import Dataflow
-internal import Releases
 internal import SQL
 internal import Session
 

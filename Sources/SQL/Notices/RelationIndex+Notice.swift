@@ -1,5 +1,4 @@
 internal import Dataflow
-internal import SQL
 
 extension RelationIndex {
     /// What it does not do, although PostgreSQL's would. nil if there is nothing.

@@ -1,8 +1,6 @@
 package import Coordination
 package import Dataflow
 package import SQL
-package import Session
-internal import Synchronization
 
 /// A job whose state is a ``JobRecord`` in the control log.
 ///
@@ -22,8 +20,9 @@ package protocol Workflow: Job {
 
 extension Workflow {
     package mutating func step() async throws -> Wake {
-        let (catalog, version) = await sessions.services.catalog()
-        guard let record: Record = catalog.releases.job(number).flatMap(Self.record), await sessions.services.findsRows
+        let (catalog, version) = await sessions.coordinator.catalog()
+        guard let record: Record = catalog.releases.job(number).flatMap(Self.record),
+            await sessions.coordinator.findsRows
         else {
             return .on(.catalog, within: .seconds(1))
         }

@@ -1,9 +1,8 @@
 package import Dataflow
-internal import SQL
 
 extension Catalog {
     /// What to tell the client who makes these operations.
-    func notice(of operations: [CatalogOperation]) -> String? {
+    package func notice(of operations: [CatalogOperation]) -> String? {
         switch (operations.first, operations.last) {
         case (_, .index(_, _, let index?)?): return index.notice
         case (.drop(let ids)?, .drop?), (.drop(let ids)?, .dropSchema?): return notice(ofDropping: Set(ids))

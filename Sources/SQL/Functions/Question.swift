@@ -1,0 +1,61 @@
+package import Dataflow
+
+/// The arguments of one call.
+package struct Question: Hashable, Sendable {
+    package let arguments: [Datum]
+    /// Equal values may be written in several ways, such as 1.0 and 1.00.
+    private let key: [UInt64]
+
+    package init(_ arguments: [Datum], of parameters: [ColumnSchema]) {
+        self.arguments = arguments
+        key = zip(arguments, parameters).map { value, own in
+            KeyEncoder(types: [own.type], equality: .sql).encode(
+                [.repeating(value, type: own.type, count: 1)], count: 1
+            ).hash(at: 0)
+        }
+    }
+
+    /// One of so many numbers, the same on all nodes.
+    package func slot(among count: Int) -> Int { Int(key.reduce(0) { $0 &* 31 &+ $1 } % UInt64(count)) }
+
+    package static func == (first: Question, second: Question) -> Bool { first.key == second.key }
+
+    package func hash(into hasher: inout Hasher) { hasher.combine(key) }
+}
+
+extension RecordedFunction {
+    /// The most arguments in one call.
+    package var batch: Int { options["batch"].flatMap { Int($0) } ?? 1 }
+}
+
+extension Catalog {
+    /// Whether a replay finds all arguments of a recorded function. It misses the rows of records that were deleted.
+    package func replaysCalls(of function: Relation) -> Bool {
+        nodes(upTo: Set(callers(of: function.id).compactMap(\.node))).allSatisfy { self[$0.owner]?.lostRows == nil }
+    }
+}
+
+extension Relation {
+    /// What the error of a waiting row asks. nil if it asks another function.
+    package func question(in message: String) -> Question? {
+        let prefix: String = questionPrefix
+        guard message.utf8.starts(with: prefix.utf8) else { return nil }
+        do throws(RowError) {
+            let list: String = String(decoding: message.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
+            guard case .array(let texts, _, _) = try TextFormat.parse(list, as: .array(of: .text)),
+                texts.count == parameters.count
+            else { return nil }
+            return Question(
+                try zip(texts, columns).map { text, column throws(RowError) in
+                    try TextFormat.parse(TextFormat.string(text), as: column.type)
+                }, of: columns)
+        } catch {
+            return nil
+        }
+    }
+
+    /// The name in SQL of its rows that wait for answers.
+    package var waitingRows: String {
+        "\(SQLText.identifier(schemaName)).\(SQLText.identifier(localName + ".waiting"))"
+    }
+}
