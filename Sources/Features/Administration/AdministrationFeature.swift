@@ -1,4 +1,4 @@
-package import Coordination
+internal import Coordination
 internal import Dataflow
 package import SQL
 package import Session
@@ -10,15 +10,11 @@ package struct AdministrationFeature: Feature {
         Verify.self, Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, SetSchema.self,
         ShowCreate.self, SetConstraints.self, OrderSource.self, SetSourceOptions.self, ShowOffsets.self,
         CheckConnector.self, ShowConnections.self, DropTopic.self, AdoptTopic.self, CreateExtension.self,
-        DropUnreadTopics.self, CreateSources.self, CreateSinks.self, CreateSequence.self, AlterSequence.self,
+        DropUnreadTopics.self, CreateSequence.self, AlterSequence.self,
         DropSequence.self,
     ]
 
     package init() {}
-
-    package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
-        [JobOrder("new tables", NewTables(sessions))]
-    }
 }
 
 typealias AdministrationServices = any BuildService & CatalogService & RowService & SourceService & StatusService

@@ -23,7 +23,7 @@ struct NewTables: Job {
     init(_ sessions: Sessions) { self.sessions = sessions }
 
     mutating func step() async -> Wake {
-        let services: AdministrationServices = sessions.services
+        let services: ReleaseServices = sessions.services
         var (before, seen): ([RelationID: Look], Set<String>) = (exchange(&looks, with: [:]), [])
         let catalog: Catalog = await services.catalog().0
         let isDue: Bool = await services.followsTables
@@ -53,7 +53,7 @@ struct NewTables: Job {
     private func add(to family: Family, of source: Relation, _ own: TableSchema, _ positions: [String: [UInt8]]) async
         -> [String]
     {
-        let services: AdministrationServices = sessions.services
+        let services: ReleaseServices = sessions.services
         let schema: String = source.schemaName
         let listed: [ListedTable]
         do {

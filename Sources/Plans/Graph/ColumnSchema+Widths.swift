@@ -1,0 +1,20 @@
+extension ColumnSchema {
+    /// Whether its type is of the other's kind, and has values that the other would round or refuse.
+    package func isWider(than other: ColumnSchema) -> Bool {
+        guard type == other.type else {
+            let ladders: [[DataType]] = [
+                [.smallint, .integer, .bigint, .numeric], [.real, .double], [.date, .timestamp], [.date, .timestamptz],
+                [.character, .text],
+            ]
+            return ladders.contains { $0.drop { $0 != other.type }.contains(type) }
+        }
+        return switch (modifier, other.modifier) {
+        case (nil, .fraction(let digits)?): digits < 6
+        case (nil, _?): true
+        case (.length(let own)?, .length(let less)?), (.fraction(let own)?, .fraction(let less)?): own > less
+        case (.numeric(let own)?, .numeric(let less)?):
+            own.scale > less.scale || own.precision - own.scale > less.precision - less.scale
+        default: false
+        }
+    }
+}
