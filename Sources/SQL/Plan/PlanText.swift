@@ -1,9 +1,8 @@
-internal import Dataflow
-internal import SQL
+package import Dataflow
 
 /// The output of EXPLAIN ANALYZE: a plan, with what each operator did.
-enum PlanText {
-    static func lines(_ plan: [PlanLine], _ statistics: [OperatorStatistics]) -> [String] {
+package enum PlanText {
+    package static func lines(_ plan: [PlanLine], _ statistics: [OperatorStatistics]) -> [String] {
         let done = Dictionary(statistics.map { ($0.id, $0) }) { first, _ in first }
         return plan.map { line in
             guard let id = line.id, let part = done[id] else { return line.text }
@@ -11,7 +10,7 @@ enum PlanText {
         }
     }
 
-    static func description(_ part: OperatorStatistics) -> String {
+    package static func description(_ part: OperatorStatistics) -> String {
         let micros = part.nanoseconds / 1000
         let time = "\(micros / 1000).\(String(1000 + micros % 1000).dropFirst()) ms"
         return
