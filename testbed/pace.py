@@ -3,11 +3,12 @@
 import argparse
 import itertools
 import math
+import os
 import time
 from collections.abc import Iterator
 
-# Only a failure takes this long, so it can be far more than the slowest machine needs.
-PATIENCE_SECONDS = 120
+# Only a failure takes this long, so it can be far more than the slowest machine needs. TEST_PATIENCE shortens it while you look for one.
+PATIENCE_SECONDS = int(os.environ.get("TEST_PATIENCE", "120"))
 
 
 def polls(seconds: float = PATIENCE_SECONDS, pause: float = 0.02) -> Iterator[None]:
