@@ -28,7 +28,8 @@ package struct Platform: Sendable {
     {
         let (before, current): (Catalog, Int64) = await catalog()
         // The coordinator refuses a change of any other version.
-        if current == version { try await checkPolicies(operations, access, before) }
+        let access: [AccessOperation] =
+            try await access + (current == version ? followPolicies(operations, access, before) : [])
         try await checkSources(of: operations, before)
         for feature in sessions.features.list { await feature.willChange(operations, before, sessions) }
         let given: [CatalogOperation] = operations.map { $0.withStoredOwner(coordinator.lastPolicy?.access) }

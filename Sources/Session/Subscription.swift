@@ -207,8 +207,8 @@ extension SQLSession {
         -> RowFilter
     {
         rights = own
-        let catalog: Catalog = await platform.catalogForQueries().limited(to: own).with(
-            platform.sessions.system.objects)
+        // The policies have its names, while queries may still get those from before a rename.
+        let catalog = Catalog(own.policy.catalog).limited(to: own).with(platform.sessions.system.objects)
         let test: WritePlan.Query
         do throws(SQLError) {
             test = try await SQLCompiler.binding { () throws(Failure) in try Restriction.test([part], of: view, catalog)

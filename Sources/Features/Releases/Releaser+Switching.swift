@@ -46,7 +46,7 @@ extension Releaser {
     /// That may take time, and the switch must not. Nobody gives way to a release that would be refused.
     func makeWay(for release: Release, toNew: Bool, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
         let step: ReleaseStep = try await checked(release, toNew: toNew, note: nil, catalog)
-        try await platform.checkPolicies(step.exchange.operations, step.access, catalog)
+        _ = try await platform.followPolicies(step.exchange.operations, step.access, catalog)
         try await drop(catalog.makingWay(for: release), after: version)
     }
 

@@ -3,50 +3,63 @@ package import Dataflow
 package import SQL
 
 extension Platform {
-    /// Refuses a change that would give a policy another meaning, unless `access` rewrites or drops that policy.
-    package func checkPolicies(_ operations: [CatalogOperation], _ access: [AccessOperation], _ before: Catalog)
-        async throws(SessionError)
+    /// Returns what lets the policies keep their meanings after a change, unless `access` rewrites or drops them.
+    ///
+    /// - Throws: if one cannot keep it.
+    package func followPolicies(_ operations: [CatalogOperation], _ access: [AccessOperation], _ before: Catalog)
+        async throws(SessionError) -> [AccessOperation]
     {
-        guard operations.contains(where: { $0.changesNames }) else { return }
+        guard operations.contains(where: { $0.changesNames }) else { return [] }
         await coordinator.readAccessNews()
-        guard let all: [String: RowSecurity] = coordinator.lastPolicy?.access.rowSecurity else { return }
+        guard let all: [String: RowSecurity] = coordinator.lastPolicy?.access.rowSecurity else { return [] }
         let whole: Catalog = before.with(sessions.system.objects)
         do throws(SQLError) {
-            try await SQLCompiler.binding { () throws(Failure) in
+            return try await SQLCompiler.binding { () throws(Failure) in
                 let check = PolicyCheck(operations, whole)
+                var rewrites: [AccessOperation] = []
                 for (id, security) in all.sorted(by: { $0.key < $1.key }) {
                     guard let old: Relation = whole.entry(RelationID(id)) else { continue }
-                    try check.run(security.policies, on: old, access)
+                    rewrites += try check.run(security.policies, on: old, access)
                 }
+                return rewrites
             }
         } catch { throw SessionError(error) }
     }
 }
 
 extension PolicyCheck {
-    fileprivate func run(_ policies: [RowPolicy], on old: Relation, _ access: [AccessOperation]) throws(Failure) {
-        guard let new = successor(of: old) else { return }
+    fileprivate func run(_ policies: [RowPolicy], on old: Relation, _ access: [AccessOperation]) throws(Failure)
+        -> [AccessOperation]
+    {
+        guard let new = successor(of: old) else { return [] }
+        var rewrites: [AccessOperation] = []
         for policy in policies {
-            var next: RowPolicy? = policy
+            var given: RowPolicy?? = .none
             for case .policy(let id, let name, let written) in access where id == new.relation.id && name == policy.name
             {
-                next = written
+                given = .some(written)
             }
-            let kept: [(clause: String, condition: RowCondition?)] = [
-                ("USING", next?.using?.text == policy.using?.text ? policy.using : nil),
-                ("WITH CHECK", next?.check?.text == policy.check?.text ? policy.check : nil),
-            ]
-            let harms = kept.compactMap { own in
-                own.condition.flatMap { harm(to: $0, on: old, new) }.map { (clause: own.clause, reason: $0) }
+            let next: RowPolicy? = given ?? policy
+            var followed: RowPolicy = policy
+            var isRewritten: Bool = false
+            for (clause, path) in [("USING", \RowPolicy.using), ("WITH CHECK", \RowPolicy.check)] {
+                guard let condition: RowCondition = policy[keyPath: path], next?[keyPath: path]?.text == condition.text
+                else { continue }
+                followed[keyPath: path]?.columns = condition.columns.mapValues { new.names[$0] ?? $0 }
+                guard let reason: String = harm(to: condition, on: old, new) else { continue }
+                guard given == .none, let same: RowCondition = rewriting(condition, on: old, new) else {
+                    throw Failure(
+                        .dependentObjectsStillExist, "policy \"\(policy.name)\" on \"\(old.name)\" \(reason)",
+                        hint:
+                            "Run ALTER POLICY \(SQLText.typed(policy.name)) ON \(SQLText.typed(old)) \(clause) (false) first, and set its condition again afterwards. Or change both in one release."
+                    )
+                }
+                followed[keyPath: path] = same
+                isRewritten = true
             }
-            guard let reason: String = harms.first?.reason else { continue }
-            let clauses: String = harms.map { "\($0.clause) (false)" }.joined(separator: " ")
-            throw Failure(
-                .dependentObjectsStillExist, "policy \"\(policy.name)\" on \"\(old.name)\" \(reason)",
-                hint:
-                    "Run ALTER POLICY \(SQLText.typed(policy.name)) ON \(SQLText.typed(old)) \(clauses) first, and set its condition again afterwards. Or change both in one release."
-            )
+            if isRewritten { rewrites.append(.policy(new.relation.id, name: policy.name, followed)) }
         }
+        return rewrites
     }
 }
 

@@ -25,17 +25,11 @@ def guarded(bare: Bare, condition: str) -> tuple[User, User]:
 
 CHANGES = {
     "sub-query": (BY_MEMBERS, [
-        "ALTER TABLE members RENAME tenant TO company",
         "ALTER TABLE members DROP tenant",
         "ALTER TABLE members DROP tenant, ADD tenant text DEFAULT 'b'",
-        "BEGIN; ALTER TABLE members RENAME tenant TO company; ALTER TABLE members RENAME rival TO tenant; COMMIT",
-        "APPLY RELEASE 'CREATE TABLE members (who text, company text, rival text)' WITH (force = true)",
-        "ALTER TABLE members RENAME TO former",
+        "BEGIN; ALTER TABLE members RENAME tenant TO x; ALTER TABLE members RENAME rival TO tenant; ALTER TABLE members RENAME x TO rival; COMMIT",
         "DROP TABLE members",
         "CREATE TABLE shop.members (who text, tenant text)",
-    ]),
-    "outer-column": ("EXISTS (SELECT FROM members m WHERE m.tenant = buyer)", [
-        "ALTER TABLE members ADD buyer text DEFAULT 'a'", "ALTER TABLE members RENAME rival TO buyer",
     ]),
     "places": ("tenant IN (SELECT b FROM members m (a, b))", ["ALTER TABLE members DROP who"]),
     "own-column": ("tenant = 'a'", ["ALTER TABLE shop.orders DROP tenant, ADD tenant text DEFAULT 'a'", "ALTER TABLE shop.orders DROP tenant"]),
@@ -50,6 +44,37 @@ def test_a_change_of_meaning_is_refused(bare: Bare, kind: str) -> None:
         with pytest.raises(Refused, match="ALTER POLICY own ON shop.orders"):
             admin.sql(change)
         assert ada.sql("SELECT id FROM shop.orders") == [{"id": 1}], change
+
+
+FOLLOWED = {
+    "sub-query": (BY_MEMBERS, [
+        "ALTER TABLE members RENAME tenant TO company",
+        "ALTER TABLE members RENAME rival TO tenant",
+        "ALTER TABLE members RENAME TO former",
+        "CREATE TABLE members AS SELECT 'ada' AS who, 'b' AS tenant",
+        "ALTER TABLE shop.orders RENAME tenant TO firm",
+        "APPLY RELEASE 'CREATE TABLE former (who text, org text, tenant text)' WITH (force = true)",
+        "ROLLBACK RELEASE WITH (force = true)",
+    ]),
+    "outer-column": ("EXISTS (SELECT FROM members m WHERE m.tenant = buyer)", [
+        "ALTER TABLE members ADD buyer text DEFAULT 'a'", "ALTER TABLE members RENAME tenant TO company", "ALTER TABLE members RENAME rival TO tenant",
+    ]),
+}
+
+
+@pytest.mark.parametrize("kind", FOLLOWED)
+def test_a_policy_follows_renames(bare: Bare, kind: str) -> None:
+    condition, changes = FOLLOWED[kind]
+    admin, ada = guarded(bare, condition)
+    for change in changes:
+        admin.sql(change)
+        assert ada.sql("SELECT id FROM shop.orders") == [{"id": 1}], change
+        assert ada.status('TABLE previous."shop.orders"') != 200 or len(ada.sql('TABLE previous."shop.orders"')) < 2, change
+    # What the catalogue shows has the same meaning.
+    [policy] = admin.sql("SELECT qual FROM pg_policies WHERE schemaname = 'shop'")
+    assert policy["qual"].count("SELECT") <= 4, policy
+    admin.sql(f"ALTER POLICY own ON shop.orders USING ({policy['qual']})")
+    assert ada.sql("SELECT id FROM shop.orders") == [{"id": 1}]
 
 
 def test_other_changes_go_through(bare: Bare) -> None:

@@ -26,14 +26,14 @@ TABLES = """
 CONDITIONS = (
     "true", "{tenant} = current_user", "{level} < {number}", "{level} IS NULL OR {tenant} = 'a'", "pg_has_role({role}, 'MEMBER')",
     "{tenant} = current_setting('app.tenant', true)",
-    "{tenant} IN (SELECT {team} FROM members WHERE who = current_user)",
-    "{tenant} NOT IN (SELECT {team} FROM members WHERE who = current_user)",
-    "EXISTS (SELECT FROM members m WHERE m.{team} = docs.{tenant} AND who = current_user)",
-    "EXISTS (SELECT FROM members m WHERE m.{team} > docs.{tenant} AND who = current_user)",
-    "{level} = {number} OR {tenant} IN (SELECT {team} FROM members WHERE who = current_user)",
+    "{tenant} IN (SELECT {team} FROM {members} WHERE who = current_user)",
+    "{tenant} NOT IN (SELECT {team} FROM {members} WHERE who = current_user)",
+    "EXISTS (SELECT FROM {members} m WHERE m.{team} = docs.{tenant} AND who = current_user)",
+    "EXISTS (SELECT FROM {members} m WHERE m.{team} > docs.{tenant} AND who = current_user)",
+    "{level} = {number} OR {tenant} IN (SELECT {team} FROM {members} WHERE who = current_user)",
     "{level} <= (SELECT max(top) FROM rules)",
-    "{level} < (SELECT count(*) FROM members m WHERE m.{team} = docs.{tenant})",
-    "EXISTS (SELECT FROM members WHERE who = current_user)",
+    "{level} < (SELECT count(*) FROM {members} m WHERE m.{team} = docs.{tenant})",
+    "EXISTS (SELECT FROM {members} WHERE who = current_user)",
 )
 WRITES = (
     "INSERT INTO docs VALUES ({id}, {role}, {value})",
@@ -46,7 +46,7 @@ WRITES = (
     "UPDATE docs SET {tenant} = {role} WHERE id = {id}",
     "UPDATE docs SET {level} = {value} WHERE {tenant} = {role} RETURNING id",
     "UPDATE docs SET {level} = (SELECT count(*) % 4 FROM docs) WHERE id > {id}",
-    "UPDATE docs SET {level} = {value} FROM members m WHERE m.{team} = docs.{tenant} AND m.who = {role}",
+    "UPDATE docs SET {level} = {value} FROM {members} m WHERE m.{team} = docs.{tenant} AND m.who = {role}",
     "DELETE FROM docs WHERE id = {id}",
     "DELETE FROM docs WHERE {level} = {number} RETURNING id",
     "DELETE FROM docs",
@@ -71,7 +71,7 @@ def outcome(link, text):
 class History:
     def __init__(self, seed, admin, oracle, stack):
         self.random, self.admin, self.oracle, self.stack = random.Random(seed), admin, oracle, stack
-        self.names = {"tenant": "tenant", "level": "level", "team": "team"}
+        self.names = {"tenant": "tenant", "level": "level", "team": "team", "members": "members"}
         self.policies, self.serial, self.seen = [], 0, Counter()
         admin.sql(TABLES + "; ALTER ROLE a LOGIN; ALTER ROLE b LOGIN; ALTER ROLE c LOGIN")
         oracle.execute(TABLES)
@@ -107,9 +107,9 @@ class History:
 
     def change_rights(self):
         self.both(self.fill(self.random.choice([
-            "INSERT INTO members VALUES ({role}, '" + self.random.choice(ROLES) + "') ON CONFLICT DO NOTHING",
-            "INSERT INTO members VALUES ({role}, '" + self.random.choice(ROLES) + "') ON CONFLICT DO NOTHING",
-            "DELETE FROM members WHERE who = {role}", "INSERT INTO rules VALUES ({number})", "GRANT a TO b", "REVOKE a FROM b",
+            "INSERT INTO {members} VALUES ({role}, '" + self.random.choice(ROLES) + "') ON CONFLICT DO NOTHING",
+            "INSERT INTO {members} VALUES ({role}, '" + self.random.choice(ROLES) + "') ON CONFLICT DO NOTHING",
+            "DELETE FROM {members} WHERE who = {role}", "INSERT INTO rules VALUES ({number})", "GRANT a TO b", "REVOKE a FROM b",
             "ALTER TABLE docs " + self.random.choice(["ENABLE"] * 3 + ["DISABLE"]) + " ROW LEVEL SECURITY",
             "CREATE INDEX IF NOT EXISTS by_tenant ON docs ({tenant}, id)", "DROP INDEX IF EXISTS by_tenant",
         ])))
@@ -117,17 +117,13 @@ class History:
     def rename(self):
         key = self.random.choice(list(self.names))
         self.serial += 1
-        table, name = "members" if key == "team" else "docs", f"{key}{self.serial}"
+        table, name = "docs" if key in ("tenant", "level") else self.names["members"], f"{key}{self.serial}"
         if self.random.random() < 0.3 and key == "level" and self.oracle.execute("SELECT FROM pg_policies WHERE qual ~ 'level' OR with_check ~ 'level'").rowcount:
             return self.both(f"ALTER TABLE docs DROP {self.names[key]}")
-        text = f"ALTER TABLE {table} RENAME {self.names[key]} TO {name}"
-        print(text)
-        # A change that a policy cannot follow is refused.
-        if (result := outcome(self.own, text)) != "2BP01":
-            assert outcome(self.oracle, text) == result, text
-            self.names[key] = name
-            if table == "docs":
-                self.subscribers, self.away = {}, {}
+        self.both(f"ALTER TABLE {table} RENAME {self.names[key] * (key != 'members')} TO {name}")
+        self.names[key] = name
+        if table == "docs":
+            self.subscribers, self.away = {}, {}
 
     def act(self):
         role = self.random.choice(ROLES)
@@ -171,7 +167,7 @@ class History:
             self.both(self.fill("INSERT INTO docs VALUES ({id}, {role}, {value}) ON CONFLICT DO NOTHING"))
 
         for _ in range(steps):
-            self.random.choices([self.act, load, self.change_policy, self.change_rights, self.rename], [10, 5, 4, 5, 0.4])[0]()
+            self.random.choices([self.act, load, self.change_policy, self.change_rights, self.rename], [10, 5, 4, 5, 0.6])[0]()
             self.check()
 
 

@@ -2,7 +2,7 @@ package import Dataflow
 
 /// Finds out whether a change of the catalog gives the condition of a policy another meaning.
 ///
-/// A condition follows the renamed columns of its own relation. Its sub-queries look all other names up at each query.
+/// A condition follows the renamed columns of its own relation. The same change must rewrite its sub-queries.
 package struct PolicyCheck {
     private let before: Catalog
     private let after: Catalog
@@ -25,7 +25,7 @@ package struct PolicyCheck {
     package struct Successor {
         package let relation: Relation
         /// The new name of each column that stays.
-        let names: [String: String]
+        package let names: [String: String]
     }
 
     /// nil if the change drops the relation.
@@ -79,6 +79,40 @@ package struct PolicyCheck {
         return nil
     }
 
+    /// The condition with the same meaning after the change: its sub-queries see their relations as they were. nil if there is none.
+    ///
+    /// Queries may get the old versions for a while. So it has no name that stands for something else in those.
+    package func rewriting(_ condition: RowCondition, on old: Relation, _ new: Successor) -> RowCondition? {
+        guard case .success(let former?) = Result(catching: { try Self.binder(of: condition, on: old, before) }),
+            condition.columns.values.allSatisfy({ new.names[$0] != nil })
+        else { return nil }
+        var text = PolicyText(condition.text)
+        let usesAll: Bool = former.usesPlaces || text.words.contains("natural")
+        for (location, input) in former.policyMentions.sorted(by: { $0.key > $1.key }) {
+            guard let next: Successor = replacement(of: input),
+                harm(through: input, condition.text, usesPlaces: usesAll) != nil
+                    || next.relation.name != input.name
+            else { continue }
+            let used: [String] = input.columns.map(\.name).filter { usesAll || text.words.contains($0) }
+            let names: [(old: String, new: String)] = used.compactMap { name in next.names[name].map { (name, $0) } }
+            guard names.count == used.count, before[named: next.relation.name].map({ $0.id == input.id }) != false,
+                !names.contains(where: { own in own.new != own.old && input.columns.contains { $0.name == own.new } })
+            else { return nil }
+            let keepsColumns: Bool = harm(through: input, condition.text, usesPlaces: usesAll) == nil
+            text.replace(
+                at: location, by: next.relation, columns: keepsColumns ? nil : names,
+                alias: former.unaliased.contains(location) ? input.localName : nil)
+        }
+        var rewritten = RowCondition(text: text.text, table: condition.table, columns: condition.columns)
+        rewritten.columns = condition.columns.mapValues { new.names[$0] ?? $0 }
+        guard
+            case .success(let present?) = Result(catching: { try Self.binder(of: rewritten, on: new.relation, after) }),
+            Set(present.bindings.values)
+                == Set(former.bindings.values.map { before[$0].flatMap(replacement)?.relation.id ?? $0 })
+        else { return nil }
+        return rewritten
+    }
+
     /// One change may also drop a relation and give its name to another, as ADD PRIMARY KEY does.
     private func replacement(of old: Relation) -> Successor? {
         if let own = successor(of: old) { return own }
@@ -124,7 +158,7 @@ package struct PolicyCheck {
 
 extension Relation {
     /// False if this table is the next version of `old`, and its column does not come from `former`.
-    fileprivate func mayDerive(_ name: String, from former: String, of old: Relation) -> Bool {
+    func mayDerive(_ name: String, from former: String, of old: Relation) -> Bool {
         guard let lineage = schema?.lineage, lineage.predecessor == old.id,
             let place = columns.firstIndex(where: { $0.name == name }), place < lineage.origins.count
         else { return true }

@@ -74,7 +74,7 @@ extension QueryBinder {
             if alias == nil, name.qualifier != nil || commonTable(name.name) == nil {
                 let schema: String? = name.qualifier ?? (viewDepth > 0 ? Scope.anySchema : catalog[name]?.schemaName)
                 for index in scope.columns.indices { scope.columns[index].schema = schema }
-                if viewDepth == 1 { unaliased.insert(name.location) }
+                if viewDepth == (guarded.isEmpty ? 1 : 0) { unaliased.insert(name.location) }
             }
             return (plan, scope)
         case .subquery(let query, let alias, _):

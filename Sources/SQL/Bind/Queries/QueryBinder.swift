@@ -85,6 +85,8 @@ final class QueryBinder {
     private var mentions: [(name: NameSyntax, Relation)] = []
     /// The places of the relations and functions that stand in its FROM without an alias.
     var unaliased: Set<Int> = []
+    /// The relations that the sub-queries of a policy name, by the places of these names.
+    private(set) var policyMentions: [Int: Relation] = [:]
     /// The expectations that keep rows from the statement itself, unless it sees all rows.
     var exclusions: Set<RelationID> = []
     var seesAllRows: Bool = false
@@ -339,6 +341,7 @@ final class QueryBinder {
             let parts: [Restriction] = readsAsClient ? try restrictions(on: relation, at: name.location) : []
             note(relation.id, as: bindingKey(name, relation))
             if views.count == 1 { mentions.append((name, relation)) }
+            if views.isEmpty, !guarded.isEmpty { policyMentions[name.location] = relation }
             var (plan, columns): (Plan, [Scope.Column]) = try rows(of: relation, at: name.location)
             let oid: UInt32? = relation.numberedOID
             for place in relation.columns.indices where place < columns.count {

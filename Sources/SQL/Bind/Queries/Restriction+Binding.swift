@@ -27,6 +27,13 @@ extension QueryBinder {
         }
         var own: Catalog = catalog
         own.searchPath = [relation.schemaName, Namespace.standard]
+        if let refusal = catalog.refusal {
+            own.refusal = { use, id in
+                guard let reason: String = refusal(use, id) else { return nil }
+                return refusal(.see, id) == nil
+                    ? reason : "a policy on \(relation.name) reads a relation that you may not see"
+            }
+        }
         let inner = QueryBinder(catalog: own, mode: .adHoc)
         inner.reader = reader
         inner.guarded = guarded + [relation.id]
@@ -162,7 +169,7 @@ extension RowCondition {
     )
         throws(Failure) -> (Expression, ExpressionBinder)
     {
-        guard case .query(let query) = try StatementParser.stored("SELECT WHERE \(text)"),
+        guard case .query(let query) = try StatementParser.stored(PolicyText.head + text),
             case .select(let select) = query.body, let syntax: ExpressionSyntax = select.condition
         else { throw Failure(.internalError, "the stored condition of a policy is not one") }
         var scope: Scope = try QueryBinder.scope(given, nil, default: table, at: nil)
@@ -222,7 +229,15 @@ extension RowCondition {
     }
 
     /// With the present names of its columns.
-    package var presentText: String { ReadingView.renaming(text, columns) }
+    package var presentText: String {
+        guard hasSubqueries, columns.contains(where: { $0.key != $0.value }) else {
+            return ReadingView.renaming(text, columns)
+        }
+        // In a sub-query, the same word may be a column of another relation.
+        let list: String = columns.sorted(by: <).map { "\(SQLText.typed($0.value)) AS \(SQLText.typed($0.key))" }
+            .joined(separator: ", ")
+        return "EXISTS (SELECT FROM (SELECT \(list)) AS \(SQLText.typed(table)) WHERE \(text))"
+    }
 }
 
 extension SQLCompiler {
