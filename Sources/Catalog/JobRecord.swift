@@ -65,7 +65,7 @@ package indirect enum JobRecord: Hashable, Sendable {
     /// Whether the list keeps it however old it is. All releases of Dataprism must agree on that.
     var mustStay: Bool {
         switch self {
-        case .release(let release): release.isKept
+        case .release(let release): release.isKept || release.isPending || release.withdrawnPlugins != nil
         case .erasure(let erasure): erasure.work != nil
         case .replay: false
         case .feature(let job): job.isRunning

@@ -14,6 +14,10 @@ extension Release {
         package var formerRights: [String] = []
         /// The connections that it changes, as the version has them that does not serve.
         package var connections: [Connection] = []
+        /// What it has found on the other sides of its sources and sinks. nil for nothing.
+        package var findings: [Finding]?
+        /// Whether it only follows the other side of a source. nil means no.
+        package var followsSource: Bool?
 
         package init() {}
 
@@ -24,6 +28,27 @@ extension Release {
                 ?? (accepted.contains("drop:\(name)") ? "" : nil)
         }
     }
+
+    /// An effect that comes of another system.
+    package struct Finding: Hashable, Sendable, Codable {
+        package var id: String
+        package var text: String
+        /// Whether it must be accepted even if the release asks for no consent.
+        package var blocks: Bool
+        /// The name of a source, and the ``SchemaChange/token`` that it gets at the switch.
+        package var source: String?
+        package var token: String?
+
+        package init(_ id: String, _ text: String, blocks: Bool) {
+            self.id = id
+            self.text = text
+            self.blocks = blocks
+        }
+    }
+
+    /// Whether it stands for changes of a source's other side that nobody has accepted yet. It has built nothing. Its digest
+    /// is the source's topic, and it has a failure if the table gets no changes meanwhile.
+    package var isPending: Bool { state == .blocked && !isKept }
 
     package var stoppedSinks: [Deployment] { members.compactMap { $0.old?.stopped ?? $0.new?.stopped } }
 }

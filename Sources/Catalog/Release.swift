@@ -141,6 +141,8 @@ package struct Release: Hashable, Sendable, Codable {
     /// What else there is to say, such as why it was blocked.
     package var note: String?
     package var failure: Failure?
+    /// The keys of the versions of plug-ins' functions that it has brought in, while it is rolled back. nil for none.
+    package var withdrawnPlugins: [String]?
 
     /// Older ones are forgotten.
     package static let keptMax: Int = 100
@@ -150,7 +152,7 @@ package struct Release: Hashable, Sendable, Codable {
     }
 
     /// Whether it waits for its switch.
-    package var isOpen: Bool { state == .staged || state == .blocked }
+    package var isOpen: Bool { state == .staged || state == .blocked && isKept }
 
     /// Whether the version that does not serve waits to be built again.
     package var isOutdated: Bool { members.contains { $0.old?.outdated != nil || $0.new?.outdated != nil } }

@@ -6,6 +6,8 @@ package struct Releases: Hashable, Sendable {
     package private(set) var all: [Release] = []
     /// The pipeline files that were released, as they are now.
     package private(set) var files: [Release.File] = []
+    /// The names of those whose last release has asked for consent.
+    package private(set) var consenting: Set<String> = []
 
     package init() {}
 
@@ -18,6 +20,9 @@ package struct Releases: Hashable, Sendable {
 
     /// Those that have a version which does not serve.
     package var kept: [Release] { all.filter(\.isKept) }
+
+    /// The changes of sources' other sides that wait for a user.
+    package var pending: [Release] { all.filter(\.isPending) }
 
     /// The erasures that are not finished.
     package var erasures: [ErasureRecord] { jobs.compactMap(\.erasure).filter { $0.work != nil } }
@@ -39,6 +44,12 @@ package struct Releases: Hashable, Sendable {
         {
             files.removeAll { $0.name == release.file?.name || $0.name == release.formerFile?.name }
             if let file: Release.File = serves ? release.file : release.formerFile { files.append(file) }
+            if let name: String = serves ? release.file?.name : release.formerFile?.name {
+                let asks: Bool =
+                    release.terms?.needsConsent == true || !serves && consenting.contains(name)
+                if asks { consenting.insert(name) } else { consenting.remove(name) }
+            }
+            consenting.formIntersection(files.map(\.name))
         }
         let number: Int = job.head.number
         if let place: Int = jobs.lastIndex(where: { $0.head.number == number }) {
@@ -58,6 +69,7 @@ extension Releases: Codable {
     private struct Stored: Codable {
         var all: [JobRecord]
         var files: [Release.File]
+        var consenting: [String]?
     }
 
     package init(from decoder: any Decoder) throws {
@@ -65,7 +77,11 @@ extension Releases: Codable {
         jobs = stored.all
         all = stored.all.compactMap(\.release)
         files = stored.files
+        consenting = Set(stored.consenting ?? [])
     }
 
-    package func encode(to encoder: any Encoder) throws { try Stored(all: jobs, files: files).encode(to: encoder) }
+    package func encode(to encoder: any Encoder) throws {
+        try Stored(all: jobs, files: files, consenting: consenting.isEmpty ? nil : consenting.sorted()).encode(
+            to: encoder)
+    }
 }

@@ -8,6 +8,8 @@ package struct SinkOrders: Hashable, Sendable, Codable {
     package var resetAt: Int64?
     /// For a source: the same for the last time that it was told to try again after it had stopped.
     package var retriedAt: Int64?
+    /// For a source: the newest ``SchemaChange/token``s that a release has accepted.
+    package var accepted: [String]?
 
     /// For ``resetAt``, from a statement that does not know the version.
     package static let withThisChange: Int64 = .max

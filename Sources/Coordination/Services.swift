@@ -129,6 +129,7 @@ package protocol SourceService: Sendable {
     @NodeActor func positions(of table: RelationID) async -> [String: [UInt8]]?
     @NodeActor func offsets(of table: TableSchema) async throws -> [Int64]?
     @NodeActor func copyStates(of tables: [RelationID]) async -> [RelationID: CopyState]
+    @NodeActor func schemaChanges() async -> [String: [SchemaChange]]
     @NodeActor func awaitRecords(of tables: [RelationID]) async throws(CoordinationError)
     @NodeActor func show(newTables problems: [String])
 }

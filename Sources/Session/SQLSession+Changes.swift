@@ -28,7 +28,8 @@ extension SQLSession {
                     return [
                         StatementResult(
                             .session(tag),
-                            notice: troubles.isEmpty ? catalog.notice(of: operations) : troubles.joined(separator: "; ")
+                            notice: troubles.isEmpty
+                                ? catalog.limited(to: rights).notice(of: operations) : troubles.joined(separator: "; ")
                         )
                     ]
                 case .action(let action):
@@ -62,8 +63,8 @@ extension SQLSession {
     /// Names each relation once, however many of its versions are dropped.
     func result(ofDropping ids: [RelationID], _ catalog: Catalog) -> StatementResult {
         let named: [RelationID] = ids.filter { catalog[$0]?.standby?.serving.map(ids.contains) != true }
-        return StatementResult(
-            .dropped(named.map(catalog.limited(to: rights).name(of:))), notice: catalog.notice(of: [.drop(ids)]))
+        let seen: Catalog = catalog.limited(to: rights)
+        return StatementResult(.dropped(named.map(seen.name(of:))), notice: seen.notice(of: [.drop(ids)]))
     }
 
     func create(

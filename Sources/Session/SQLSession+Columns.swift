@@ -21,6 +21,13 @@ extension SQLSession {
             text = existing.statement
         } else if existing != nil, statement.words(3).last == "if" {
             return statement
+        } else if let existing, let old: TableSchema = existing.schema, existing.hasFoundColumns,
+            connectors.copiesTables(old),
+            [Connection.option, "table"].allSatisfy({ old.options[$0] != nil && old.options[$0] == draft.options[$0] })
+        {
+            // Its columns follow the database by themselves, and their defaults are the values of earlier rows.
+            text = statement.completed(
+                with: existing.columns, key: old.primaryKey.map { old.columns[$0].name }, of: draft)
         } else {
             // The look at the other side needs the same rights as the source.
             let (caller, rights): (Caller, Rights?) = (platform.caller, try await platform.caller.rights())
@@ -28,7 +35,7 @@ extension SQLSession {
                 caller.reach(draft.connector, draft.options), rights, in: catalog, for: "create \(draft.name)")
             do throws(ConnectorError) {
                 let found: FoundColumns = try await connectors.columns(for: draft)
-                text = statement.completed(with: found.columns, key: found.key)
+                text = statement.completed(with: found.columns, key: found.key, of: draft)
             } catch {
                 throw SessionError(
                     .execution, .invalidTableDefinition,

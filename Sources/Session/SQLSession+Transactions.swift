@@ -67,7 +67,7 @@ extension SQLSession {
             if temporary.split(operations).others.isEmpty { return StatementResult(.session(tag)) }
             let after: Catalog = open.work.catalog ?? catalog
             let notices: [String] =
-                doubts + [catalog.notice(of: operations)].compactMap { $0 }
+                doubts + [catalog.limited(to: rights).notice(of: operations)].compactMap { $0 }
                 + operations.deployments.compactMap(\.relation.schema).compactMap { platform.copyNotice(of: $0, after) }
             return StatementResult(.session(tag), notice: notices.isEmpty ? nil : notices.joined(separator: "; "))
         case .write(let plan):

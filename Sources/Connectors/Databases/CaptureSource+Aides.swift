@@ -40,7 +40,7 @@ extension CaptureSource: AidedSource {
             throw ConnectorError("the node does not know \"\(order.schema.name)\" yet")
         }
         fed.schema = order.schema
-        let rows: RowEncoder = RowEncoder(order.binding.fields(of: fed.schema), isMySQL: session.isMySQL)
+        let rows = RowEncoder(order.binding, for: fed.schema, isMySQL: session.isMySQL)
         rows.keys = ChunkKeys(rows.fields, of: fed.schema)
         _ = try await session.beginSnapshot(of: order.binding.table, isExact: false)
         let select: String = session.select(rows.fields, from: order.binding.table, where: order.conditions)

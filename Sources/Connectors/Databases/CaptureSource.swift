@@ -1,6 +1,5 @@
 internal import Actors
 internal import Dataflow
-internal import FoundationEssentials
 internal import Log
 internal import Reading
 internal import Synchronization
@@ -38,7 +37,7 @@ struct CaptureSource: SplitSource {
     }
 
     func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
-        try await task.removePositions { $0 == CapturedTable.positionName(table) }
+        try await task.removePositions { CapturedTable.positionNames(table).contains($0) }
     }
 
     func drop(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
@@ -64,54 +63,16 @@ struct CaptureSource: SplitSource {
                 try stream.keepOnly(staying)
             }
         }
-        try await task.removePositions { task.tables.isEmpty || $0 == CapturedTable.positionName(table) }
+        try await task.removePositions { task.tables.isEmpty || CapturedTable.positionNames(table).contains($0) }
     }
 
     static func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState {
-        guard let state: CaptureState = try state(of: table.topic, in: positions),
-            let position: StreamPosition = try StoredJSON.value(positions[streamName])
-        else { return CopyState(isComplete: false) }
-        // Before that, a column that looks new may turn out to be a renamed one.
-        let added: [String] = position.offset >= state.described ? state.added ?? [] : []
-        let names: Set<String> = Set(table.columns.map(\.name))
+        guard let state: CaptureState = try StoredJSON.value(positions[CapturedTable.positionName(table.topic)]) else {
+            return CopyState(isComplete: false)
+        }
         return CopyState(
             isComplete: state.copy == nil && !state.hasGap && Set(table.columnMarks).isSubset(of: state.columns ?? []),
-            newColumns: added.filter { !names.contains($0) }.compactMap { state.binding.table[$0]?.schema() }
-                + state.binding.widened(of: table))
-    }
-
-    /// The driver asks for all tables every second, and their states rarely change.
-    private static let decoded = Mutex<[String: (bytes: [UInt8]?, state: CaptureState?)]>([:])
-    private static let decodedMax: Int = 2_000
-
-    private static func state(of topic: String, in positions: [String: [UInt8]]) throws(ConnectorError) -> CaptureState?
-    {
-        let bytes: [UInt8]? = positions[CapturedTable.positionName(topic)]
-        if let known = decoded.withLock({ $0[topic] }), known.bytes == bytes { return known.state }
-        let state: CaptureState? = try StoredJSON.value(bytes)
-        decoded.withLock { all in
-            if all.count >= decodedMax { all = [:] }
-            all[topic] = (bytes, state)
-        }
-        return state
-    }
-}
-
-/// Positions as JSON.
-enum StoredJSON {
-    static func bytes(_ value: some Encodable) throws(ConnectorError) -> [UInt8] {
-        do { return Array(try JSONEncoder().encode(value)) } catch {
-            throw ConnectorError("cannot write a position: \(error)")
-        }
-    }
-
-    /// nil for no bytes.
-    static func value<Value: Decodable>(_ bytes: [UInt8]?) throws(ConnectorError) -> Value? {
-        guard let bytes, !bytes.isEmpty else { return nil }
-        do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {
-            throw ConnectorError(
-                "cannot read the source's position; a later release may have written it", isFinal: true)
-        }
+            isStopped: state.isStopped == true)
     }
 }
 
@@ -173,6 +134,13 @@ private final class Capture {
             try await loans.recallAbandoned(of: tables)
             try await loans.exchange(&batch, tables)
             for table in tables.all {
+                // Before that, a column that looks new or dropped may turn out to be a renamed one.
+                if let changes: [SchemaChange] = table.changes, changes != table.toldChanges,
+                    stream.position.offset >= table.state?.described ?? .max
+                {
+                    try batch.set(changes, of: table.fed.schema.topic)
+                    table.toldChanges = changes
+                }
                 guard exchange(&table.isChanged, with: false), let state: CaptureState = table.state else { continue }
                 batch.set(table.positionName, to: try StoredJSON.bytes(state))
                 show(table)
@@ -205,6 +173,7 @@ private final class Capture {
         for fed in task.tables {
             let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(fed)])
             all.append(CapturedTable(fed, name: fed.schema.remoteName, state: state, isMySQL: isMySQL))
+            all.last?.toldChanges = try [SchemaChange](of: fed.schema.topic, in: positions)
         }
         var known: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
         if let old: StreamPosition = known, old.server != server,
@@ -289,10 +258,18 @@ private final class Capture {
         if failure == nil, table.state?.copy == nil, let misfit: Misfit = table.state?.misfit {
             failure = ([misfit.text(for: table.fed.schema)] + table.warnings).joined(separator: "; ")
         }
+        let frozen: String? = table.changes?.trouble(of: table.name, frozen: table.state?.binding.frozen)
+        // Without a dropped column, it still equals the database's table.
+        if table.changes?.allSatisfy({ $0.kind == .dropped || $0.kind == .added }) == false {
+            failure = failure ?? frozen
+        }
         let notes: [String] =
-            table.warnings
+            [frozen].compactMap(\.self) + table.warnings
             + (table.state?.copy.map {
-                ["copying: \($0.rows) rows so far" + ($0.lentRows.map { ", \($0) of them by other nodes" } ?? "")]
+                [
+                    ($0.only == nil ? "copying" : "copying the values of new columns") + ": \($0.rows) rows so far"
+                        + ($0.lentRows.map { ", \($0) of them by other nodes" } ?? "")
+                ]
             } ?? [])
         let text: String? = failure ?? (notes.isEmpty ? nil : notes.joined(separator: "; "))
         guard shown.updateValue(text ?? "", forKey: table.positionName) != text ?? "" else { return }
@@ -329,7 +306,9 @@ private final class Capture {
             try tables.add(chunk.rows.records, chunk.rows.spooled, of: table, to: &batch)
             for changes in chunk.changes { try tables.add(changes, [], of: table, to: &batch) }
             guard chunk.end == nil else { continue }
-            if table.rows.hasKey, table.state?.misfit == nil { batch.sweep(table.fed, below: copy.ends ?? []) }
+            if table.rows.hasKey, table.state?.misfit == nil, copy.only == nil {
+                batch.sweep(table.fed, below: copy.ends ?? [])
+            }
             if let rows: Int64 = copy.lentRows {
                 tables.note("other nodes have read \(rows) rows of its copy", of: table)
             }
@@ -362,13 +341,14 @@ private final class Capture {
             if progress.ends == nil || progress.order != copy.order.map(\.id) {
                 try await task.flush()
                 progress = CaptureState.Copy(
-                    order: copy.order.map(\.id), ends: try await task.ends(of: table.fed), isShared: progress.isShared)
+                    order: copy.order.map(\.id), ends: try await task.ends(of: table.fed), isShared: progress.isShared,
+                    only: progress.only)
                 table.state?.copy = progress
                 table.state?.misfit = nil
             }
             table.copy = copy
             copy.readChunk(
-                after: progress.after, with: idle.popLast() ?? DatabaseLink(source.access),
+                after: progress.after, only: progress.only, with: idle.popLast() ?? DatabaseLink(source.access),
                 loan: table.wantsHelp ? loans.lend(table, readers: table.number("tasks")) : nil,
                 findsMisfit: table.canCopyAgain && progress.protectsRows)
             (free, served) = (free - 1, served + step + 1)

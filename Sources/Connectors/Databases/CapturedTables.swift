@@ -19,6 +19,8 @@ struct CaptureState: Sendable, Equatable, Codable {
         var lentRows: Int64?
         /// Whether a chunk of another node may bring back a row that the stream has deleted.
         var mayRevive: Bool?
+        /// Set if it reads only the rows that have a value in one of the columns with these ids. It removes no others.
+        var only: [Int]?
 
         /// Whether it must keep the rows that it cannot replace. Only a first copy, as after a reset, is shared.
         var protectsRows: Bool { isShared != true && (ends ?? []).contains { $0 > 0 } }
@@ -49,6 +51,10 @@ struct CaptureState: Sendable, Equatable, Codable {
     var refused: Set<UInt64>?
     /// Why the newest copy removes no rows.
     var misfit: Misfit?
+    /// Whether the stream has had a column that the catalogue did not show.
+    var hasMissedColumn: Bool?
+    /// Whether it gets no changes, such as until one of its columns is accepted.
+    var isStopped: Bool?
 }
 
 /// A table that a stream feeds.
@@ -65,6 +71,11 @@ final class CapturedTable {
     fileprivate(set) var trouble: String?
     /// How it may differ although it gets records.
     fileprivate(set) var warnings: [String] = []
+    /// How the database's columns differ from ours, and what the log last got of that.
+    fileprivate(set) var changes: [SchemaChange]?
+    var toldChanges: [SchemaChange] = []
+    /// See ``TableBinding/mayOverflow(_:)``.
+    fileprivate var mayOverflow: Bool = false
     /// From before it was last described.
     fileprivate var fingerprint: String?
     /// Whether it has begun with the rows that were there.
@@ -95,6 +106,9 @@ final class CapturedTable {
 
     static func positionName(_ fed: FedTable) -> String { positionName(fed.schema.topic) }
     static func positionName(_ topic: String) -> String { "table/" + topic }
+    static func positionNames(_ fed: FedTable) -> [String] {
+        [positionName(fed), SchemaChange.positionName(fed.schema.topic)]
+    }
 
     init(_ fed: FedTable, name: String, state: CaptureState?, isMySQL: Bool) {
         (self.fed, self.name, self.state) = (fed, name, state)
@@ -215,6 +229,14 @@ final class CapturedTables {
     func take(into batch: inout TaskBatch) throws(ConnectorError) {
         let placed: RecordSpool = RecordSpool()
         for table in all where table.rows.size > 0 || !table.committed.isEmpty {
+            if table.mayOverflow, Misfit.first(in: table.rows, for: table.fed.schema) != nil {
+                _ = table.rows.take()
+                table.committed = []
+                table.state?.binding.overflows = true
+                stop(table, "")
+                try look(at: table, keepsDescription: stream.tellsAlterations)
+                continue
+            }
             let (records, pieces): (RecordSet, [PackedRecords]) = (
                 table.rows.take(), exchange(&table.committed, with: [])
             )
@@ -279,20 +301,21 @@ final class CapturedTables {
             }
             let hasSameColumns: Bool =
                 schema.columns == table.fed.schema.columns && schema.columnMarks == table.fed.schema.columnMarks
+            let hasSameUse: Bool = schema.use == table.fed.schema.use
             table.fed.schema = schema
-            guard !hasSameColumns else { continue }
-            (table.copy, table.since) = (nil, .max)
-            try look(at: table)
+            guard !hasSameColumns || !hasSameUse else { continue }
+            if !hasSameColumns { (table.copy, table.since) = (nil, .max) }
+            try look(at: table, keepsDescription: stream.tellsAlterations && table.trouble == nil && hasSameColumns)
         }
     }
 
     /// Describes the database's table again, and follows what has changed. What is wrong with it stops no other table.
     ///
     /// - Parameters:
-    ///   - renamed: former names of columns by new ones, in capitals.
+    ///   - statement: the one that the stream has reached.
     ///   - keepsDescription: the stream has yet to reach the alterations that the catalogue shows, and will tell them.
     func look(
-        at table: CapturedTable, renamed: [String: String] = [:], keepsDescription: Bool = false
+        at table: CapturedTable, after statement: TableBinding.Alteration = .init(), keepsDescription: Bool = false
     ) throws(ConnectorError) {
         guard table.state?.server ?? server == server else { return stop(table, Self.otherServer(table.name)) }
         guard var found: RemoteTable = try session.describe(table.name) else {
@@ -300,7 +323,7 @@ final class CapturedTables {
         }
         let (old, schema): (CaptureState?, TableSchema) = (table.state, table.fed.schema)
         if let known: RemoteTable = old?.binding.table {
-            found.keepIDs(of: known, renamed: renamed)
+            found.keepIDs(of: known, renamed: statement.renamed)
             // What an earlier release has stored lacks details.
             let hasSameColumns: Bool = found.columns.elementsEqual(known.columns) {
                 ($0.name, $0.declared) == ($1.name, $1.declared)
@@ -309,7 +332,33 @@ final class CapturedTables {
         }
         var binding: TableBinding = old?.binding ?? TableBinding(found, to: schema)
         let isBack: Bool = schema.columnMarks.contains { $0.hasPrefix("\u{1}") && old?.columns?.contains($0) == false }
-        let differs: Bool = binding.follow(found, for: schema, renamed: renamed) && old != nil || isBack
+        let was: RemoteTable = binding.table
+        // Another table has other ids for the same names.
+        if found.id != was.id { table.state?.sent = [] }
+        var difference: TableBinding.Difference = binding.follow(found, for: schema, statement)
+        let changes: [SchemaChange] = binding.judgeChanges(of: schema)
+        let frozen: [String] = binding.frozen ?? []
+        difference.altered.formUnion(
+            Set(old?.binding.frozen ?? []).intersection(binding.fields(of: schema).map(\.own.name)))
+        let fillings: [Int: NewColumns.Filling] = followNewColumns(&binding, after: was, difference, of: table)
+        let differs: Bool =
+            isBack
+            || old != nil
+                && (difference.isWhole || !difference.altered.isSubset(of: frozen) || fillings.values.contains(.copy))
+        let added: [RemoteColumn] = binding.unserved(schema).filter { column in
+            let before: RemoteColumn? =
+                was.id == found.id ? was.columns.first { $0.id == column.id } : was[column.name]
+            // One that was renamed aside is left over once its former name reads the new column.
+            let wasRead: Bool =
+                old?.binding.fields(of: schema).contains {
+                    $0.remote.id == before?.id && difference.altered.contains($0.own.name)
+                } == true
+            return wasRead || before.map { old?.added?.contains($0.name) == true } ?? true
+        }
+        let follows: Bool = schema.use?.follows == true && table.canCopyAgain
+        table.changes =
+            changes
+            + (follows ? added : []).map { binding.newColumns?.change(for: $0) ?? SchemaChange(.added, $0.schema()) }
         let obstacle: String? = binding.obstacle(for: schema, captures: true)
         var inclusion: String?
         do throws(ConnectorError) {
@@ -321,49 +370,87 @@ final class CapturedTables {
             _ = try stream.end()
             return stop(table, obstacle ?? error.message)
         }
-        if let obstacle {
-            // The next statement may rename these columns again.
-            if !renamed.isEmpty {
-                table.state?.binding = binding
-                table.state?.described = try stream.end()
-            }
-            return stop(table, obstacle)
+        let stopping: String? = changes.trouble(of: found.fullName)
+        table.state?.isStopped = nil
+        if let reason: String = stopping ?? obstacle {
+            // The next statement may change these columns again.
+            if found != was { table.state?.described = try stream.end() }
+            table.state?.binding = binding
+            table.state?.added = added.map(\.name)
+            return stop(table, reason)
         }
         table.warnings = try binding.warnings(for: schema) + [found.caveat, stream.caveat()].compactMap { $0 }
-        if found == old?.binding.table, inclusion == old?.inclusion, table.since != .max, renamed.isEmpty { return }
+        table.warnings += (follows ? [] : added).prefix(3).map {
+            "\(found.fullName) has a new column. To read it, run ALTER TABLE \(schema.name) ADD COLUMN \"\($0.name)\" \($0.schema().typeName)"
+        }
+        if binding == old?.binding, inclusion == old?.inclusion, table.since != .max { return }
 
         let end: UInt64 = try stream.end()
-        var state: CaptureState = old ?? CaptureState(server: server, binding: binding, since: end, described: end)
+        var state: CaptureState =
+            table.state ?? CaptureState(server: server, binding: binding, since: end, described: end)
         if old == nil, table.hasOldRows { state.copy = CaptureState.Copy(isShared: true) }
         if found != old?.binding.table { state.described = end }
-        let was: RemoteTable = state.binding.table
-        state.added = binding.unread.filter { column in
-            old?.added?.contains(column.name) == true
-                || was[column.name] == nil && (was.id != found.id || !was.columns.contains { $0.id == column.id })
-        }.map(\.name)
+        state.added = added.map(\.name)
         (state.binding, state.hasGap, state.columns) = (binding, false, schema.columnMarks)
-        let narrow: [String] = binding.widened(of: schema).map(\.name)
+        let narrow: [String] = binding.widened(of: schema).map(\.name).filter { !frozen.contains($0) }
         (state.inclusion, state.narrow, state.since) = (inclusion, narrow, min(state.since, end))
         (table.state, table.since, table.trouble) = (state, state.since, nil)
         if old?.binding != binding { table.copy = nil }
-        table.rows.use(binding.fields(of: schema))
+        table.rows.use(binding.loggedFields(of: schema), frozen: frozen)
+        table.mayOverflow = binding.mayOverflow(schema)
         table.rows.isNumbered = binding.isNumbered(schema)
         if state.numbering?.columns != RowNumbers.signature(of: table.rows.fields) { table.numbers = nil }
         version += 1
         if old?.hasGap == true {
-            copyAgain(table, because: "its changes could not be read for a while")
+            copyAgain(table, because: "it was stopped, and its changes were left out meanwhile")
         } else if differs {
             copyAgain(table, because: "its columns, key or partitions have changed")
         } else if old?.inclusion ?? inclusion != inclusion {
             copyAgain(table, because: "its publication has changed, or may have left out changes")
-        } else if table.rows.hasKey, old?.narrow?.allSatisfy(narrow.contains) == false {
+        } else if table.rows.hasKey, old?.narrow?.allSatisfy((narrow + frozen).contains) == false {
             copyAgain(table, because: "a column is now wide enough for its values")
         } else if let misfit: Misfit = state.misfit, misfit.columns != Misfit.signature(of: schema) {
             copyAgain(table, because: "its rows may fit the source's new columns")
         } else if table.rows.isNumbered, table.numbers == nil, state.copy == nil {
             copyAgain(table, because: "it has no key, and its rows must be counted anew")
         }
-        tell(of: table, was: old?.binding.table ?? found)
+        let sparse: [Int] = fillings.filter { $0.value == .copyOfValues }.keys.sorted()
+        guard old != nil, !sparse.isEmpty else { return }
+        if let copy: CaptureState.Copy = table.state?.copy, copy.only == nil {
+            // A copy that has just been ordered has these values anyway.
+            if copy != CaptureState.Copy() { copyAgain(table, because: "it has got a column during its copy") }
+        } else {
+            table.copy = nil
+            table.state?.copy = CaptureState.Copy(only: sparse + (state.copy?.only ?? []))
+        }
+    }
+
+    /// Call it when more is known of the values of new columns.
+    func noteNewColumns(of table: CapturedTable) {
+        guard let binding: TableBinding = table.state?.binding else { return }
+        for (place, change) in (table.changes ?? []).enumerated() where change.kind == .added {
+            guard let remote: RemoteColumn = binding.table[change.column.name] else { continue }
+            table.changes?[place].column = binding.newColumns?.schema(of: remote) ?? change.column
+        }
+    }
+
+    /// Returns how the columns that the source has begun to read get their values, by the ids of the database's.
+    private func followNewColumns(
+        _ binding: inout TableBinding, after was: RemoteTable, _ difference: TableBinding.Difference,
+        of table: CapturedTable
+    ) -> [Int: NewColumns.Filling] {
+        let schema: TableSchema = table.fed.schema
+        var new: NewColumns = binding.newColumns ?? NewColumns(for: schema)
+        new.check(binding.table, after: was, difference)
+        var fillings: [Int: NewColumns.Filling] = [:]
+        for field in binding.fields(of: schema) where difference.fed.contains(field.own.name) {
+            fillings[field.remote.id] = table.canCopyAgain && !schema.isNumbered ? new.filling(of: field) : .copy
+        }
+        let isSure: Bool = !stream.tellsAlterations && table.state?.copy == nil && table.state?.hasMissedColumn != true
+        new.follow(binding, after: was, difference, for: schema, isSure: isSure)
+        if new.columns != binding.newColumns?.columns ?? [] { table.state?.hasMissedColumn = nil }
+        binding.newColumns = new
+        return fillings
     }
 
     static func otherServer(_ name: String) -> String {
@@ -374,35 +461,12 @@ final class CapturedTables {
     private func stop(_ table: CapturedTable, _ reason: String) {
         (table.trouble, table.since, table.copy) = (reason, .max, nil)
         table.state?.hasGap = true
-        version += 1
-    }
-
-    private func tell(of table: CapturedTable, was old: RemoteTable) {
-        guard let binding: TableBinding = table.state?.binding else { return }
-        let (new, own): (RemoteTable, TableSchema) = (binding.table, table.fed.schema)
-        func note(_ text: String) { task.note(text, of: table.fed) }
-        for name in binding.unfed(of: own) { note("\(new.fullName) has no column for \"\(name)\" of \(own.name)") }
-        for column in new.columns where column.isLogged {
-            let was: RemoteColumn? = old.columns.first { $0.id == column.id }
-            let type: String = TypeModifier.describe(column.type, column.modifier)
-            guard let field: TableBinding.Field = table.rows.fields.first(where: { $0.remote.id == column.id }) else {
-                guard was == nil else { continue }
-                note(
-                    "\(new.fullName) has a new column. Unless \(own.name) has it by now, run "
-                        + "ALTER TABLE \(own.name) ADD COLUMN \"\(column.name)\" \(type)")
-                continue
-            }
-            if let was, was.name != column.name, column.name != field.own.name {
-                note("\"\(field.own.name)\" of \(own.name) is now called \"\(column.name)\" in \(new.fullName)")
-            }
-            if let was, was.declared != column.declared, field.own.type != column.type,
-                !column.schema().isWider(than: field.own)
-            {
-                note(
-                    "\"\(column.name)\" of \(new.fullName) is now \(type). Rows that do not fit \(field.own.typeName) "
-                        + "become dead letters")
-            }
+        table.state?.isStopped = true
+        if !reason.isEmpty, table.changes?.contains(where: { $0.stopsTable && $0.kind != .unreadable }) != true {
+            table.changes = [SchemaChange(unreadable: reason)]
         }
+        table.mayOverflow = false
+        version += 1
     }
 }
 

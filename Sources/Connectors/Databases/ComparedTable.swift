@@ -30,6 +30,9 @@ extension DatabaseConnector: ComparingConnector {
             var binding: TableBinding = state?.binding ?? TableBinding(remote, to: schema)
             let dropped: [String] = binding.unfed(of: schema)
             _ = binding.follow(remote, for: schema)
+            for change in binding.changes(of: schema) where change.kind == .replaced || change.kind == .retyped {
+                throw ConnectorError("\(remote.fullName) \(change.text), and the source has yet to accept that")
+            }
             // It may have been renamed, and a repair would then empty it.
             for name in binding.unfed(of: schema) where !dropped.contains(name) {
                 throw ConnectorError(

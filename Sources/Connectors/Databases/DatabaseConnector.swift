@@ -109,19 +109,47 @@ struct DatabaseConnector: ConsumingConnector {
         case .connection:
             findings.missing = try session.missing(toCapture: nil, probe.options).map { "to capture changes: \($0)" }
         case .sink(let sink):
-            findings.missing = try SinkTable(sink, named: probe.options.text("table") ?? "", session).missing(session)
-        case .source(let table): try look(at: table, probe, session, &findings)
+            let table = try SinkTable(sink, named: probe.options.text("table") ?? "", session)
+            let follows: Bool = OptionValues("", sink.options, [.followColumns]).isOn(
+                ConnectorOption.followColumns.name)
+            findings.misfits = try table.misfits(session, follows: follows)
+            if probe.positions == nil { findings.missing = try table.missing(session) }
+        case .source(let table):
+            guard var remote: RemoteTable = try session.describe(table.remoteName) else {
+                throw ConnectorError(
+                    "the database has no table \(table.remoteName), or the user may not see it", isMissing: true)
+            }
+            guard let positions: [String: [UInt8]] = probe.positions else {
+                try look(at: table, remote, probe, session, &findings)
+                break
+            }
+            let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(table.topic)])
+            var known: (binding: TableBinding, server: String)? = try PollingSource.binding(in: positions)
+            if let state { known = (state.binding, state.server) }
+            var binding: TableBinding = known?.binding ?? TableBinding(remote, to: table)
+            remote.keepIDs(of: binding.table, renamed: [:])
+            let isSame: Bool = try known?.server == session.identity()
+            _ = binding.follow(remote, for: table, isSame: isSame)
+            findings.changes = binding.changes(of: table)
+            findings.columns = FoundColumns(remote.columns.map { $0.schema() })
+            let told: [String] = findings.changes.map(\.column.name)
+            let serving: ArraySlice<ColumnSchema> = table.columns.prefix(table.use?.servingCount ?? .max)
+            findings.changes += serving.filter { binding.unfed(of: table).contains($0.name) && !told.contains($0.name) }
+                .map { SchemaChange(.dropped, $0) }
+            findings.changes += binding.unserved(table).map {
+                SchemaChange(.added, (isSame ? binding.newColumns?.schema(of: $0) : nil) ?? $0.schema())
+            }
+            guard told.isEmpty, let obstacle = binding.obstacle(for: table, captures: table.options["cursor"] == nil)
+            else { break }
+            findings.missing = [obstacle]
         }
         return findings
     }
 
     private func look(
-        at declared: TableSchema, _ probe: Probe, _ session: any DatabaseSession, _ findings: inout Findings
+        at declared: TableSchema, _ remote: RemoteTable, _ probe: Probe, _ session: any DatabaseSession,
+        _ findings: inout Findings
     ) throws(ConnectorError) {
-        guard let remote: RemoteTable = try session.describe(declared.remoteName) else {
-            throw ConnectorError(
-                "the database has no table \(declared.remoteName), or the user may not see it", isMissing: true)
-        }
         let cursor: String? = probe.options.text("cursor")
         var columns: [ColumnSchema] = remote.columns.filter { $0.isLogged || cursor != nil }.map {
             $0.schema(isKey: remote.key.contains($0.name))

@@ -48,6 +48,7 @@ actor DatabaseSink: SinkTarget {
                 try table.create(session)
                 table = try SinkTable(sink, named: name, session)
             }
+            try table.checkNewTypes(session)
             try table.noteColumns(session)
             guard let mark else { return (table, nil) }
             let whole: [[String?]] = try session.query(

@@ -30,6 +30,10 @@ struct PollingSource: SplitSource {
         var protectsRows: Bool?
         /// Why the newest such pass removes no rows.
         var misfit: Misfit?
+        var binding: TableBinding?
+        var changes: [SchemaChange]?
+        /// Whether a column has other values than the last pass over all rows has read.
+        var isOutdated: Bool?
     }
 
     private static let name: String = "poll"
@@ -66,7 +70,38 @@ struct PollingSource: SplitSource {
             return CopyState(isComplete: false)
         }
         return CopyState(
-            isComplete: position.ends == nil && Set(position.asked ?? []).isSuperset(of: table.columnMarks))
+            isComplete: position.ends == nil && Set(position.asked ?? []).isSuperset(of: table.columnMarks),
+            isStopped: position.changes?.contains(where: \.stopsTable) == true)
+    }
+
+    static func binding(in positions: [String: [UInt8]]) throws(ConnectorError) -> (TableBinding, server: String)? {
+        guard let position: Position = try StoredJSON.value(positions[name]) else { return nil }
+        return position.binding.map { ($0, position.server) }
+    }
+
+    /// Takes a new description, and tells the driver what has changed.
+    private func follow(_ described: RemoteTable, _ fed: FedTable, _ task: SourceTask, _ position: inout Position)
+        async throws(ConnectorError) -> TableBinding
+    {
+        var table: RemoteTable = described
+        var binding: TableBinding = position.binding ?? TableBinding(table, to: fed.schema)
+        table.keepIDs(of: binding.table, renamed: [:])
+        let difference: TableBinding.Difference = binding.follow(table, for: fed.schema)
+        // It never sees single values that do not fit.
+        binding.overflows = true
+        let changes: [SchemaChange] = binding.judgeChanges(of: fed.schema)
+        let thawed: Bool = position.binding?.frozen?.allSatisfy((binding.frozen ?? []).contains) == false
+        if thawed || position.table == table.id && !difference.altered.isSubset(of: binding.frozen ?? []) {
+            position.isOutdated = true
+        }
+        guard binding != position.binding || changes != position.changes ?? [] else { return binding }
+        position.binding = binding
+        position.changes = changes
+        var batch = TaskBatch()
+        batch.set(Self.name, to: try StoredJSON.bytes(position))
+        try batch.set(changes, of: fed.schema.topic)
+        try await task.submit(batch)
+        return binding
     }
 
     private func pass(
@@ -78,10 +113,13 @@ struct PollingSource: SplitSource {
         else { throw ConnectorError("the database has no table \(fed.schema.remoteName) with a column \"\(cursor)\"") }
         // A query has the rows of tables that inherit from it.
         table.excludesChildren = false
-        var binding: TableBinding = TableBinding(table, to: fed.schema)
+        var binding: TableBinding = try await follow(table, fed, task, &position)
         binding.wasUnique = binding.wasUnique ?? position.wasUnique
+        if let trouble: String = position.changes?.trouble(of: table.fullName) {
+            return task.show(trouble, of: fed, isFailure: true)
+        }
         if let obstacle: String = binding.obstacle(for: fed.schema, captures: false) { throw ConnectorError(obstacle) }
-        let rows: RowEncoder = RowEncoder(binding.fields(of: fed.schema), isMySQL: session.isMySQL)
+        let rows = RowEncoder(binding, for: fed.schema, isMySQL: session.isMySQL)
         var stored: Position = position
         (position.fed, position.asked) = (rows.fields.map { fed.schema.mark(of: $0.own.name) }, fed.schema.columnMarks)
         (position.table, position.wasUnique) = (table.id, binding.wasUnique)
@@ -99,7 +137,8 @@ struct PollingSource: SplitSource {
             position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
         // The rows that do not change lack a new column.
         let lacksColumns: Bool = stored.fed.map { !Set($0).isSuperset(of: position.fed ?? []) } ?? false
-        let mayFitNow: Bool = stored.misfit.map { $0.columns != Misfit.signature(of: fed.schema) } ?? false
+        let mayFitNow: Bool =
+            position.isOutdated.take() ?? stored.misfit.map { $0.columns != Misfit.signature(of: fed.schema) } ?? false
         if !lacksColumns, hasGoneBack || stored.table ?? table.id != table.id {
             // Its owner may delete rows because we have them, as from an outbox. So ours stay.
             (position.passed, position.after) = (nil, nil)
@@ -130,7 +169,9 @@ struct PollingSource: SplitSource {
             conditions = ["\(name) >= \(start)"]
         }
         if let misfit: Misfit = position.misfit { warnings.append(misfit.text(for: fed.schema)) }
-        task.show(warnings.isEmpty ? nil : warnings.joined(separator: "; "), of: fed)
+        let trouble: String? = position.changes?.trouble(of: table.fullName, frozen: binding.frozen)
+        task.show(
+            trouble ?? (warnings.isEmpty ? nil : warnings.joined(separator: "; ")), of: fed, isFailure: trouble != nil)
         if position.after?.count != order.count {
             (position.after, position.highest) = (nil, ["", "NULL"].contains(highest) ? position.passed : highest)
         }
@@ -151,7 +192,10 @@ struct PollingSource: SplitSource {
                 if let ends: [Int64] = position.ends.take(), position.misfit == nil { batch.sweep(fed, below: ends) }
                 position.passed = position.highest
             }
-            guard !batch.isEmpty || position.asked != stored.asked || position.ends != stored.ends else { continue }
+            guard
+                !batch.isEmpty || position.asked != stored.asked || position.ends != stored.ends
+                    || stored.isOutdated != nil
+            else { continue }
             stored = position
             batch.set(Self.name, to: try StoredJSON.bytes(position))
             try await task.submit(batch)

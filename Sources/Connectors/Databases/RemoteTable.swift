@@ -53,6 +53,11 @@ struct RemoteTable: Sendable, Equatable, Codable {
     var files: [String: String] = [:]
     /// The partitions that may have come with rows.
     var attached: [String] = []
+    /// By the id of a column that was added without a rewrite: its value in the earlier rows, unless that is NULL. nil in the
+    /// place of a text if the partitions differ.
+    var fillings: [Int: String?]?
+    /// The highest id that a column has ever had.
+    var lastID: Int?
     /// Whether it has children whose rows are not its own.
     var excludesChildren: Bool = false
     /// Why its changes cannot be captured, and what to do.

@@ -42,6 +42,10 @@ final class RowEncoder {
     var keys: ChunkKeys?
     private var columns: [Column] = []
     private var names: [UInt8] = []
+    private var frozen: [String] = []
+    private var frozenPrefix: [UInt8] = []
+    /// The fields that read the same column as an earlier one.
+    private var twins: [(first: Int, later: Int)] = []
     /// Of the key's fields whose values may not fit.
     private var limits: [(index: Int, limit: KeyLimit)] = []
     private var buffer: UnsafeMutablePointer<UInt8> = malloc(1).assumingMemoryBound(to: UInt8.self)
@@ -74,8 +78,21 @@ final class RowEncoder {
         free(buffer)
     }
 
+    /// For the records of a source.
+    convenience init(_ binding: TableBinding, for schema: TableSchema, isMySQL: Bool) {
+        self.init(isMySQL: isMySQL)
+        use(binding.loggedFields(of: schema), frozen: binding.frozen ?? [])
+    }
+
     /// The records so far stay.
-    func use(_ fields: [TableBinding.Field]) {
+    ///
+    /// - Parameter frozen: the names of further columns, which each row leaves as they are.
+    func use(_ fields: [TableBinding.Field], frozen: [String] = []) {
+        self.frozen = frozen
+        frozenPrefix = frozen.isEmpty ? [] : KeptColumns.prefix(frozen)
+        twins = fields.indices.compactMap { index in
+            fields[..<index].firstIndex { $0.remote.id == fields[index].remote.id }.map { ($0, index) }
+        }
         cells.deallocate()
         former.deallocate()
         (cells, former) = (.allocate(capacity: fields.count + 1), .allocate(capacity: fields.count + 1))
@@ -107,6 +124,15 @@ final class RowEncoder {
     }
 
     // MARK: Adding
+
+    /// A stream fills only the first field of each column. Call this afterwards.
+    @inline(__always)
+    func fillTwins() {
+        for (first, later) in twins {
+            cells[later] = cells[first]
+            former[later] = former[first]
+        }
+    }
 
     /// Adds ``cells`` as a row.
     func add() {
@@ -208,11 +234,13 @@ final class RowEncoder {
             refused.remove(key)
         }
         let prefix: [UInt8] =
-            keeps ? KeptColumns.prefix(fields.indices.filter { row[$0].isKept }.map { fields[$0].own.name }) : []
+            keeps
+            ? KeptColumns.prefix(frozen + fields.indices.filter { row[$0].isKept }.map { fields[$0].own.name })
+            : onlyKey ? [] : frozenPrefix
         reserve(prefix.count &+ names.count &+ 6 &* values &+ 8 &* columns.count &+ 32)
         let start: UnsafeMutablePointer<UInt8> = buffer + size
         var out: UnsafeMutablePointer<UInt8> = start
-        if keeps { Self.put(prefix, prefix.count, &out) }
+        if !prefix.isEmpty { Self.put(prefix, prefix.count, &out) }
         var separator: UInt8 = UInt8(ascii: "{")
         names.withUnsafeBufferPointer { names in
             for index in columns.indices where !onlyKey || columns[index].isKey {

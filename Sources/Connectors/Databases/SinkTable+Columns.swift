@@ -43,6 +43,79 @@ extension SinkTable {
         return true
     }
 
+    /// Why the sink would stop at this table, each with what mends it.
+    ///
+    /// - Parameter follows: whether ``followColumns(_:)`` comes first.
+    func misfits(_ session: any DatabaseSession, follows: Bool) throws(ConnectorError) -> [String] {
+        guard exists else { return [] }
+        let former: [ColumnSchema]? = isComplete ? try formerColumns(session) : nil
+        let alter: String = "run ALTER TABLE \(session.name(of: table))"
+        var found: [String] = []
+        for own in sink.columns {
+            let type: String = session.typeName(for: own, keyCount: 0)
+            let was: ColumnSchema? = former?.first { $0.name == own.name }
+            guard let column: RemoteColumn = table[own.name] else {
+                if follows, former != nil, was == nil { continue }
+                found.append(
+                    "\(table.fullName) has no column \"\(own.name)\": \(alter) ADD COLUMN \(session.quoted(own.name)) \(type)"
+                )
+                continue
+            }
+            let target: ColumnSchema = column.schema()
+            guard !target.holdsValues(of: own), column.declared != type else { continue }
+            // The table's owner may have chosen another type for the values that the sink has had so far.
+            if let was, own.outgrows(target, after: was) {
+                if follows, own.isWider(than: was), own.isWider(than: target), !target.isWider(than: own) { continue }
+            } else if own.sort == nil || target.sort == nil || own.sort == target.sort
+                || own.type == .boolean && session.isMySQL
+            {
+                continue
+            }
+            found.append(misfit(of: own, column, session))
+        }
+        return try found
+            + requiredColumns(session).filter { name in !sink.columns.contains { table[$0.name]?.name == name } }.map {
+                "\(table.fullName) needs a value for \"\($0)\", which the sink lacks: give that column a default"
+            }
+    }
+
+    /// Refuses a table whose column would round or refuse what the sink writes since it has got another type.
+    func checkNewTypes(_ session: any DatabaseSession) throws(ConnectorError) {
+        for was in try formerColumns(session) ?? [] {
+            guard let own: ColumnSchema = sink.columns.first(where: { $0.name == was.name }),
+                let column: RemoteColumn = table[own.name], own.outgrows(column.schema(), after: was),
+                column.declared != session.typeName(for: own, keyCount: 0)
+            else { continue }
+            throw ConnectorError(misfit(of: own, column, session))
+        }
+    }
+
+    private func misfit(of own: ColumnSchema, _ column: RemoteColumn, _ session: any DatabaseSession) -> String {
+        let type: String = session.typeName(for: own, keyCount: 0)
+        let name: String = session.quoted(column.name)
+        let change: String =
+            session.isMySQL ? "MODIFY \(name) \(type)" : "ALTER COLUMN \(name) TYPE \(type) USING \(name)::\(type)"
+        return "\"\(own.name)\" is \(column.declared) in \(table.fullName), and the sink writes \(own.typeName): "
+            + "first run ALTER TABLE \(session.name(of: table)) \(change)"
+    }
+
+    /// Those that get no value by themselves. A trigger may fill any.
+    private func requiredColumns(_ session: any DatabaseSession) throws(ConnectorError) -> [String] {
+        let schema: String = SQLSpelling.quoted(table.schema, by: "'")
+        let name: String = SQLSpelling.quoted(table.name, by: "'")
+        let isPlain: String =
+            session.isMySQL
+            ? "extra = '' AND data_type <> 'enum'"
+            : "is_identity = 'NO' AND is_generated = 'NEVER' AND domain_name IS NULL"
+        return try session.query(
+            """
+            SELECT column_name FROM information_schema.columns WHERE table_schema = \(schema) AND table_name = \(name)
+            AND is_nullable = 'NO' AND column_default IS NULL AND \(isPlain) AND NOT EXISTS (
+                SELECT 1 FROM information_schema.triggers WHERE event_object_schema = \(schema) AND event_object_table = \(name))
+            """
+        ).compactMap { $0[0] }
+    }
+
     /// Call it when the table fits the sink.
     func noteColumns(_ session: any DatabaseSession) throws(ConnectorError) {
         let columns: [ColumnSchema] = sink.columns.map {
@@ -60,5 +133,19 @@ extension SinkTable {
         let rows: [[String?]] = try session.query(
             "SELECT name FROM \(session.name(of: marks)) WHERE sink = '\(columnsMark)'")
         return try StoredJSON.value(rows.first?[0].map { Array($0.utf8) })
+    }
+}
+
+extension ColumnSchema {
+    /// Whether it has values that it had not, while the target is no wider than it was.
+    fileprivate func outgrows(_ target: ColumnSchema, after was: ColumnSchema) -> Bool {
+        !was.holdsValues(of: self) && was.holdsValues(of: target)
+    }
+
+    /// No value of one sort is a value of another. nil for texts and the other types.
+    fileprivate var sort: DataType? {
+        if type.isNumeric { return .numeric }
+        if [.date, .timestamp, .timestamptz].contains(type) { return .timestamp }
+        return [.boolean, .uuid].contains(type) ? type : nil
     }
 }

@@ -5,7 +5,7 @@ internal import Dataflow
 struct SinkTable: Sendable {
     let sink: SinkDefinition
     let table: RemoteTable
-    private let exists: Bool
+    let exists: Bool
     /// Where the sinks of its schema note how far they have come.
     let marks: RemoteTable
     private let hasMarks: Bool

@@ -6,13 +6,43 @@ internal import Reading
 struct TableBinding: Sendable, Equatable, Codable {
     /// As it was last described.
     private(set) var table: RemoteTable
-    /// The id of the database's column, by the name that ours has in records.
+    /// The id of the database's column, by the name that ours has in records. It is ``gone`` for one that was dropped.
     private var ids: [String: Int] = [:]
     /// For a database that does not number its columns: what it calls each of ours at the stream's position. Its
     /// catalogue may be several statements ahead.
     private var names: [String: String]?
     /// Whether the database has ever kept our key unique. If not, the user vouches for it.
     var wasUnique: Bool?
+    /// Our columns whose names have gone to other columns, and those whose columns have got other types.
+    private var replaced: Set<String>?
+    private var retyped: Set<String>?
+    /// How often changes were accepted. So no token comes twice.
+    private var acceptances: Int?
+    /// Whether a column that was widened has had a value that ours refuses.
+    var overflows: Bool?
+    /// Our columns that keep their values until a change is accepted, while the others go on.
+    private(set) var frozen: [String]?
+    var newColumns: NewColumns?
+
+    private static let gone: Int = -1
+
+    /// What a statement that the stream has reached does to columns. Names are in capitals.
+    struct Alteration {
+        /// Former names by new ones.
+        var renamed: [String: String] = [:]
+        var dropped: Set<String> = []
+    }
+
+    /// How rows may now differ in ways that the database's log does not tell.
+    struct Difference {
+        var isWhole: Bool = false
+        /// Our columns that read another column than before, or whose values were converted.
+        var altered: Set<String> = []
+        /// Those that had no values so far.
+        var fed: Set<String> = []
+        /// Whether the database has written its rows anew.
+        var isRewritten: Bool = false
+    }
 
     /// A column of ours, and where its values come from.
     struct Field: Sendable {
@@ -46,45 +76,157 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// Whether ``RowNumbers`` makes our key.
     func isNumbered(_ schema: TableSchema) -> Bool { schema.isNumbered && table[TableSchema.numberColumn] == nil }
 
-    /// Takes a newer description of either table. Returns whether rows may now differ in ways that the database's log
-    /// does not tell.
+    /// Those that records have: without the frozen ones, and with the new ones.
+    func loggedFields(of schema: TableSchema) -> [Field] {
+        fields(of: schema).filter { frozen?.contains($0.own.name) != true }
+            + (newColumns?.fields(of: table, schema) ?? [])
+    }
+
+    /// Takes a newer description of either table.
     ///
-    /// - Parameter renamed: former names by new ones, in capitals, of a statement that the stream has reached.
-    mutating func follow(_ new: RemoteTable, for schema: TableSchema, renamed: [String: String] = [:]) -> Bool {
-        let (old, before): (RemoteTable, [String: Int]) = (table, new.id == table.id ? ids : [:])
-        let isRewritten: Bool = old.files.contains { new.files[$0.key] != $0.value }
-        var differs: Bool = new.id != old.id || !Set(new.attached).isSubset(of: old.files.keys)
+    /// - Parameter isSame: false for the same table on another server, where only names mean something.
+    mutating func follow(
+        _ new: RemoteTable, for schema: TableSchema, _ statement: Alteration = Alteration(), isSame: Bool = true
+    ) -> Difference {
+        let old: RemoteTable = table
+        let before: [String: Int] = ids
+        let isSame: Bool = isSame && new.id == old.id
+        var found = Difference(isWhole: !isSame || !Set(new.attached).isSubset(of: old.files.keys))
+        found.isRewritten = old.files.contains { new.files[$0.key] != $0.value }
         // Truncating or dropping a partition leaves nothing in the log.
-        if isRewritten, old.files[String(old.id)] == nil { differs = true }
-        if old.versions?.contains(where: { new.versions?[$0.key] ?? $0.value != $0.value }) == true { differs = true }
+        if found.isRewritten, old.files[String(old.id)] == nil { found.isWhole = true }
+        if old.versions?.contains(where: { new.versions?[$0.key] ?? $0.value != $0.value }) == true {
+            found.isWhole = true
+        }
         let called: [String: String] = names ?? [:]
+        let marked: (replaced: Set<String>, retyped: Set<String>) = (replaced ?? [], retyped ?? [])
         (table, ids, names) = (new, [:], new.id == 0 ? [:] : nil)
+        replaced = nil
+        retyped = nil
         for own in schema.columns {
-            let formerName: String? = schema.lineage?.fields.aliases.first {
-                $0.value == own.name && (before[$0.key] != nil || called[$0.key] != nil)
-            }?.key
-            let id: Int? = before[formerName ?? own.name]
-            var known: RemoteColumn? = new.columns.first { $0.id == id }
+            let key: String =
+                schema.lineage?.fields.aliases.first {
+                    $0.value == own.name && (before[$0.key] != nil || called[$0.key] != nil)
+                }?.key ?? own.name
+            let was: RemoteColumn? = old.columns.first { $0.id == before[key] }
+            var known: RemoteColumn? = isSame ? new.columns.first { $0.id == was?.id } : was.flatMap { new[$0.name] }
             if new.id == 0 {
-                var name: String = called[formerName ?? own.name] ?? old.columns.first { $0.id == id }?.name ?? own.name
-                name = renamed.first { $0.value == name.uppercased() }?.key ?? name
-                (names, known) = ((names ?? [:]).merging([own.name: name]) { $1 }, new[name])
+                var name: String = before[key] == nil ? own.name : called[key] ?? was?.name ?? ""
+                if statement.dropped.contains(name.uppercased()) { name = "" }
+                name = statement.renamed.first { $0.value == name.uppercased() }?.key ?? name
+                names?[own.name] = name
+                known = new[name]
             }
-            guard let column: RemoteColumn = known ?? new[own.name] else { continue }
-            ids[own.name] = column.id
-            guard column.id == id, let was: RemoteColumn = old.columns.first(where: { $0.id == id }) else {
-                differs = true
+            if marked.retyped.contains(key) { retyped = (retyped ?? []).union([own.name]) }
+            guard let column: RemoteColumn = known ?? (before[key] == nil || !isSame ? new[own.name] : nil) else {
+                if before[key] != nil { ids[own.name] = Self.gone }
                 continue
             }
-            // Without stamps, nobody knows whether a new type has changed values.
-            let isAltered: Bool =
-                was.stamp == nil
-                ? was.declared != column.declared || was.charset != column.charset
-                : was.type != column.type || was.stamp != column.stamp && isRewritten
-            if isAltered { differs = true }
+            ids[own.name] = column.id
+            if known == nil { names?[own.name] = column.name }
+            if let namesake: RemoteColumn = new[own.name], namesake.id != column.id,
+                marked.replaced.contains(key) || before[key] == Self.gone
+                    || old[own.name].map({ $0.id == was?.id }) != false
+                    || called[key]?.uppercased() == own.name.uppercased()
+            {
+                replaced = (replaced ?? []).union([own.name])
+            }
+            guard let was else {
+                if before[key] == nil { found.fed.insert(own.name) } else { found.altered.insert(own.name) }
+                continue
+            }
+            if was.schema().typeName != column.schema().typeName { retyped = (retyped ?? []).union([own.name]) }
+            if column.id != was.id || column.isAltered(since: was, found) { found.altered.insert(own.name) }
         }
+        found.altered.formUnion(accept(schema))
         if hasUniqueKey(of: schema) { wasUnique = true }
-        return differs
+        return found
+    }
+
+    // MARK: Changes
+
+    /// What the database has changed about the columns that serve. Added ones are not among them.
+    func changes(of schema: TableSchema) -> [SchemaChange] {
+        var found: [SchemaChange] = []
+        for (place, own) in schema.columns.prefix(schema.use?.servingCount ?? .max).enumerated() {
+            guard let id: Int = ids[own.name] else { continue }
+            let isReplaced: Bool = (id == Self.gone || replaced?.contains(own.name) == true) && table[own.name] != nil
+            let remote: RemoteColumn? = isReplaced ? table[own.name] : table.columns.first { $0.id == id }
+            var column: ColumnSchema = remote?.schema(isKey: schema.primaryKey.contains(place)) ?? own
+            column.name = own.name
+            func add(_ kind: SchemaChange.Kind) {
+                // It stays the same if a release gives our column another type.
+                let word: SchemaChange.Kind = kind == .widened ? .retyped : kind
+                let token: String = "\(acceptances ?? 0) \(word) \(own.name) \(remote?.id ?? 0) \(column.typeName)"
+                found.append(SchemaChange(kind, column, token: token))
+            }
+            if remote == nil { add(.dropped) }
+            if isReplaced { add(.replaced) }
+            guard !own.standsFor(column) else { continue }
+            let isNew: Bool = isReplaced || retyped?.contains(own.name) == true
+            if column.holdsValues(of: own), column.isWider(than: own) {
+                // The records of a key that is rounded would belong to other partitions.
+                let roundsKey: Bool = schema.primaryKey.contains(place) && KeyLimit(own) == nil
+                if isNew || schema.use?.follows == true, !roundsKey { add(.widened) }
+            } else if isNew {
+                add(.retyped)
+            }
+        }
+        return found
+    }
+
+    /// Goes on as the source is defined, where a release has said so. A table without a key cannot wait, because it cannot be
+    /// copied again. Returns the columns that now read other ones.
+    private mutating func accept(_ schema: TableSchema) -> Set<String> {
+        let all: [SchemaChange] = changes(of: schema)
+        let accepted: [SchemaChange] = all.filter {
+            schema.use?.accepted.contains($0.token ?? "") == true || $0.kind == .replaced && schema.primaryKey.isEmpty
+        }
+        guard !accepted.isEmpty else { return [] }
+        acceptances = (acceptances ?? 0) + 1
+        var rebound: Set<String> = []
+        for change in accepted where change.kind == .replaced {
+            let name: String = change.column.name
+            ids[name] = table[name]?.id
+            names?[name] = name
+            replaced?.remove(name)
+            retyped = (retyped ?? []).union([name])
+            rebound.insert(name)
+        }
+        for change in accepted where change.kind != .replaced {
+            if change.kind == .dropped { ids[change.column.name] = nil }
+            retyped?.remove(change.column.name)
+        }
+        return rebound
+    }
+
+    /// Decides which columns keep their values until their changes are accepted. If a view or a sink needs one of them, the
+    /// whole table must.
+    mutating func judgeChanges(of schema: TableSchema) -> [SchemaChange] {
+        var all: [SchemaChange] = changes(of: schema)
+        if !all.contains(where: { $0.kind == .widened }) { overflows = nil }
+        var waiting: [String] = []
+        for (number, change) in all.enumerated() where !schema.primaryKey.isEmpty {
+            guard let place: Int = schema.columns.firstIndex(where: { $0.name == change.column.name }) else { continue }
+            let own: ColumnSchema = schema.columns[place]
+            if change.kind == .retyped, own.holdsValues(of: change.column) { continue }
+            // A column that rounds no values is right until it refuses one.
+            if change.kind == .widened, KeyLimit(own) != nil, change.column.type != .numeric, overflows == nil {
+                continue
+            }
+            all[number].stopsTable =
+                schema.use?.read.contains(place) != false || !own.isNullable || schema.isNumbered
+                || place >= UpsertWeight.keptColumnsMax || schema.rules < ReadingRules.origins
+            if !waiting.contains(own.name) { waiting.append(own.name) }
+        }
+        frozen = waiting.isEmpty ? nil : waiting
+        return all
+    }
+
+    /// Whether a column is narrower than the database's has become, and may refuse the next value.
+    func mayOverflow(_ schema: TableSchema) -> Bool {
+        changes(of: schema).contains { $0.kind == .widened && frozen?.contains($0.column.name) != true }
+            && !schema.primaryKey.isEmpty
     }
 
     private func hasUniqueKey(of schema: TableSchema) -> Bool {
@@ -102,12 +244,19 @@ struct TableBinding: Sendable, Equatable, Codable {
 
     /// How our table may come to differ from this one, and what to do.
     func warnings(for schema: TableSchema) -> [String] {
-        var narrow: [String] = widened(of: schema).map {
+        let told: [String] = changes(of: schema).map(\.column.name)
+        var narrow: [String] = widened(of: schema).filter { !told.contains($0.name) }.map {
             "\"\($0.name)\" is wider in \(table.fullName), so values may be rounded or become dead letters: "
                 + "run ALTER TABLE \(schema.name) ALTER COLUMN \"\($0.name)\" TYPE \($0.typeName)"
         }
         narrow += fields(of: schema).filter(\.roundsKey).map {
             "\"\($0.own.name)\" is wider in \(table.fullName), so keys may be rounded or refused: create the source anew"
+        }
+        narrow += fields(of: schema).filter {
+            $0.own.name.lowercased() != $0.remote.name.lowercased() && !told.contains($0.own.name)
+        }.map { "\"\($0.own.name)\" is called \"\($0.remote.name)\" in \(table.fullName)" }
+        narrow += unfed(of: schema).filter { !told.contains($0) }.map {
+            "\(table.fullName) has no column for \"\($0)\""
         }
         // A restore or a bulk load adds the key last, when the new table may have its source already.
         if schema.primaryKey.isEmpty, !table.key.isEmpty, schema.options[TableFamily.option.name] != nil {
@@ -148,16 +297,38 @@ struct TableBinding: Sendable, Equatable, Codable {
         else {
             return nil
         }
+        let isPartitioned: Bool = table.id != 0 && !table.excludesChildren
         return "the database's log does not name \"\(field.remote.name)\" when a row of \(table.fullName) changes: "
-            + (isNumbered ? "" : "give that table this primary key, or ")
-            + "run ALTER TABLE \(table.fullName) REPLICA IDENTITY FULL"
+            + (isPartitioned
+                ? "give that table a primary key, or poll it with the option cursor. A replica identity is not enough, because new partitions lack it"
+                : (isNumbered ? "" : "give that table this primary key, or ")
+                    + "run ALTER TABLE \(table.fullName) REPLICA IDENTITY FULL")
     }
 
     /// The database's columns that could feed one of ours, and do not.
     var unread: [RemoteColumn] { table.columns.filter { $0.isLogged && !ids.values.contains($0.id) } }
 
+    /// The same, without those that only the other version of a release reads, or that have one of our names.
+    func unserved(_ schema: TableSchema) -> [RemoteColumn] {
+        let serving: [String] = schema.columns.prefix(schema.use?.servingCount ?? .max).map(\.name)
+        let taken: [Int?] = serving.flatMap { [ids[$0], table[$0]?.id] }
+        return table.columns.filter { $0.isLogged && !taken.contains($0.id) }
+    }
+
     /// The columns of ours that get no values.
     func unfed(of schema: TableSchema) -> [String] {
-        schema.columns.map(\.name).filter { ids[$0] == nil && !(schema.isNumbered && $0 == TableSchema.numberColumn) }
+        schema.columns.map(\.name).filter {
+            ids[$0] ?? Self.gone == Self.gone && !(schema.isNumbered && $0 == TableSchema.numberColumn)
+        }
+    }
+}
+
+extension RemoteColumn {
+    /// Whether its values may be other ones than those in the database's log.
+    func isAltered(since was: RemoteColumn, _ difference: TableBinding.Difference) -> Bool {
+        // Without stamps, nobody knows whether a new type has changed values.
+        was.stamp == nil
+            ? was.declared != declared || was.charset != charset
+            : was.type != type || was.stamp != stamp && difference.isRewritten
     }
 }

@@ -78,12 +78,13 @@ final class TableCopy {
     /// Begins to read the next chunk.
     ///
     /// - Parameter done: the last key that was appended.
-    func readChunk(after done: [String]?, with link: DatabaseLink, loan: ChunkLoan?, findsMisfit: Bool) {
+    /// - Parameter only: see ``CaptureState/Copy/only``.
+    func readChunk(after done: [String]?, only: [Int]?, with link: DatabaseLink, loan: ChunkLoan?, findsMisfit: Bool) {
         let request: Request = Request(
             fed: fed, binding: binding, loan: loan, order: order, after: chunks.last?.progress.cut?.end ?? done,
             rowCount: rowCount, isDense: isDense, awaitsWriters: exchange(&hasForgotten, with: false),
             bytesMax: order.isEmpty ? min(bytesMax, RecordSpool.memoryBytes) : Self.chunkBytesMax, isMySQL: isMySQL,
-            findsMisfit: findsMisfit)
+            findsMisfit: findsMisfit, only: only)
         let progress: Progress = Progress()
         let task: Task<Void, Never> = Task {
             do throws(ConnectorError) {
@@ -225,6 +226,7 @@ final class TableCopy {
         let bytesMax: Int
         let isMySQL: Bool
         let findsMisfit: Bool
+        let only: [Int]?
 
         /// The chunk's last key. Where numbers have few gaps, the server need not count rows to find it.
         private func bound(_ session: any DatabaseSession) throws(ConnectorError) -> [String]? {
@@ -237,14 +239,21 @@ final class TableCopy {
         }
 
         func read(_ session: any DatabaseSession, _ progress: Progress) async throws(ConnectorError) -> Rows {
-            let (table, fields): (RemoteTable, [TableBinding.Field]) = (binding.table, binding.fields(of: fed.schema))
+            let rows = RowEncoder(binding, for: fed.schema, isMySQL: isMySQL)
+            let table: RemoteTable = binding.table
+            let fields: [TableBinding.Field] = rows.fields
             if awaitsWriters { try await session.awaitWriters(of: table) }
-            let rows: RowEncoder = RowEncoder(fields, isMySQL: isMySQL)
             let snapshot: DatabaseSnapshot = try await session.beginSnapshot(of: table, isExact: !rows.hasKey)
             if !order.isEmpty { rows.keys = ChunkKeys(fields, of: fed.schema) }
             let end: [String]? = order.isEmpty ? nil : try bound(session)
             progress.set(Cut(snapshot: snapshot, end: end))
-            let conditions: [String] = session.range(order, after: after, upTo: end)
+            var conditions: [String] = session.range(order, after: after, upTo: end)
+            if let only {
+                let tests: [String] = table.columns.filter { only.contains($0.id) }.map {
+                    session.quoted($0.name) + " IS NOT NULL"
+                }
+                conditions.append("(\((tests + ["false"]).joined(separator: " OR ")))")
+            }
             // The last chunk stays here, so a table has all its rows only when they are right.
             if let loan, end != nil {
                 try session.query("COMMIT")

@@ -60,6 +60,9 @@ struct IcebergConnector: ConnectorKind {
                 findings.notes = ["the sink will create the table"]
                 return findings
             }
+            if let positions: [String: [UInt8]] = probe.positions {
+                return try Self.compare(probe.subject, with: table, positions)
+            }
             let (fields, key): ([JSONTree], [JSONTree]) = (
                 table.schema["fields"].elements, table.schema["identifier-field-ids"].elements
             )
@@ -71,6 +74,21 @@ struct IcebergConnector: ConnectorKind {
             ]
             return findings
         } catch { throw ConnectorError(ofLake: error) }
+    }
+
+    private static func compare(_ subject: Probe.Subject, with table: IcebergTable, _ positions: [String: [UInt8]])
+        throws -> Findings
+    {
+        var findings = Findings()
+        if case .source(let own) = subject {
+            findings.changes = try IcebergSource.changes(of: table, for: own, in: positions)
+        }
+        guard case .sink(let sink) = subject else { return findings }
+        do {
+            _ = try IcebergSchema.fields(
+                for: sink.columns, after: table.schema, lastID: 0, keepsRows: sink.input != nil && table.current != nil)
+        } catch { findings.misfits = ["\(error)"] }
+        return findings
     }
 }
 

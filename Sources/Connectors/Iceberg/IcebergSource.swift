@@ -19,6 +19,7 @@ struct IcebergSource: SplitSource {
         var ends: [Int64]?
         /// The numbers of the fields that columns were first read from, so that they may be renamed.
         var ids: [String: Int] = [:]
+        var binding: IcebergBinding?
     }
 
     private typealias Part = IcebergDifference.Part
@@ -45,8 +46,11 @@ struct IcebergSource: SplitSource {
             let table: IcebergTable = try await access.table()
             var position: Position =
                 try await task.positions()[Self.split].map { try StableJSON.decode($0) } ?? Position()
+            var told = try [SchemaChange](of: fed.schema.topic, in: await task.positions())
             while true {
-                if try await choose(&position, in: table, task) {
+                if try await followSchema(&position, &told, of: table, task),
+                    try await choose(&position, in: table, task)
+                {
                     try await read(&position, table, task)
                     table.forget(allBut: try await table.paths(of: table.snapshot(position.done).map { [$0] } ?? []))
                 } else {
@@ -56,6 +60,46 @@ struct IcebergSource: SplitSource {
                 }
             }
         } catch { throw ConnectorError(ofLake: error) }
+    }
+
+    /// How the table's fields differ from the source's columns.
+    static func changes(of table: IcebergTable, for schema: TableSchema, in positions: [String: [UInt8]])
+        throws(ConnectorError) -> [SchemaChange]
+    {
+        var position: Position = try StoredJSON.value(positions[split]) ?? Position()
+        let fields: [JSONTree] = table.schema["fields"].elements
+        // In another table, only the names mean something.
+        if position.table != table.metadata["table-uuid"].string {
+            position.ids = position.ids.reduce(into: [:]) { ids, own in
+                ids[own.key] = fields.first { $0["name"].string == own.key }?["id"].integer ?? -1
+            }
+        }
+        var binding: IcebergBinding = position.binding ?? IcebergBinding()
+        return binding.follow(fields, for: schema, &position.ids)
+    }
+
+    /// Tells the driver what has changed. Returns false while the source must wait for a release.
+    private func followSchema(
+        _ position: inout Position, _ told: inout [SchemaChange], of table: IcebergTable, _ task: SourceTask
+    ) async throws -> Bool {
+        guard position.table == table.metadata["table-uuid"].string ?? "" else { return true }
+        var binding: IcebergBinding = position.binding ?? IcebergBinding()
+        let changes: [SchemaChange] = binding.follow(table.schema["fields"].elements, for: fed.schema, &position.ids)
+        let trouble: String? = changes.trouble(of: "\"\(access.name)\"")
+        if trouble == nil, binding.log(try fields(of: table, &position.ids), for: fed.schema), hasKey {
+            position = Position(table: position.table, ends: try await task.ends(of: fed), ids: position.ids)
+            position.next = table.ancestors.first?["snapshot-id"].integer
+        }
+        if binding != position.binding || changes != told {
+            position.binding = binding
+            told = changes
+            var batch = TaskBatch()
+            batch.set(Self.split, to: StableJSON.encode(position))
+            try batch.set(changes, of: fed.schema.topic)
+            try await task.append(batch)
+        }
+        task.show(trouble, of: fed, isFailure: true)
+        return trouble == nil
     }
 
     /// Sets the snapshot to read next. Returns false if there is none.
@@ -86,7 +130,8 @@ struct IcebergSource: SplitSource {
             }
             position = Position(
                 table: uuid, ends: hasKey ? try await task.ends(of: fed) : nil,
-                ids: position.table == uuid ? position.ids : [:])
+                ids: position.table == uuid ? position.ids : [:],
+                binding: position.table == uuid ? position.binding : nil)
             position.next = line.first?["snapshot-id"].integer
             return true
         }
@@ -135,7 +180,7 @@ struct IcebergSource: SplitSource {
         }
         for partition in held { batch.mark(RecordMark.end, whole, in: fed, partition: partition) }
         if let ends: [Int64] = position.ends { batch.sweep(fed, below: ends) }
-        position = Position(table: position.table, done: position.next, ids: position.ids)
+        position = Position(table: position.table, done: position.next, ids: position.ids, binding: position.binding)
         batch.set(Self.split, to: StableJSON.encode(position))
         try await task.append(batch)
         task.show(nil, of: fed)

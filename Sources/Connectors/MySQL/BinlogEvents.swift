@@ -341,10 +341,14 @@ final class BinlogEvents {
         }
         let alters: Bool = statement.alters(state.binding.table)
         guard alters || statement.mayChangeRows(of: state.binding.table) else { return }
-        try tables.look(at: table, renamed: alters ? statement.renamed : [:])
+        try tables.look(at: table, after: alters ? statement.alteration : TableBinding.Alteration())
+        if let remote: RemoteTable = table.remote {
+            table.state?.binding.newColumns?.learn(statement.added(to: remote))
+        }
+        tables.noteNewColumns(of: table)
         if statement.mayChangeRows(of: table.remote ?? state.binding.table) {
             tables.copyAgain(table, because: "a statement may have changed rows that are not in the binary log")
-        } else if position.offset < state.described {
+        } else if position.offset < state.described, !statement.onlyAdds {
             tables.copyAgain(table, because: "its columns have changed while the source was behind")
         }
     }

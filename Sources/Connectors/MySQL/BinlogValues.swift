@@ -92,7 +92,8 @@ final class BinlogValues {
             guard isLarge || wire == Self.wires[remote.family] || remote.family == "vector" else { return nil }
         }
         for (field, remote) in table.rows.fields.map(\.remote).enumerated() {
-            guard let place: Int = described.firstIndex(where: { $0.id == remote.id }) else { continue }
+            guard let place: Int = described.firstIndex(where: { $0.id == remote.id }), columns[place].field < 0
+            else { continue }
             columns[place].field = field
             switch remote.family {
             case "enum", "set":
@@ -196,6 +197,7 @@ final class BinlogValues {
                     span.cell.pointee = RowEncoder.Cell(
                         start: text.baseAddress.map { $0 + span.start }, count: span.end - span.start)
                 }
+                rows.fillTwins()
                 if deletes {
                     rows.addDeletion()
                 } else if changes {

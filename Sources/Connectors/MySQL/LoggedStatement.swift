@@ -6,6 +6,8 @@ struct LoggedStatement {
         let text: String
         /// In capitals. Empty if it was in quotes.
         let keyword: String
+        /// The number or the text that follows it.
+        var literal: String?
     }
 
     /// Without comments, numbers and texts.
@@ -37,19 +39,30 @@ struct LoggedStatement {
                 }
                 words.append(Word(text: String(decoding: name, as: UTF8.self), keyword: ""))
             } else if first == 0x27 {
+                let start: ArraySlice<UInt8> = rest
                 repeat { rest = rest.dropFirst(rest.first == 0x5C ? 2 : 1) } while rest.first ?? first != first
+                note(literal: start[start.startIndex + 1..<rest.startIndex])
                 rest = rest.dropFirst()
             } else {
                 let word: ArraySlice<UInt8> =
                     ".,()".utf8.contains(first) ? rest.prefix(1) : rest.prefix(while: isOfName)
                 rest = rest.dropFirst(max(word.count, 1))
-                guard !word.allSatisfy({ $0 &- 0x30 <= 9 }) else { continue }
+                guard !word.allSatisfy({ $0 &- 0x30 <= 9 }) else {
+                    if first > 0x20 { note(literal: word.isEmpty ? [first] : word) }
+                    continue
+                }
                 let text: String = String(decoding: word, as: UTF8.self)
                 words.append(Word(text: text, keyword: text.uppercased()))
             }
         }
         // MariaDB's SET STATEMENT … FOR.
         if begins(with: "SET"), let place: Int = place(of: "FOR") { words.removeFirst(place + 1) }
+    }
+
+    /// Several in a row are joined by a backslash, so that they look like no plain value.
+    private mutating func note(literal: ArraySlice<UInt8>) {
+        guard let last: Int = words.indices.last else { return }
+        words[last].literal = (words[last].literal.map { $0 + "\\" } ?? "") + String(decoding: literal, as: UTF8.self)
     }
 
     private func place(of keyword: String) -> Int? { words.firstIndex { $0.keyword == keyword } }
@@ -167,13 +180,45 @@ struct LoggedStatement {
         }
     }
 
-    /// The former names of the columns that it renames, by their new ones, in capitals.
-    var renamed: [String: String] {
-        var found: [String: String] = [:]
-        for clause in clauses
-        where clause[0].keyword == "CHANGE" || clause.prefix(2).map(\.keyword) == ["RENAME", "COLUMN"] {
+    var alteration: TableBinding.Alteration {
+        var found = TableBinding.Alteration()
+        for clause in clauses {
             let names: [String] = clause.dropFirst().filter { $0.keyword != "COLUMN" }.map { $0.text.uppercased() }
-            if names.count >= 2 { found[names[1]] = names[0] }
+            if clause[0].keyword == "CHANGE" || clause.prefix(2).map(\.keyword) == ["RENAME", "COLUMN"] {
+                if names.count >= 2 { found.renamed[names[1]] = names[0] }
+            } else if clause[0].keyword == "DROP", names.count == 1, clause.last?.keyword != "PARTITION" {
+                found.dropped.insert(names[0])
+            }
+        }
+        return found
+    }
+
+    /// Whether it only adds columns and indexes, or changes defaults. Rows before it then mean the same, or have too few columns.
+    var onlyAdds: Bool {
+        !clauses.isEmpty && clauses.allSatisfy { ["ADD", "ALTER", "ALGORITHM", "LOCK"].contains($0[0].keyword) }
+            || begins(with: "CREATE")
+    }
+
+    /// The value that the rows get for each column that it adds, by its name in capitals. Only plain ones are told.
+    func added(to table: RemoteTable) -> [String: String?] {
+        let harmless: Set<String> = ["NULL", "UNSIGNED", "COMMENT", "FIRST", "DEFAULT", "NOT", "AFTER"]
+        var found: [String: String?] = [:]
+        for clause in clauses where clause[0].keyword == "ADD" && alters(table) {
+            let own: [Word] = clause.dropFirst().filter { $0.keyword != "COLUMN" }
+            let rest: ArraySlice<Word> = own.dropFirst(2).prefix { $0.keyword != "AFTER" }
+            guard own.count >= 2, let column: RemoteColumn = table[own[0].text], column.family != "timestamp",
+                rest.allSatisfy({ harmless.contains($0.keyword) }), !["SERIAL", "AS"].contains(own[1].keyword)
+            else { continue }
+            let name: String = column.name.uppercased()
+            guard let place: Int = rest.firstIndex(where: { $0.keyword == "DEFAULT" }) else {
+                if !rest.contains(where: { $0.keyword == "NOT" }) { found[name] = .some(nil) }
+                continue
+            }
+            guard let text: String = rest[place].literal else { continue }
+            let isNumber: Bool = column.family.hasSuffix("int") && Int(text).map { "\($0)" } == text
+            let isText: Bool =
+                column.family == "varchar" && text.last != " " && text.utf8.allSatisfy { $0 < 0x7F && $0 != 0x5C }
+            if isNumber || isText { found[name] = text }
         }
         return found
     }

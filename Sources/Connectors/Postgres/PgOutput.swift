@@ -26,6 +26,20 @@ final class PgOutput {
         let table: CapturedTable
         /// For each column that is sent, its field. −1 for none.
         let fields: [Int]
+        /// The fields of columns that were added later, and their values in these rows.
+        var later: [(field: Int, text: StableText?)] = []
+    }
+
+    /// It stays where it is, so cells can point to it.
+    private final class StableText {
+        let cell: RowEncoder.Cell
+
+        init(_ text: String) {
+            let start = UnsafeRawPointer(strdup(text))?.assumingMemoryBound(to: UInt8.self)
+            cell = RowEncoder.Cell(start: start, count: text.utf8.count)
+        }
+
+        deinit { free(UnsafeMutableRawPointer(mutating: cell.start)) }
     }
 
     init(_ session: PostgresSession) { self.session = session }
@@ -117,14 +131,32 @@ final class PgOutput {
             table.remote?.columns.filter(\.isLogged) ?? [], table.state?.sent ?? []
         )
         let known: [RemoteColumn] = before.map(\.name) == names ? before + now : now + before
-        let sent: [RemoteColumn] = names.compactMap { name in
+        var sent: [RemoteColumn] = names.compactMap { name in
             known.first { $0.name == name && $0.id > 0 && now.map(\.id).contains($0.id) }
         }
+        // Columns come in the order of their ids, and none before an older one. Else a name stood for another column.
+        let ids: [Int] = sent.map(\.id)
+        let new: [NewColumns.Column] = table.state?.binding.newColumns?.columns ?? []
+        let isMixed: Bool = ids != ids.sorted() || new.contains { !ids.contains($0.id) && $0.id < ids.max() ?? 0 }
+        if isMixed { sent.removeAll { own in new.contains { $0.id == own.id } } }
         let fields: [Int] = names.map { name in
             table.rows.fields.firstIndex { field in sent.contains { $0.name == name && $0.id == field.remote.id } }
                 ?? -1
         }
-        let lacks: Bool = table.rows.fields.indices.contains { !fields.contains($0) }
+        var route = Route(table: table, fields: fields)
+        let described: [String] = (table.remote?.columns ?? []).map(\.name) + before.map(\.name)
+        let hasStranger: Bool = isMixed || !names.allSatisfy(described.contains)
+        if hasStranger { table.state?.hasMissedColumn = true }
+        var lacks: Bool = isMixed
+        for (index, field) in table.rows.fields.enumerated() where !sent.contains(where: { $0.id == field.remote.id }) {
+            guard let later: NewColumns.Column = new.first(where: { $0.id == field.remote.id }), later.isKnown,
+                !hasStranger
+            else {
+                lacks = true
+                continue
+            }
+            route.later.append((index, later.value.map(StableText.init)))
+        }
         if lacks, let copy: CaptureState.Copy = table.state?.copy, copy.after == nil {
             // These rows may be newer than the chunks that are being read.
             table.copy = nil
@@ -132,7 +164,7 @@ final class PgOutput {
             tables.copyAgain(table, because: "its columns have changed while the source was behind")
         }
         table.state?.sent = sent
-        return Route(table: table, fields: fields)
+        return route
     }
 
     // MARK: Rows
@@ -150,6 +182,8 @@ final class PgOutput {
         let keeps: Bool =
             kind != "D" && Self.readTuple(&message, route.fields, into: rows.cells, count: rows.fields.count)
         guard !message.isBroken else { throw broken }
+        for (field, text) in route.later { rows.cells[field] = text?.cell ?? .null }
+        rows.fillTwins()
         if kind == "D" { return rows.addDeletion() }
         if rows.isNumbered, kind == "U", !hasFormer {
             return tables.copyAgain(route.table, because: "its replica identity has not always been FULL")

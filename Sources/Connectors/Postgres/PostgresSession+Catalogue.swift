@@ -35,7 +35,7 @@ extension PostgresSession {
         let found: [[String?]] = try query(
             """
             SELECT c.oid, nspname, relname, relkind, relpersistence, relreplident,
-                (SELECT min(inhrelid)::regclass FROM pg_inherits WHERE inhparent = c.oid)
+                (SELECT min(inhrelid)::regclass FROM pg_inherits WHERE inhparent = c.oid), relnatts
             FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = \(self.id(ofTable: name))
             """)
         guard let head: [String] = found.first?.map({ $0 ?? "" }), let id: UInt32 = UInt32(head[0]) else { return nil }
@@ -48,6 +48,8 @@ extension PostgresSession {
         // While a key was away, rows may have shared it. With REPLICA IDENTITY FULL, the log does not tell.
         table.versions?["key"] = key.id
         try addPartitions(to: &table, isPartitioned: head[3] == "p")
+        table.fillings = try fillings(of: table)
+        table.lastID = Int(head[7])
         // A later partition would have no identity, and the server would refuse to update it.
         if head[3] == "p", !key.isPrimary { table.identity = [] }
         if !["r", "p"].contains(head[3]) || head[4] != "p" {
@@ -99,6 +101,21 @@ extension PostgresSession {
                 name: row[1], id: Int(row[0]) ?? 0, declared: row[2], type: row[5] == "t" ? .array(of: plain) : plain,
                 modifier: Self.modifier(Int(row[4]) ?? -1, of: row[3]), isLogged: row[6] == "t", stamp: row[7])
         }
+    }
+
+    private func fillings(of table: RemoteTable) throws(ConnectorError) -> [Int: String?]? {
+        let rows: [[String?]] = try query(
+            """
+            SELECT attname, CASE WHEN count(DISTINCT text) = 1 AND bool_and(atthasmissing) THEN min(text) END
+            FROM pg_attribute, array_to_string(attmissingval, '') text
+            WHERE attrelid = ANY ('{\(table.files.keys.joined(separator: ","))}') AND NOT attisdropped
+            GROUP BY attname HAVING bool_or(atthasmissing)
+            """)
+        var found: [Int: String?] = [:]
+        for row in rows {
+            if let column: RemoteColumn = table[row[0] ?? ""] { found[column.id] = .some(row[1]) }
+        }
+        return found.isEmpty ? nil : found
     }
 
     private static func modifier(_ number: Int, of type: String) -> TypeModifier? {

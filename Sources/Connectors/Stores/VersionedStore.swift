@@ -82,6 +82,9 @@ struct StoreConnector<Store: VersionedStore>: ComparingConnector {
         ]
         guard case .sink(let sink) = probe.subject else { return findings }
         findings.missing = [sink.lackOfKey, try await store(sink, probe.options).problem()].compactMap(\.self)
+        // It adds columns itself when it gets another input.
+        let follows: Bool = sink.input != nil && probe.options.text(ConnectorOption.followColumns.name) != "false"
+        findings.misfits = findings.missing.filter { !follows || !$0.contains("has no column") }
         return findings
     }
 

@@ -212,6 +212,8 @@ extension CatalogOperation {
             "keep dead letters of \(catalog.name(of: id)) " + (areDropped ? "as long as their records" : "for ever")
         case .order(let id, let orders) where orders.resetAt != catalog.state[id]?.orders?.resetAt:
             "reset \(catalog.name(of: id))"
+        case .order(let id, let orders) where orders.accepted != catalog.state[id]?.orders?.accepted:
+            "accept changes of the other side of \(catalog.name(of: id))"
         case .order(let id, let orders):
             (orders.isPaused ? "pause " : "run ") + catalog.name(of: id)
                 + (orders.skipped.map { " without row \($0)" } ?? "")

@@ -258,7 +258,7 @@ extension ControlState {
     /// Whether a folded state in pieces would spare the log so many bytes, and all members can read one.
     package func isFoldDue(after bytes: Int) -> Bool {
         isComplete && pieces.excess(relations: catalog.relations.count) >= bytes
-            && member(below: WireVersions.statePieces) == nil
+            && member(below: WireVersions.schemaChanges) == nil
     }
 }
 

@@ -5,6 +5,9 @@ internal import Dataflow
 extension WireVersions {
     /// What a node must speak for ordered sinks, for keys and groups in Kafka, and for virtual topics that expire.
     package static let topics: Int = 12
+
+    /// What a node must speak to know which projects ask for consent, and to pass over the new columns in a MySQL record.
+    package static let schemaChanges: Int = 12
 }
 
 extension [CatalogOperation] {

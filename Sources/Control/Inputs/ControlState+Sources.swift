@@ -1,3 +1,4 @@
+internal import Cluster
 package import Actors
 package import Dataflow
 
@@ -50,7 +51,18 @@ extension ControlState {
         guard var orders: SinkOrders = all.first else { return nil }
         orders.isPaused = all.contains(where: \.isPaused)
         (orders.resetAt, orders.retriedAt) = (all.compactMap(\.resetAt).max(), all.compactMap(\.retriedAt).max())
-        return orders
+        // A running task takes these with its table.
+        orders.accepted = nil
+        return orders == SinkOrders() ? nil : orders
+    }
+
+    /// The table with its ``TableSchema/use``, if its source tells the changes of its other side.
+    package func withUse(_ table: TableSchema) -> TableSchema {
+        guard connectors.tellsChanges(table), let relation: Relation = catalog[table.id] else { return table }
+        var table: TableSchema = table
+        table.use = catalog.use(ofSource: relation, copiesTables: connectors.copiesTables(table))
+        if member(below: WireVersions.schemaChanges) != nil { table.use?.keepsRecords = false }
+        return table
     }
 
     /// All tables that a source feeds, with their versions.

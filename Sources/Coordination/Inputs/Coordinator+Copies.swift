@@ -1,6 +1,7 @@
 package import Actors
 package import Dataflow
 internal import Log
+internal import Logging
 
 /// Tables that are copied from other systems.
 extension Coordinator {
@@ -37,6 +38,20 @@ extension Coordinator {
     package func positions(of table: RelationID) async -> [String: [UInt8]]? {
         guard let group: SourceGroup = sourceGroup(of: table) else { return nil }
         do { return try await sourceTasks.positions(of: group) } catch { return nil }
+    }
+
+    /// What the sources tell of their other sides, by topic. Those whose positions cannot be read are left out.
+    package func schemaChanges() async -> [String: [SchemaChange]] {
+        var found: [String: [SchemaChange]] = [:]
+        for group in control.state.sourceGroups where group.members.allSatisfy({ connectors.tellsChanges($0.schema) }) {
+            do {
+                let positions: [String: [UInt8]] = try await sourceTasks.positions(of: group)
+                for topic in group.members.map(\.schema.topic) {
+                    found[topic] = try [SchemaChange](of: topic, in: positions)
+                }
+            } catch { context.logger.debug("a source's positions were not read", metadata: ["error": "\(error)"]) }
+        }
+        return found
     }
 
     /// Whether this node creates the sources of new tables.

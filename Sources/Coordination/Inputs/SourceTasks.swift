@@ -85,7 +85,10 @@ internal import Logging
         (isOutdated, elsewhere) = (false, [])
         var wanted: [Key: Placed] = [:]
         let own: Set<String>? = seat.ownTasks
-        for group in state.sourceGroups {
+        for var group in state.sourceGroups {
+            for place in group.members.indices {
+                group.members[place].schema = state.withUse(group.members[place].schema)
+            }
             left.remove(group.id)
             if generation.leads { recent.insert(PositionLog.topic(of: group.id, in: context.log)) }
             guard state.tables(of: group).contains(where: { served.serving?.activeSince[$0.id] != nil }) else {
@@ -163,6 +166,9 @@ internal import Logging
         for task in tasks.values where task.failure != nil {
             for table in state.tables(of: task.group) { idle[table.id] = task.failure }
         }
+        for release in state.catalog.releases.pending where release.failure != nil {
+            for table in state.catalog.relations(with: .topic(release.digest)) { idle[table.id] = release.note }
+        }
     }
 
     /// The names of the tables under a relation that get no more records. They make the relation stale.
@@ -197,6 +203,9 @@ internal import Logging
                         let names: String = state.catalog.names(of: paused).joined(separator: ", ")
                         status.notes = (status.notes ?? []) + ["it waits with \(names), whose position it shares"]
                     }
+                }
+                for release in state.catalog.releases.pending where release.digest == table.topic {
+                    status.notes = (status.notes ?? []) + [release.note ?? ""]
                 }
                 if let bytes: Int64 = aides.heldBytes[key.source] {
                     status.behind = SourceLag(microseconds: status.behind?.microseconds, heldBytes: bytes)
@@ -248,9 +257,10 @@ internal import Logging
         }
     }
 
-    /// Why the clean-up after dropped sources does not end, why new tables have none, and which fill a server's disk.
+    /// Why the clean-up after dropped sources does not end, why new tables have none, which wait for a user, and which fill a
+    /// server's disk.
     func warnings() async -> [String] {
-        var found: [String] = newTableProblems
+        var found: [String] = newTableProblems + state.catalog.releases.pending.compactMap(\.note)
         for (source, bytes) in aides.heldBytes where bytes >= Self.heldBytesMax {
             found.append(
                 "the source \"\(state.name(ofTask: source))\" does not read, so its server keeps \(bytes >> 20) MiB of its log, and more with each write: resume or drop the sources of its connection"

@@ -223,7 +223,9 @@ extension Reports {
                 }
                 sources[state.catalog.name(of: name)] = PipelineStatus.Source(
                     topic: topic.plan.name, partitions: topic.partitionCount, counters: counters,
-                    unknownFields: unknown.isEmpty ? nil : unknown, lag: lag,
+                    // A database's source logs new and former columns on purpose.
+                    unknownFields: unknown.isEmpty || context.connectors.copiesTables(table.schema) ? nil : unknown,
+                    lag: lag,
                     watermark: watermarks[name],
                     failure: epochs.stoppedSources[topic.frontierName]?.message ?? connectors.idle[name],
                     oldestAge: ages[topic.frontierName], retention: table.schema.retention,

@@ -1,7 +1,7 @@
 internal import Coordination
 internal import Dataflow
 package import SQL
-package import Session
+internal import Session
 
 /// The statements that look after relations, connectors and topics.
 package struct AdministrationFeature: Feature {

@@ -8,7 +8,7 @@ package struct ReleaseFeature: DraftFeature {
     package let statements: [any OwnStatement.Type] = [
         PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
         RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self, Replan.self,
-        CreateSources.self, CreateSinks.self,
+        CreateSources.self, CreateSinks.self, AcceptChanges.self,
     ]
 
     package init() {}
@@ -17,7 +17,7 @@ package struct ReleaseFeature: DraftFeature {
         catalog.releases.all.filter(\.isKept).map {
             ReleaseWorkflow(sessions: sessions, number: $0.number).order("release", of: $0.source)
         }
-            + [JobOrder("new columns", NewColumns(sessions: sessions)), JobOrder("new tables", NewTables(sessions))]
+            + [JobOrder("new columns", SchemaWatch(sessions)), JobOrder("new tables", NewTables(sessions))]
     }
 
     package func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ platform: Platform) async throws(SessionError)

@@ -56,9 +56,11 @@ extension Releaser {
     /// How many records a new table is tried on, and how many are read to measure the rate of another.
     private static let trialRecords: (new: Int64, other: Int64) = (1_000_000, 20_000)
 
-    /// Changes nothing. Without `measuring`, it has no numbers, and reads no records.
-    package func plan(_ draft: ReleaseDraft, measuring: Bool = true) async throws(SessionError) -> ReleaseForecast {
+    /// Changes nothing. Without `measuring`, it has no numbers, reads no records, and compares with no other system.
+    package func plan(_ given: ReleaseDraft, measuring: Bool = true) async throws(SessionError) -> ReleaseForecast {
         let catalog: Catalog = await platform.catalog().0
+        var draft: ReleaseDraft = try await completed(given, catalog)
+        if measuring { draft = try await comparedWithOtherSides(draft, catalog) }
         let (plan, rights): (ReleasePlan, Rights?) = (
             try await permitted(draft, catalog).plan, try await platform.caller.rights()
         )

@@ -80,7 +80,7 @@ package struct ReleaseWorkflow: Workflow {
         release.isOutdated
             && !catalog.releases.erasures.contains { $0.head.note == nil }
             && !catalog.releases.jobs.contains {
-                ($0.isRunning || $0.release?.isKept == true && $0.release?.onlyRebuilds == true)
+                ($0.isRunning || $0.release?.isKept == true && $0.release?.keepsRivals == true)
                     && $0.overlaps(.release(release), catalog)
             }
     }

@@ -4,8 +4,8 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// Releases of tables that are copied from a database. The log has only the columns that were asked for, so a new
-/// column needs a new copy.
+/// Releases of tables that are copied from a database. The log may lack the values of a new
+/// column, so the release waits for them.
 extension Releaser {
     /// The tables that the release adds, or to which it adds columns.
     func copiedTables(of release: Release, _ catalog: Catalog) -> [RelationID] {
@@ -14,14 +14,21 @@ extension Releaser {
         }.map(\.id)
     }
 
-    /// A table whose rows or columns the log still lacks. Without a gate, nobody waits for a paused one.
-    func awaitedCopy(of release: Release, _ catalog: Catalog) async -> Relation? {
-        guard release.isOpen else { return nil }
-        for (id, state) in await services.copyStates(of: copiedTables(of: release, catalog)) where !state.isComplete {
+    /// The tables whose rows or columns the log still lacks. Without a gate, nobody waits for a paused one. One that is stopped
+    /// needs the switch to go on.
+    func awaitedCopies(of release: Release, _ catalog: Catalog) async -> [Relation] {
+        guard release.isOpen else { return [] }
+        var awaited: Set<RelationID> = []
+        for (id, state) in await services.copyStates(of: copiedTables(of: release, catalog))
+        where !state.isComplete && !state.isStopped {
             if release.isAutomatic, await services.sourceGroup(of: id)?.isPaused == true { continue }
-            return catalog[id]
+            awaited.insert(id)
         }
-        return nil
+        return catalog.relations(among: awaited)
+    }
+
+    func awaitedCopy(of release: Release, _ catalog: Catalog) async -> Relation? {
+        await awaitedCopies(of: release, catalog).first
     }
 
     func awaitRecords(of tables: [RelationID]) async throws(SessionError) {
@@ -37,7 +44,8 @@ extension Releaser {
         var (due, failures): (ContinuousClock.Instant, Int) = (.now + .seconds(2), 0)
         let news: News = services.news(of: .log)
         while case let catalog = await platform.catalog().0, let release: Release = catalog.releases[number] {
-            guard let table: Relation = await awaitedCopy(of: release, catalog) else { return }
+            let awaited: [Relation] = await awaitedCopies(of: release, catalog)
+            guard let table: Relation = awaited.first else { return }
             try await news.wait(within: due - .now)
             guard .now >= due else { continue }
             due = .now + .seconds(5)
@@ -52,7 +60,11 @@ extension Releaser {
                     hint: release.isAutomatic ? "Fix or pause the source." : "Fix the source, or switch with --force."
                 )
             }
-            platform.connection?.ask(.notice("\"\(name)\" is being copied\(reason.map { ", but waits: \($0)" } ?? "")"))
+            let count: Int = copiedTables(of: release, catalog).count
+            platform.connection?.ask(
+                .notice(
+                    "\"\(name)\" is being copied\(reason.map { ", but waits: \($0)" } ?? "")"
+                        + (count > 1 ? " (\(count - awaited.count) of \(count) tables are done)" : "")))
         }
     }
 
@@ -63,7 +75,7 @@ extension Releaser {
     package func mayStart(_ file: ReleaseDraft, beside open: Release) async throws(SessionError) -> Bool {
         let catalog: Catalog = await platform.catalog().0
         guard await awaitedCopy(of: open, catalog) != nil else { return false }
-        let plan: ReleasePlan = try await permitted(file, catalog).plan
+        let plan: ReleasePlan = try await permitted(try await completed(file, catalog), catalog).plan
         if open.file == nil ? plan.isEmpty : plan.release.digest == open.digest { return true }
         try await awaitCopies(of: open.number)
         return false
@@ -80,53 +92,5 @@ extension Releaser {
             notes.append(note)
         }
         return notes
-    }
-
-    /// On the driver: gives a source that names no columns those that its database's table has got or widened.
-    ///
-    /// - Parameter tried: what was tried with this catalog.
-    fileprivate func addNewColumns(_ tried: inout (version: Int64, tables: Set<RelationID>)) async throws(SessionError)
-    {
-        let (catalog, version): (Catalog, Int64) = await platform.catalog()
-        // It would take the way back from somebody's release.
-        guard !catalog.releases.all.contains(where: \.isKept) else { return }
-        if tried.version != version { tried = (version, []) }
-        let tables: [Relation] = catalog.relations(with: .connector).filter {
-            $0.schema.map(services.connectors.copiesTables) == true && !$0.key.isEmpty && $0.hasFoundColumns
-                && !tried.tables.contains($0.id)
-        }
-        let states: [RelationID: CopyState] = await services.copyStates(of: tables.map(\.id))
-        for table in tables {
-            let new: [ColumnSchema] = states[table.id]?.newColumns ?? []
-            guard !new.isEmpty, let draft: ReleaseDraft = table.release(adding: new) else { continue }
-            tried.tables.insert(table.id)
-            // What a sink writes must not change by itself, unless its table follows.
-            let following: Set<RelationID> = await services.sinksThatFollowColumns
-            let versions: [ReleasePlan.Version] = try await compile(draft, catalog).versions
-            let widened: Set<RelationID> = Set(
-                versions.filter { $0.old?.columns.map(\.typeName) != $0.new.relation.columns.map(\.typeName) }
-                    .compactMap(\.old?.id))
-            guard
-                !versions.contains(where: {
-                    guard let old: Relation = $0.old, old.kind == .sink else { return false }
-                    return !following.contains(old.id) && old.dependencies.contains(where: widened.contains)
-                }),
-                await platform.catalog().version == version
-            else { continue }
-            _ = try await begin(draft, isAutomatic: true)
-            return
-        }
-    }
-}
-
-/// Follows the columns that the tables of sources get.
-struct NewColumns: Job {
-    let sessions: Sessions
-    var tried: (version: Int64, tables: Set<RelationID>) = (0, [])
-
-    mutating func step() async throws -> Wake {
-        if await sessions.services.findsRows { try await Releaser(sessions, for: .node).addNewColumns(&tried) }
-        // Sources note new columns among their positions.
-        return .on(.log, after: .seconds(1))
     }
 }

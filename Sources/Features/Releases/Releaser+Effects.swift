@@ -21,7 +21,11 @@ extension Releaser {
         var step = ReleaseStep(exchange: exchange)
         await services.readAccessNews()
         let rights: Rights? = try await rights(toExchange: exchange.release)
-        step.effects = exchange.effects { rights?.allows(.see($0), in: exchange.before) != false }
+        do throws(SQLError) {
+            step.effects = try await SQLCompiler.binding {
+                exchange.effects { rights?.allows(.see($0), in: exchange.before) != false }
+            }
+        } catch { throw SessionError(error) }
         if let terms: Release.Terms = exchange.release.terms, let before: Access = services.lastPolicy?.access {
             var access: Access = before
             access.follow(exchange.operations, exchange.before.state)
@@ -34,7 +38,7 @@ extension Releaser {
                     $0.text < $1.text
                 }
             }
-            step.effects += try await Self.shownColumns(exchange, present.intersection(former))
+            step.effects += try await Self.shownColumns(exchange, present.intersection(former), rights)
             if exchange.release.state == .switched {
                 step.exchange.set(formerRights: Self.undoing(exchange, from: access, to: before))
             }
@@ -50,11 +54,14 @@ extension Releaser {
         return effects.map { $0.judged(by: terms) }
     }
 
+    /// How the refusal of blocked effects begins.
+    package static let lacksConsent: String = "nothing has changed, because this was not accepted: "
+
     static func check(_ effects: [ReleaseEffect]) throws(SessionError) {
         let open: [ReleaseEffect] = effects.filter { $0.verdict == .blocked }
         guard !open.isEmpty else { return }
         throw SessionError.refusal(
-            "nothing has changed, because this was not accepted: " + open.map(\.text).joined(separator: "; "),
+            lacksConsent + open.map(\.text).joined(separator: "; "),
             hint: open.consentHint)
     }
 
@@ -115,8 +122,8 @@ extension Releaser {
     }
 
     /// A grant on a whole relation also opens its new columns and rows.
-    private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>) async throws(SessionError)
-        -> [ReleaseEffect]
+    private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>, _ rights: Rights?)
+        async throws(SessionError) -> [ReleaseEffect]
     {
         var readers: [RelationID: [String]] = [:]
         for case .grant(let grant, let role) in kept where grant == Grant(.select, on: grant.object) {
@@ -130,6 +137,14 @@ extension Releaser {
         var effects: [ReleaseEffect] = []
         for case (_, let old?, let new?) in exchange.versions {
             guard let roles: String = readers[new.id]?.sorted().joined(separator: ", ") else { continue }
+            let first: Int = effects.count
+            defer {
+                if effects.count > first, rights?.allows(.see(old.id), in: exchange.before) == false {
+                    effects[first...] = [
+                        ReleaseEffect("show:(hidden)", "a relation that you may not see shows more", .warning)
+                    ]
+                }
+            }
             if case let tables = exchange.newTables(of: new, after: old), !tables.isEmpty {
                 effects.append(
                     ReleaseEffect(

@@ -7,10 +7,10 @@ package import Session
 
 /// From a draft to its plan. Nothing here changes the catalog.
 extension Releaser {
-    /// Asks the sources of tables that name no columns.
-    private func withColumns(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
+    /// Asks the other sides for the tables of its families, and for the columns of the sources that name none.
+    func completed(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
         var draft: ReleaseDraft = given
-        guard !given.lackingColumns.isEmpty else { return draft }
+        guard !given.lackingColumns.isEmpty || !given.families.isEmpty else { return draft }
         // The sources may use connections of the same file.
         var prelude: [CatalogOperation] = given.prelude(catalog, services.connectors.descriptions)
         if let rights: Rights = try await platform.caller.rights() {
@@ -20,18 +20,18 @@ extension Releaser {
         }
         var known: Catalog = catalog
         for operation in prelude { known.apply(operation) }
-        for (place, statement) in given.lackingColumns {
+        for own in try await Asking(self, given, catalog).changed { known.apply(.connection(own.name, own)) }
+        try await addFamilies(to: &draft, known)
+        for (place, statement) in draft.lackingColumns {
             let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
             draft.statements[place].text = try await session.withColumns(statement, known).text
         }
         return draft
     }
 
-    func compile(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
-        let draft: ReleaseDraft = try await withColumns(given, catalog)
-        let (rights, act): (Rights?, Release.Act) = (
-            try await platform.caller.rights(), try await platform.caller.act()
-        )
+    func compile(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
+        let rights: Rights? = try await platform.caller.rights()
+        let act: Release.Act = try await platform.caller.act()
         let connectors: [ConnectorDescription] = services.connectors.descriptions
         var whole: Catalog = catalog.with(platform.sessions.system.objects)
         whole.refusal = nil
@@ -64,8 +64,12 @@ extension Releaser {
         for operation in prelude { catalog.apply(operation) }
         // As with CASCADE, what others have built on a relation follows it.
         let touched: [Release.Member] = plan.release.members.filter { $0.change != .follows }
-        let owned: [Demand] = touched.compactMap { $0.old.flatMap { catalog[named: $0.name] } }.map { .own($0.id) }
-        try await platform.caller.require(owned, rights, in: catalog, for: "release \(draft.source)")
+        let names: [String] = touched.compactMap(\.old?.name) + (draft.terms?.findings ?? []).compactMap(\.source)
+        let owned: [Demand] = names.compactMap { catalog[named: $0] }.map { .own($0.id) }
+        // A single statement may reach relations that its client has not named.
+        try await platform.caller.require(
+            owned, rights, in: draft.terms == nil ? catalog.limited(to: rights) : catalog,
+            for: "release \(draft.source)")
         for version in plan.versions where version.change == .added || version.change == .changed {
             var own: Catalog = catalog
             // Another topic needs the rights of a new table.
@@ -91,11 +95,14 @@ extension Releaser {
         do throws(SQLError) {
             exchange = try await SQLCompiler.inBackground(bytes: 0) { () throws(SQLError) in try plan.exchange() }
         } catch { throw SessionError(error) }
-        return try await step(exchange, written: draft.rights)
+        let step: ReleaseStep = try await step(exchange, written: draft.rights)
+        _ = try await platform.followPolicies(exchange.operations, step.access, exchange.before)
+        return step
     }
 
     /// Staging and switch as one change, for a transaction. nil if nothing changes.
-    package func atOnce(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
+    package func atOnce(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
+        let draft: ReleaseDraft = try await completed(given, catalog)
         var plan: ReleasePlan = try await compile(draft, catalog)
         guard !plan.isEmpty else { return nil }
         if let running: JobRecord = plan.after.running(beside: plan.release) { throw SessionError.busy(with: running) }

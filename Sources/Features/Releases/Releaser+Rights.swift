@@ -42,6 +42,7 @@ extension Releaser {
         for case .connection(let name, let own?) in exchange.operations {
             demands += [.ownConnection(name)] + platform.caller.reach(own.connector, own.options)
         }
+        for case .order(let id, _) in exchange.operations where !own.contains(id) { demands.append(.own(id)) }
         for addition in exchange.additions {
             switch addition {
             case .index(let id, _, _), .comment(let id, _, _): if catalog[id] != nil { demands.append(.own(id)) }

@@ -13,12 +13,15 @@ extension Releaser {
     ///   - isAutomatic: whether it switches by itself. If it only adds relations, it has switched on return.
     ///   - replacing: whether it takes the place of a release that is staged.
     func begin(
-        _ draft: ReleaseDraft, isAutomatic: Bool, replacing: Bool = false
+        _ given: ReleaseDraft, isAutomatic: Bool, replacing: Bool = false
     ) async throws(SessionError) -> (release: Release?, notes: [String]) {
-        var draft: ReleaseDraft = draft
-        if !isAutomatic { draft.addsAtOnce = false }
         let user: String = try await platform.caller.act().user
         return try await retrying { catalog, version async throws(SessionError) in
+            var draft: ReleaseDraft = try await completed(given, catalog)
+            if !isAutomatic {
+                draft.addsAtOnce = false
+                draft = try await comparedWithOtherSides(draft, catalog)
+            }
             // Its client has lost the connection, and asks again.
             if let same: Release = catalog.releases.open.last(where: {
                 $0.digest == draft.digest && $0.staged.user == user && $0.isAutomatic == isAutomatic
@@ -42,7 +45,7 @@ extension Releaser {
                     return nil
                 }
                 if plan.changesFile, open.isEmpty { try await record(plan, after: version) }
-                return (nil, [])
+                return (nil, draft.notes)
             }
             if isAutomatic, await services.pluginPause != nil {
                 try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
@@ -90,8 +93,8 @@ extension Releaser {
             let isOwn: Bool = other.staged.user == new.staged.user && !other.isAutomatic
             switch other.state {
             case .switched: return false
-            case .rolledBack: return isRival && !new.onlyRebuilds
-            case .blocked: return !new.onlyRebuilds && (isRival || isOwn && new.file == other.file)
+            case .rolledBack: return isRival && !new.keepsRivals
+            case .blocked: return !new.keepsRivals && (isRival || isOwn && new.file == other.file)
             default: return replacing && (isRival || isOwn)
             }
         }
@@ -155,7 +158,8 @@ extension Releaser {
             return member
         }
         // With terms, no older node takes it without its rights.
-        release.terms = access.isEmpty ? nil : Release.Terms()
+        release.terms = access.isEmpty && plan.release.terms?.needsConsent != true ? nil : Release.Terms()
+        release.terms?.needsConsent = plan.release.terms?.needsConsent == true
         try await change([.release(release)], access: access, after: version)
     }
 
@@ -181,7 +185,7 @@ extension Release {
     fileprivate func agrees(with draft: ReleaseDraft) -> Bool {
         guard let own: Terms = terms, let other: Terms = draft.terms else { return true }
         return own.rights == other.rights && own.hasAllRights == other.hasAllRights
-            && own.needsConsent == other.needsConsent
+            && own.needsConsent == other.needsConsent && own.findings == other.findings
             && Set(own.accepted).isSuperset(of: other.accepted)
             && own.accepted.allSatisfy { other.accepted.contains($0) || $0.hasPrefix("rename:") }
     }

@@ -63,7 +63,9 @@ package struct ReleaseOutcome: Sendable, Codable {
 
 /// The steps as users take them. `number` names the release that they mean; without it, it must be clear which fits.
 extension Releaser {
-    private static let nothingChanges: ReleaseOutcome = ReleaseOutcome(result: "unchanged", message: "nothing changes")
+    private static func unchanged(_ notes: [String]) -> ReleaseOutcome {
+        ReleaseOutcome(result: "unchanged", message: "nothing changes", notes: notes)
+    }
 
     private func outcome(_ number: Int, notes: [String] = []) async throws(SessionError) -> ReleaseOutcome {
         guard let line: ReleaseLine = try await list().last(where: { $0.number == number }) else {
@@ -96,7 +98,11 @@ extension Releaser {
         case .release(let release):
             do throws(SessionError) {
                 if release.isOpen { line.progress = try await progress(of: release) }
-                if await awaitedCopy(of: release, catalog) != nil || line.progress != nil { line.state = "building" }
+                let awaited: Int = await awaitedCopies(of: release, catalog).count
+                if awaited > 0 || line.progress != nil { line.state = "building" }
+                if awaited > 0, case let count = copiedTables(of: release, catalog).count, count > 1, line.note == nil {
+                    line.note = "\(count - awaited) of \(count) tables are copied"
+                }
                 if line.state != "building", try await awaitedAnswers(of: release, catalog) != nil {
                     line.state = "building"
                 }
@@ -141,7 +147,7 @@ extension Releaser {
                     : SessionError.refusal(
                         "\(lack): release \(number) (\(job.head.source)) is \(job.state), and has no other version")
             }
-            let gone: Bool = !last.isKept && last.state != .discarded
+            let gone: Bool = !last.isKept && last.state != .discarded && !last.isPending
             throw SessionError.refusal(
                 "\(lack): release \(last.number) is \(last.state.rawValue)\(gone ? ", and its other version is no longer kept" : "")"
                     + (last.note.map { " (\($0))" } ?? ""),
@@ -156,7 +162,7 @@ extension Releaser {
     private func meant(among all: [Release], where fits: (Release) -> Bool) async throws(SessionError) -> Release? {
         guard all.count > 1 else { return all.first { $0.isKept && fits($0) } }
         let user: String = try await platform.caller.act().user
-        var open: [Release] = all.filter { $0.isOpen && !$0.onlyRebuilds && fits($0) }
+        var open: [Release] = all.filter { $0.isOpen && !$0.keepsRivals && fits($0) }
         if open.contains(where: { $0.staged.user == user }) { open.removeAll { $0.staged.user != user } }
         guard open.count <= 1 else {
             let names: String = open.map { "\($0.number) (\($0.source))" }.joined(separator: ", ")
@@ -172,7 +178,7 @@ extension Releaser {
     package func stage(_ draft: ReleaseDraft, replacing: Bool, waits: Bool) async throws(SessionError) -> ReleaseOutcome
     {
         let (release, notes): (Release?, [String]) = try await begin(draft, isAutomatic: false, replacing: replacing)
-        guard let release else { return Self.nothingChanges }
+        guard let release else { return Self.unchanged(notes) }
         if waits { try await wait(for: release.number) }
         return try await outcome(release.number, notes: notes)
     }
@@ -183,7 +189,7 @@ extension Releaser {
     {
         let (release, notes): (Release?, [String]) =
             asksGate ? try await begin(draft, isAutomatic: false, replacing: replacing) : try await runWithNotes(draft)
-        guard let release else { return Self.nothingChanges }
+        guard let release else { return Self.unchanged(notes) }
         guard asksGate else { return try await outcome(release.number, notes: notes) }
         var outcome: ReleaseOutcome = try await switchOver(release.number)
         outcome.notes = notes + outcome.notes

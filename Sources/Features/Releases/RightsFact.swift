@@ -72,6 +72,8 @@ enum RightsFact: Hashable {
                         + (name.map { grant.right == .select ? $0 : "\($0):\(grant.right.rawValue)" }
                             ?? grant.right.rawValue),
                     holds && former.contains(.role(role))
+                        // A sink has no rows to read.
+                        && (grant.right != .select || relation.flatMap { catalog[$0] }?.kind != .sink)
                         && (grant.column == nil || grant.isOption != nil
                             || !former.contains(.grant(Grant(grant.right, on: grant.object), to: role)))
                 )

@@ -141,6 +141,11 @@ struct ReleaseCommand: AsyncParsableCommand {
             let request: Request = try file.read()
             let answer: (value: ReleaseForecast, json: String) = try await request.post("plan", [:])
             show(answer.value.lines, or: answer.json, file.flags)
+            let isBroken: Bool = (answer.value.effects ?? []).contains {
+                $0.verdict == .blocked && ["source:", "target:"].contains(where: $0.id.hasPrefix)
+                    || $0.verdict != .accepted && $0.id.hasPrefix("unchecked:")
+            }
+            if isBroken { throw blocked }
         }
     }
 

@@ -51,9 +51,14 @@ struct Pipeline: Sendable {
                 (checked.additions, checked.rules) = ([], [])
                 break
             }
+            if !draft.families.isEmpty {
+                checked.statements = []
+                checked.additions = []
+                checked.rules = []
+            }
             let plan: ReleasePlan = try ReleasePlan(checked, catalog, connectors, by: Release.Act(user: "", time: 0))
             if let last { throw last }
-            if checked.statements.count == draft.statements.count { whole = plan.after }
+            if checked.statements.count == draft.statements.count, draft.families.isEmpty { whole = plan.after }
         } catch {
             throw CommandFailure(text.describe(PipelineText.Problem(error)))
         }
@@ -113,6 +118,13 @@ struct Pipeline: Sendable {
             }
             return try await releaser.runWithNotes(draft, atStart: atStart)
         } catch let error as SessionError where text.name.isProject && !Task.isCancelled {
+            // A new table in the database must not keep the node from starting.
+            if atStart, !draft.families.isEmpty, error.message.hasPrefix(Releaser.lacksConsent),
+                await !node.coordinator.catalog().0.releases.files.isEmpty
+            {
+                complain("warning: the last version serves. " + text.describe(PipelineText.Problem(error)))
+                return (nil, [])
+            }
             throw CommandFailure(text.describe(PipelineText.Problem(error)))
         }
     }

@@ -17,4 +17,17 @@ extension ColumnSchema {
         default: false
         }
     }
+
+    /// Whether its type holds all values of the other's.
+    package func holdsValues(of other: ColumnSchema) -> Bool {
+        let isJSON: Bool = [type, other.type].allSatisfy { $0 == .json || $0 == .jsonb }
+        let isSmall: Bool = type == .double && [.smallint, .integer].contains(other.type)
+        return type == .text && modifier == nil || isJSON || isSmall
+            || !other.isWider(than: self) && (type == other.type || isWider(than: other))
+    }
+
+    /// The same, but they must also compare alike. Numbers do not as texts.
+    package func standsFor(_ other: ColumnSchema) -> Bool {
+        holdsValues(of: other) && (type != .text || other.type == .text || other.type == .character)
+    }
 }

@@ -124,6 +124,8 @@ package struct TableSchema: Hashable, Sendable, Codable {
     package var amendments: [Amendment]?
     /// nil for the first version of a table.
     package var lineage: Lineage?
+    /// Set only for its source. The catalog never stores it.
+    package var use: SourceUse?
 
     package enum Format: String, Hashable, Sendable, Codable {
         /// Each record is one JSON object.

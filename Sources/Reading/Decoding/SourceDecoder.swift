@@ -83,7 +83,8 @@ package final class SourceDecoder {
         amendments = isAmended ? PartitionAmendments(of: schema, partition: partition) : nil
         self.origins = origins
         readsMarks = schema.rules >= ReadingRules.origins
-        let isConverted: Bool = schema.formatName != schema.format.rawValue || schema.connector == "postgres"
+        let isConverted: Bool =
+            schema.formatName != schema.format.rawValue || ["postgres", "mysql"].contains(schema.connector)
         readsKeptColumns = readsMarks && schema.format == .json && isConverted
         self.schema = schema
         self.partition = partition

@@ -34,6 +34,8 @@ package struct Catalog: CatalogView, Equatable {
     package var columnChanges: ColumnChanges?
     /// The new names of columns, as far as the user has said them. An empty one stands for a drop.
     package var columnFates: [String: String] = [:]
+    /// See ``ReleaseDraft/refilledColumns``.
+    var refilledColumns: Set<String> = []
     /// What a new view may share with others.
     package var sharing: Sharing = .ordinary
 

@@ -5,7 +5,17 @@ extension QueryBinder {
     func plugins(named name: String, kind: PluginSignature.Kind) throws(Failure) -> [PluginRegistry.Entry] {
         let kept: Relation? = catalog.keepsPlugins ? catalog.replaced.flatMap { catalog[$0] } : nil
         guard let view: Relation = innermostView ?? kept else {
-            return PluginRegistry.candidates(named: name, kind: kind)
+            // Only a release brings a version back.
+            let withdrawn: Set<String> = catalog.beforeRelease == nil ? catalog.withdrawnPlugins : []
+            return PluginRegistry.candidates(named: name, kind: kind).map { newest in
+                guard withdrawn.contains(newest.signature.key), !name.contains("@") else { return newest }
+                let earlier: [PluginRegistry.Entry] = PluginRegistry.all.filter {
+                    $0.signature.name == name
+                        && $0.signature.arguments.map(\.type) == newest.signature.arguments.map(\.type)
+                        && !withdrawn.contains($0.signature.key)
+                }
+                return earlier.max { $0.signature.version < $1.signature.version } ?? newest
+            }
         }
         let bound: [PluginSignature] = (view.plugins ?? []).compactMap(PluginSignature.init).filter {
             $0.kind == kind && ($0.name == name || "\($0.name)@\($0.version)" == name)
@@ -125,5 +135,27 @@ extension Relation {
             return
                 "\"\(name)\" goes from \(old.title) to \(newest.map { "version \($0.version)" } ?? "what this node has")"
         }
+    }
+}
+
+extension Catalog {
+    /// The keys that these relations call, and whose functions have earlier versions in the relations that serve `after`.
+    func plugins(leaving ids: [RelationID], in after: Catalog) -> [String]? {
+        func signatures(of relations: [Relation]) -> [PluginSignature] {
+            Set(relations.flatMap { $0.plugins ?? [] }).compactMap { PluginSignature(key: $0) }
+        }
+        let served: [PluginSignature] = signatures(of: after.entries(with: .plugins))
+        var keys: [String] = []
+        for own in signatures(of: ids.compactMap { self[$0] })
+        where served.contains(where: { $0.name == own.name && $0.version < own.version }) {
+            keys.append(own.key)
+        }
+        return keys.isEmpty ? nil : keys.sorted()
+    }
+
+    /// The versions that a rollback has taken back, and that nothing serves with since.
+    var withdrawnPlugins: Set<String> {
+        let keys = Set(releases.all.flatMap { $0.withdrawnPlugins ?? [] })
+        return keys.isEmpty ? keys : keys.subtracting(entries(with: .plugins).flatMap { $0.plugins ?? [] })
     }
 }

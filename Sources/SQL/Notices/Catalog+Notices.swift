@@ -5,7 +5,11 @@ extension Catalog {
     package func notice(of operations: [CatalogOperation]) -> String? {
         switch (operations.first, operations.last) {
         case (_, .index(_, _, let index?)?): return index.notice
-        case (.drop(let ids)?, .drop?), (.drop(let ids)?, .dropSchema?): return notice(ofDropping: Set(ids))
+        case (.drop(let ids)?, .drop?), (.drop(let ids)?, .dropSchema?):
+            let whole = Set(ids)
+            let readers: [RelationID] = ids.filter { self[$0]?.dependencies.contains(where: whole.contains) == true }
+            let notices: [String] = [notice(ofCascadeTo: Set(readers)), notice(ofDropping: whole)].compactMap(\.self)
+            return notices.isEmpty ? nil : notices.joined(separator: "; ")
         default: break
         }
         let added: [Constraint] = operations.compactMap { if case .addConstraint(_, let new) = $0 { new } else { nil } }
@@ -13,9 +17,18 @@ extension Catalog {
             ?? operations.deployments.last { $0.relation.kind == .sink }?.notice
     }
 
+    /// Names what goes with a relation or a column. nil if nothing that serves does.
+    func notice(ofCascadeTo ids: Set<RelationID>) -> String? {
+        let names: [String] = relations(among: ids).filter { $0.standby == nil }.map {
+            "\($0.kind.word) \(name(of: $0.id))"
+        }
+        let more: String = names.count > 20 ? " and \(names.count - 20) more" : ""
+        return names.isEmpty ? nil : "drop cascades to \(names.prefix(20).joined(separator: ", "))\(more)"
+    }
+
     /// A release is switched or rolled back as a whole, so it needs both versions of all that it changes.
     private func notice(ofDropping ids: Set<RelationID>) -> String? {
-        let notices: [String] = releases.kept.filter(\.awaitsUser).compactMap { release in
+        var notices: [String] = releases.kept.filter(\.awaitsUser).compactMap { release in
             let needed: [RelationID?] = release.members.filter { $0.change != .follows }.flatMap { member in
                 // A release knows its sinks only by name.
                 [
@@ -26,6 +39,11 @@ extension Catalog {
             if ids.isDisjoint(with: needed.compactMap { $0 }) { return nil }
             let step: String = release.state == .switched ? "rolled back" : "switched"
             return "release \(release.number) can no longer be \(step), because this drops a part of it"
+        }
+        for relation in entries where !ids.contains(relation.id) && refusal?(.see, relation.id) == nil {
+            guard let gone: RelationID = relation.alert.map(inputs)?.first(where: ids.contains) else { continue }
+            notices.append(
+                "alert \"\(relation.name)\" reads \"\(name(of: gone))\", so it fires until you replace or drop it")
         }
         return notices.isEmpty ? nil : notices.joined(separator: "; ")
     }

@@ -12,6 +12,9 @@ extension Release {
             && members.allSatisfy { $0.change == .rebuilt || $0.change == .follows }
     }
 
+    /// Whether those that overlap with it build their other versions again, and need not end.
+    package var keepsRivals: Bool { onlyRebuilds || terms?.followsSource == true }
+
     /// Whether it is soon over by itself.
     package var isRunning: Bool { isAutomatic && isOpen }
 
@@ -66,7 +69,7 @@ extension Catalog {
     /// only drops their other versions, which are then built again.
     package func makingWay(for release: Release) -> [CatalogOperation] {
         let cause: String = "release \(release.number) (\(release.source))"
-        return giving(wayTo: cause, rivals(of: release), keeps: release.onlyRebuilds)
+        return giving(wayTo: cause, rivals(of: release), keeps: release.keepsRivals)
     }
 
     /// The change that ends these releases. With `keeps`, those stay whose other versions can be built again.
@@ -75,7 +78,7 @@ extension Catalog {
         var all: [CatalogOperation] = []
         for other in others {
             let operations: [CatalogOperation]
-            if other.onlyRebuilds {
+            if other.keepsRivals {
                 operations = rest.ending(other)
             } else if !keeps {
                 operations = rest.ending(other, note: other.isOpen ? "\(cause) came first; stage it again" : nil)
@@ -148,9 +151,9 @@ extension Release {
 extension Catalog {
     /// What to tell the client about the releases that give way to its own.
     package func fates(ofRivalsOf release: Release) -> [String] {
-        rivals(of: release).filter { !$0.onlyRebuilds }.compactMap { other in
+        rivals(of: release).filter { !$0.keepsRivals }.compactMap { other in
             let loss: String = other.state == .switched ? "can no longer be rolled back" : "must be staged again"
-            guard release.onlyRebuilds else { return other.isOpen ? "release \(other.number) \(loss)" : nil }
+            guard release.keepsRivals else { return other.isOpen ? "release \(other.number) \(loss)" : nil }
             if let obstacle: String = obstacle(toRebuilding: other) {
                 return "Release \(other.number) \(loss): \(obstacle)."
             }

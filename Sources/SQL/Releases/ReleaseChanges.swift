@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// Compares a draft with the catalog: what is added, changed, renamed and dropped, and what follows.
 struct ReleaseChanges {
@@ -172,7 +172,7 @@ struct ReleaseChanges {
     private func missing(from file: Release.File?) -> [Relation] {
         let others: [String] = catalog.releases.files.filter { $0.name != file?.name }.flatMap(\.relations)
         let kept: Set<String> = Set(written.map(\.name.text) + others)
-        return (file?.relations ?? []).filter { !kept.contains($0) }.compactMap { catalog[named: $0] }
+        return catalog.relations(of: file?.relations ?? []).filter { !kept.contains($0.name) }
     }
 
     /// The new statements that are one of these relations under another name, by their places.
@@ -312,7 +312,7 @@ struct ReleaseChanges {
                 if !updates.isEmpty
                     || !isSame && (old.schema != nil || old.function != nil || !renamesOnly(text, old, named))
                 {
-                    change = .changed
+                    change = written[place].statement.follows ? .follows : .changed
                 } else if isRenamed {
                     change = change == nil ? .renamed : .changed
                 }
@@ -412,6 +412,20 @@ extension ReleaseDraft.Statement {
 extension Relation {
     /// Gives it a name for the moment, so that another relation can take its own.
     var freeingName: CatalogOperation { .bind(id, name: "renamed.\(id.rawValue)", statement: statement) }
+}
+
+extension Catalog {
+    /// The relations of a file with these names, and those that have joined its `CREATE SOURCES` and `CREATE SINKS` since.
+    package func relations(of names: [String]) -> [Relation] {
+        func family(_ relation: Relation) -> String? {
+            if case .sink(let sink)? = state.node(relation.node)?.kind { return sink.options["family"] }
+            return relation.schema?.options["family"]
+        }
+        let own: [Relation] = names.compactMap { self[named: $0] }
+        let families = Set(own.compactMap(family))
+        guard !families.isEmpty else { return own }
+        return own + entries.filter { family($0).map(families.contains) == true && !names.contains($0.name) }
+    }
 }
 
 extension Standby {

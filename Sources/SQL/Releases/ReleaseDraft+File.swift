@@ -11,6 +11,10 @@ extension ReleaseDraft {
             let words: [String] = parsed.words(2)
             if case .own(let gate as GateRule) = parsed.syntax {
                 rules.append(gate.rule(parsed.text))
+            } else if case .own(let family) = parsed.syntax,
+                [["create", "sources"], ["create", "sinks"]].contains(words)
+            {
+                families.append(family)
             } else if CreateText(parsed.text) != nil, !parsed.isWrite {
                 if parsed.lacksColumns { lackingColumns[statements.count] = parsed }
                 statements.append(statement)
@@ -34,8 +38,26 @@ extension ReleaseDraft {
             + rights.filter { $0.words(2) != ["create", "role"] && $0.words(1) != ["drop"] }
         terms = Release.Terms()
         terms?.rights = rights.map(\.text)
-        guard statements.isEmpty else { return }
+        guard statements.isEmpty, families.isEmpty else { return }
         throw SQLError(code: .syntaxError, message: "the file has no statements that create a table, a view or a sink")
+    }
+
+    /// The full name and the kind of what each statement creates, as in ``Release/Version/kind``.
+    package var created: [(name: String, kind: String)] {
+        statements.map { statement in
+            let text: CreateText? = CreateText(statement.text)
+            return (
+                text.map { Namespace.fullName($0.name.name, in: $0.name.qualifier ?? Namespace.standard) } ?? "",
+                text?.kind ?? ""
+            )
+        }
+    }
+
+    /// Adds sources without columns, before all that may read them.
+    package mutating func add(sources texts: [String]) throws(SQLError) {
+        lackingColumns = Dictionary(uniqueKeysWithValues: lackingColumns.map { ($0.key + texts.count, $0.value) })
+        for (place, text) in texts.enumerated() { lackingColumns[place] = try SQLCompiler.parse(text).first }
+        statements = texts.map { Statement($0) } + statements
     }
 
     /// The catalog with those of its schemas and connections that can be created.

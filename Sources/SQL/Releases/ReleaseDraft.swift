@@ -12,6 +12,8 @@ package struct ReleaseDraft: StatementAction {
         package var style: TextStyle?
         /// Where it begins in the user's text, so that errors can point there. nil if nobody has typed it.
         package var position: Int?
+        /// Whether it only keeps its relation's meaning while an input changes. That needs no right on the relation.
+        var follows: Bool = false
 
         package init(_ text: String, replaces: RelationID? = nil) { (self.text, self.replaces) = (text, replaces) }
     }
@@ -69,6 +71,13 @@ package struct ReleaseDraft: StatementAction {
     package var file: String?
     /// The statements whose columns come from their sources, by their places.
     package var lackingColumns: [Int: ParsedStatement] = [:]
+    /// Its `CREATE SOURCES` and `CREATE SINKS`. Only a node can say which statements they stand for.
+    package var families: [any OwnStatement] = []
+    /// By table, the columns that are dropped and not renamed, and those whose old values become NULL if they do not fit.
+    package var droppedColumns: [RelationID: [String]] = [:]
+    package var refilledColumns: [RelationID: Set<String>] = [:]
+    /// What its plan tells the user besides.
+    package var notes: [String] = []
     package var rules: [Release.Rule] = []
     /// A file's statements for schemas, and those for comments and indexes.
     package var schemas: [Statement] = []

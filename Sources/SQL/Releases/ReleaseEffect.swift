@@ -40,7 +40,7 @@ extension ReleaseExchange {
         }
     }
 
-    /// Those on relations and connections. `isSeen` says whether the client may know of a relation.
+    /// Those on relations and connections. `isSeen` says whether the client may know of a relation. Call it on a compiler's thread.
     package func effects(isSeen: (RelationID) -> Bool) -> [ReleaseEffect] {
         var effects: [ReleaseEffect] = []
         for (member, from, to) in versions {
@@ -65,6 +65,20 @@ extension ReleaseExchange {
         for name in toNew ? release.losses(in: before) : [] {
             effects.append(
                 ReleaseEffect("history:\(name)", "\"\(name)\" loses what came of records that were deleted", .blocked))
+        }
+        for key in release.withdrawnPlugins ?? [] {
+            guard let own = PluginSignature(key: key) else { continue }
+            effects.append(
+                ReleaseEffect(
+                    "plugin:\(own.name)", "\(own.title) is withdrawn: queries and new views call the earlier one"))
+        }
+        for (alert, reason) in catalog.alerts(brokenSince: before) where isSeen(alert.id) {
+            effects.append(ReleaseEffect("alert:\(alert.name)", "\(alert.title) would fail: \(reason)", .warning))
+        }
+        let findings: [Release.Finding] = toNew ? release.terms?.findings ?? [] : []
+        effects.removeAll { own in findings.contains { $0.id == own.id } }
+        for finding in findings where !effects.contains(where: { $0.id == finding.id && $0.text == finding.text }) {
+            effects.append(ReleaseEffect(finding.id, finding.text, finding.blocks ? .blocked : .warning))
         }
         return effects
             + droppedCopies.map { ReleaseEffect("drop:\($0)", "\"\($0)\" is dropped until its copy is applied again") }

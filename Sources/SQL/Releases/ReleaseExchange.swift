@@ -85,6 +85,7 @@ package struct ReleaseExchange: Sendable {
             try create(sink: to, follows: from != nil)
         }
         pointRivalsToNewVersions()
+        if toNew { acceptChanges() }
         if !unborn.isEmpty { add([.drop(DropBinder.withDependents(unborn, catalog))]) }
         for text in toNew ? release.additions : [] {
             let found: [CatalogOperation] = try catalog.additions(of: ReleaseDraft.Statement(text), connectors)
@@ -100,6 +101,7 @@ package struct ReleaseExchange: Sendable {
         }
         add(catalog.closingSchemas)
         release.state = toNew ? .switched : .rolledBack
+        release.withdrawnPlugins = toNew ? nil : before.plugins(leaving: pairs.compactMap(\.from?.id), in: catalog)
         if toNew { (release.switched, release.note) = (act, note) } else { release.rolledBack = act }
         add([.release(release)])
     }
@@ -130,6 +132,17 @@ package struct ReleaseExchange: Sendable {
             release.terms?.connections[place] = own
             own.options = other.options
             add([.connection(own.name, own)])
+        }
+    }
+
+    /// Lets sources go on after the changes of their other sides that the release has found.
+    private mutating func acceptChanges() {
+        let findings: [Release.Finding] = release.terms?.findings ?? []
+        for name in Set(findings.compactMap(\.source)).sorted() {
+            guard let source: Relation = catalog[named: name] else { continue }
+            var orders: SinkOrders = source.orders ?? SinkOrders()
+            orders.accepted = findings.filter { $0.source == name }.compactMap(\.token)
+            add([.order(source.id, orders)])
         }
     }
 
@@ -181,7 +194,7 @@ package struct ReleaseExchange: Sendable {
 
     /// The rivals that are left have the same logic on the side that serves, so they go on with the new versions.
     private mutating func pointRivalsToNewVersions() {
-        guard release.onlyRebuilds else { return }
+        guard release.keepsRivals else { return }
         var heirs: [RelationID?: RelationID] = [:]
         for member in release.members where member.old?.id != nil { heirs[member.old?.id] = member.new?.id }
         // Once a transaction has made the new versions, the rivals look like releases of its own.
@@ -278,9 +291,9 @@ package struct ReleaseExchange: Sendable {
     private mutating func handOver(from old: Relation, to new: Relation) {
         if old.owner != new.owner { add([.own(new.id, owner: old.owner)]) }
         if old.comment != new.comment { add([.comment(new.id, .whole, text: old.comment)]) }
-        for column in old.columns where old.columnComments?[column.name] != new.columnComments?[column.name] {
-            guard new.columns.contains(where: { $0.name == column.name }) else { continue }
-            add([.comment(new.id, .column(column.name), text: old.columnComments?[column.name])])
+        for (former, name) in old.columnNames(in: new).sorted(by: <)
+        where old.columnComments?[former] != new.columnComments?[name] && new.mayDerive(name, from: former, of: old) {
+            add([.comment(new.id, .column(name), text: old.columnComments?[former])])
         }
         for index in old.indexes ?? [] where new.indexes?.contains(where: { $0.name == index.name }) != true {
             if let moved: RelationIndex = index.moved(from: old, to: new) {
@@ -393,7 +406,7 @@ extension Catalog {
         let role: Standby.Role = release.state == .switched ? .previous : .staged
         var record: Release = release
         (record.isKept, record.additions, record.rules, record.note) = (false, [], [], note ?? release.note)
-        if record.isOpen { record.state = .discarded }
+        if release.isOpen { record.state = .discarded }
         (record.file, record.formerFile, record.members) = (nil, nil, Array(record.members.prefix(Release.keptMax)))
         for place in record.members.indices {
             record.members[place].old?.statement = ""

@@ -48,10 +48,12 @@ package struct ReleasePlan: Sendable {
         for operation in draft.operations { after.apply(operation) }
         before = after
         let changes: ReleaseChanges = try ReleaseChanges(draft, after, connectors)
-        (release.file, release.formerFile, notes) = (changes.file, changes.formerFile, changes.notes)
+        release.file = changes.file
+        release.formerFile = changes.formerFile
+        notes = draft.notes + changes.notes
         release.terms?.accepted += changes.saidRenames
         isDirect =
-            draft.addsAtOnce && draft.operations.isEmpty && !changesConnections
+            draft.addsAtOnce && draft.operations.isEmpty && !changesConnections && release.terms?.findings == nil
             && changes.items.allSatisfy { $0.change == .added && returning($0) == nil }
         schema = after.free(
             schema: draft.schema ?? after.schema(for: draft.role), for: changes.items.map(\.name.text),
@@ -81,6 +83,7 @@ package struct ReleasePlan: Sendable {
                 } ?? waiting.firstIndex { CreateText($0.statement?.text ?? "")?.kind != "SINK" } ?? 0
             try compile(waiting.remove(at: next), owner: owner, limit)
         }
+        if draft.terms != nil { addAlerts(besides: changes) }
         for item in changes.items where item.change == .dropped {
             release.members.append(Release.Member(.dropped, old: item.old.map(version), new: nil))
         }
@@ -96,7 +99,27 @@ package struct ReleasePlan: Sendable {
     /// Whether it changes no relation, and adds nothing.
     package var isEmpty: Bool {
         release.members.isEmpty && additions.isEmpty && prelude.isEmpty && draft.operations.isEmpty
-            && !changesConnections
+            && !changesConnections && release.terms?.findings == nil
+    }
+
+    /// Alerts that the draft does not have follow the renames of columns. One that cannot is among the effects.
+    private mutating func addAlerts(besides changes: ReleaseChanges) {
+        var taken = Set(changes.items.map(\.name.text) + (changes.file?.relations ?? []))
+        for version in versions where version.new.relation.schema?.lineage?.renamed.isEmpty == false {
+            guard let table: Relation = version.old, table.name == version.new.relation.name else { continue }
+            let names: [String: String] = table.columnNames(in: version.new.relation)
+            for alert in before.entries where alert.alert.map(before.inputs)?.contains(table.id) == true {
+                guard let text: String = ReadingView(alert, of: table, before).statement(names, adding: []),
+                    taken.insert(alert.name).inserted
+                else { continue }
+                let item = ReleaseChanges.Item(
+                    change: .follows, old: alert, statement: ReleaseDraft.Statement(text), name: NameSyntax(alert))
+                var next: ReleasePlan = self
+                next.setAside(item)
+                do { try next.compile(item, owner: nil) { $0 } } catch { continue }
+                self = next
+            }
+        }
     }
 
     private var changesConnections: Bool { release.terms?.connections.isEmpty == false }
@@ -122,6 +145,7 @@ package struct ReleasePlan: Sendable {
         guard let file: Release.File = release.file else { return false }
         let name: PipelineName = PipelineName(stored: file.name)
         return Set(file.relations) != Set(release.formerFile?.relations ?? [])
+            || before.releases.consenting.contains(file.name) != (release.terms?.needsConsent == true)
             || name.isProject && name.name != release.formerFile.map { PipelineName(stored: $0.name).name }
     }
 
@@ -193,6 +217,10 @@ package struct ReleasePlan: Sendable {
         own.sharing = .withState
         for column in old?.columns ?? [] {
             own.columnFates[column.name] = draft.terms?.fate(of: "\(item.name.text).\(column.name)")
+        }
+        if let old {
+            for name in draft.droppedColumns[old.id] ?? [] { own.columnFates[name] = "" }
+            own.refilledColumns = draft.refilledColumns[old.id] ?? []
         }
         own.keepsPlugins = statement.position == nil || isSame
         draft.prepare?(old, &own)
@@ -336,13 +364,17 @@ extension Relation {
     /// Takes over what was added to the old version after its CREATE statement. Returns what it cannot take.
     mutating func inherit(from old: Relation, isSame: Bool) -> [String] {
         comment = old.comment
-        let kept: [String: String]? = old.columnComments?.filter { name, _ in columns.contains { $0.name == name } }
-        columnComments = kept?.isEmpty == false ? kept : nil
+        columnComments = nil
+        for (former, name) in old.columnNames(in: self) where mayDerive(name, from: former, of: old) {
+            if let text: String = old.columnComments?[former] {
+                columnComments = (columnComments ?? [:]).merging([name: text]) { $1 }
+            }
+        }
         if isQueryable, isSame || CreateText(old.statement)?.option("memory") == nil {
             memory = isSame ? old.memory : memory ?? old.memory
         }
         keepPromise(of: old)
-        if isSame, schema != nil {
+        if isSame, schema != nil, alert == nil {
             dropsDeadLetters = old.dropsDeadLetters
             // Its enums may have other names by now.
             if bindings?.mapValues(\.label) == old.bindings?.mapValues(\.label) { statement = old.statement }

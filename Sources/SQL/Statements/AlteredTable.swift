@@ -174,8 +174,10 @@ struct AlteredTable {
     }
 
     private var readers: [ReadingView] {
-        binder.catalog.entries.filter { $0.kind != .sink && $0.dependencies.contains(table.id) }
-            .filter { $0.function == nil && !$0.isTemporary }.map { ReadingView($0, of: table, binder.catalog) }
+        binder.catalog.entries.filter { reader in
+            reader.kind != .sink && reader.dependencies.contains(table.id)
+                || reader.alert.map(binder.catalog.inputs)?.contains(table.id) == true
+        }.filter { $0.function == nil && !$0.isTemporary }.map { ReadingView($0, of: table, binder.catalog) }
     }
 
     /// The present names of the old columns that are left.
@@ -232,10 +234,13 @@ struct AlteredTable {
         for reader in readers where !dropped.contains(reader.view.id) {
             guard let own: String = reader.statement(names, adding: columns.filter { $0.origin == nil }.map(\.name))
             else { continue }
-            draft.statements.append(ReleaseDraft.Statement(own, replaces: reader.view.id))
+            var statement = ReleaseDraft.Statement(own, replaces: reader.view.id)
+            statement.follows = true
+            draft.statements.append(statement)
         }
         if columns.contains(where: { $0.using != nil }) { draft.rebuilt = [id] }
         draft.dropped = dropped
+        draft.notes += [binder.catalog.notice(ofCascadeTo: dropped)].compactMap(\.self)
         if changesValues { draft.rereads = [id] }
         return .action(draft)
     }

@@ -118,9 +118,29 @@ extension SQLText {
 }
 
 extension Catalog {
+    /// The relations whose rows an alert reads now.
+    func inputs(of alert: Alert) -> [RelationID] { alert.inputs.compactMap { name, id in input(id, named: name)?.id } }
+
+    /// The alerts whose queries could run before a change, and why they no longer can. Call it on a compiler's thread.
+    func alerts(brokenSince before: Catalog) -> [(alert: Relation, reason: String)] {
+        func failure(of alert: Alert, in catalog: Catalog) -> String? {
+            do throws(SQLError) {
+                _ = try ReleaseDraft.Statement(SQLText.query(of: alert, in: catalog)).bind(catalog, [])
+                return nil
+            } catch { return error.message }
+        }
+        return entries.compactMap { relation in
+            guard let alert: Alert = relation.alert, before.entry(relation.id) != nil,
+                before.inputs(of: alert).contains(where: { entry($0) == nil }),
+                let reason: String = failure(of: alert, in: self), failure(of: alert, in: before) == nil
+            else { return nil }
+            return (relation, reason)
+        }
+    }
+
     /// The relations that an alert reads now, itself or by their dead letters.
     package func watched(by alert: Alert) -> [Relation] {
-        var ids: [RelationID] = alert.inputs.compactMap { name, id in input(id, named: name)?.id }
+        var ids: [RelationID] = inputs(of: alert)
         // Dead letters are not among its inputs: each run finds them by name.
         let text: [UInt8] = Array(alert.query.utf8)
         let words: String = CreateText.words(Lexer.tokens(text)[...], in: text).joined(separator: " ")

@@ -16,12 +16,21 @@ struct ReadingView {
     init(_ view: Relation, of table: Relation, _ catalog: Catalog) {
         let (whole, query): (String, String) = (
             SQLText.orWritten(view) { () throws(Failure) in try Definition(view, catalog).create() },
-            view.expectation?.check ?? SQLText.query(of: view, in: catalog)
+            view.alert.map { SQLText.query(of: $0, in: catalog) } ?? view.expectation?.check
+                ?? SQLText.query(of: view, in: catalog)
         )
         let own: [UInt8] = Array(query.utf8)
         (self.view, self.table, text, tokens) = (view, table, own, Lexer.tokens(own))
         words = tokens.map { $0.identifier(in: own) }
-        others = Set(view.dependencies.filter { $0 != table.id }.flatMap { catalog[$0]?.columns.map(\.name) ?? [] })
+        let inputs: [RelationID] = view.alert.map { catalog.watched(by: $0).map(\.id) } ?? view.dependencies
+        others = Set(inputs.filter { $0 != table.id }.flatMap { catalog[$0]?.columns.map(\.name) ?? [] })
+        if let alert: Alert = view.alert {
+            let start: [UInt8] = Array(view.statement.utf8.dropLast(alert.query.utf8.count))
+            let options: ArraySlice<Token> = Lexer.tokens(start).drop { !$0.isSymbol("(") }.bracketed
+            head =
+                "CREATE ALERT \(SQLText.typed(view))\(options.isEmpty ? "" : " WITH (\(SQLText.text(of: options, in: start)))") AS "
+            return
+        }
         if let expectation: Expectation = view.expectation {
             // A condition stands in brackets, which only words follow.
             let rest: Int =
@@ -115,8 +124,10 @@ struct ReadingView {
     func statement(_ names: [String: String], adding added: [String]) -> String? {
         let renamed: [String: String] = names.filter { $0.key != $0.value && uses($0.key) }
         let new: [String] = added + names.filter { $0.key != $0.value }.values
+        // The labels of an alert have the names of its query's columns.
         let clashes: Bool =
-            readsAll && !new.isEmpty || new.contains { words.contains($0) || others.contains($0) }
+            view.alert != nil && !renamed.isEmpty || readsAll && !new.isEmpty
+            || new.contains { words.contains($0) || others.contains($0) }
             || renamed.keys.contains { others.contains($0) || $0 == table.localName }
         guard clashes || !renamed.isEmpty else { return nil }
         guard clashes, !mentions.isEmpty else {

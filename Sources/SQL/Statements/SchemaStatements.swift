@@ -75,6 +75,15 @@ struct DropSchema: OwnStatement {
         }
         try catalog.checkColumns(outlasting: members)
         let ids: [RelationID] = DropBinder.withDependents(members, catalog)
+        for id in members where catalog[id]?.kind.word == "sequence" {
+            guard let user: Relation = catalog.tables(using: id).first(where: { !ids.contains($0.id) }) else {
+                continue
+            }
+            throw Failure(
+                .dependentObjectsStillExist,
+                "cannot drop sequence \(catalog.name(of: id)) because other objects depend on it",
+                hint: "Drop the default in table \(catalog.name(of: user.id)) first.")
+        }
         if let id: RelationID = catalog.usedExclusion(among: ids) {
             throw Failure(
                 .dependentObjectsStillExist,

@@ -3,9 +3,6 @@ package import Dataflow
 /// A `CREATE SOURCE` that names no columns. The node finds them at the source, and writes them into the statement. So
 /// what is stored and replayed does not depend on the other system.
 extension ParsedStatement {
-    /// It tells these columns from those that a user has written.
-    fileprivate static let foundMark: String = "(\n    -- as the source had them\n"
-
     private var tableSyntax: CreateTableSyntax? {
         switch syntax {
         case .createTable(let table) where table.likes.isEmpty: table
@@ -43,12 +40,12 @@ extension ParsedStatement {
         func part(_ range: Range<Int>) -> String { String(decoding: bytes[range], as: UTF8.self) }
         if tokens[open - 1].isWord("with", in: bytes) {
             let start: Int = tokens[open - 1].range.lowerBound
-            return (part(0..<start) + Self.foundMark, "\n) " + part(start..<bytes.count))
+            return (part(0..<start) + Relation.foundMark, "\n) " + part(start..<bytes.count))
         }
         // The brackets have only constraints, or nothing.
         let comma: String = tokens.dropFirst(open + 1).first?.isSymbol(")") == true ? "\n" : ",\n    "
         return (
-            part(0..<tokens[open].range.lowerBound) + Self.foundMark,
+            part(0..<tokens[open].range.lowerBound) + Relation.foundMark,
             comma + part(tokens[open].range.upperBound..<bytes.count)
         )
     }
@@ -60,10 +57,12 @@ extension ParsedStatement {
     }
 
     /// Its text with these columns. The key is left out if the statement names one.
-    package func completed(with columns: [ColumnSchema], key: [String]) -> String {
+    package func completed(with columns: [ColumnSchema], key: [String], of draft: TableSchema) -> String {
         let (head, tail): (String, String) = halves
         let hasKey: Bool = tableSyntax?.primaryKey.isEmpty == false
-        return head + SQLText.definitions(of: columns, key: hasKey ? [] : key) + tail
+        let follows: Bool = draft.connector == "iceberg" || draft.options["schema_registry"] != nil
+        return head + (follows ? Relation.followingMark : "") + SQLText.definitions(of: columns, key: hasKey ? [] : key)
+            + tail
     }
 
     /// The same statement, written in another way.
@@ -74,30 +73,6 @@ extension ParsedStatement {
             map: SourceMap(original: parsed.map.original, charactersBefore: map.charactersBefore))
         new.style = style
         return new
-    }
-}
-
-extension Relation {
-    /// Whether it is a source that has taken its columns from the other side, and was not altered by hand since.
-    package var hasFoundColumns: Bool { schema != nil && statement.contains(ParsedStatement.foundMark) }
-
-    /// The release that gives such a source these columns. They replace those of the same name. A pipeline file still
-    /// knows the statement as its own.
-    package func release(adding new: [ColumnSchema]) -> ReleaseDraft? {
-        guard let start: String.Index = statement.firstRange(of: ParsedStatement.foundMark)?.upperBound,
-            let last: Substring = statement[start...].split(separator: "\n").dropFirst(columns.count - 1).first
-        else { return nil }
-        let all: [ColumnSchema] =
-            columns.map { old in new.first { $0.name == old.name } ?? old }
-            + new.filter { column in !columns.contains { $0.name == column.name } }
-        var text: String = statement
-        text.replaceSubrange(
-            start..<(last.hasSuffix(",") ? statement.index(before: last.endIndex) : last.endIndex),
-            with: SQLText.definitions(of: all, key: []))
-        var draft: ReleaseDraft = ReleaseDraft(source: "new columns of \(name)", tag: "ALTER TABLE")
-        draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
-        (draft.statements[0].searchPath, draft.keep) = ([schemaName], 0)
-        return draft
     }
 }
 
@@ -115,6 +90,11 @@ extension SQLText {
 }
 
 extension StatementBinder {
+    /// For options that stand in no statement of their own.
+    package init(for catalog: Catalog, _ connectors: [ConnectorDescription]) {
+        self.init(catalog: catalog, connectors: connectors, text: "")
+    }
+
     /// A table with these options and those of its connection, and no columns.
     func draft(named name: NameSyntax, _ written: [OptionSyntax]) throws(Failure) -> TableSchema {
         let options: TableOptions = try TableOptions(

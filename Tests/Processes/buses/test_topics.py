@@ -9,6 +9,7 @@ import time
 import fastavro
 import pytest
 from confluent_kafka import TopicPartition
+from mirrors import accept, alert
 
 from testbed import kafka
 from testbed.kafka_relay import Relay
@@ -459,3 +460,24 @@ def test_a_log_in_without_a_log_in_kafka_is_refused(bare, folder, names_log):
     (folder / "node.json").write_text(json.dumps({"kafka.sasl.username": "app"} | ({"log": f"embedded:{folder}/log"} if names_log else {})))
     with pytest.raises(Refused, match="kafka.sasl.username has no effect"):
         bare.command("node", "--config", str(folder / "node.json"), "--data", str(folder / "unused"), "--http", "127.0.0.1:0", "--postgres", "off", "--check")
+
+
+def test_a_source_follows_its_schema_registry(bare, topics):
+    registry = Registry()
+    topics.create("in")
+
+    def send(row, **types):
+        schema = {"type": "record", "name": "r", "fields": [{"name": name, "type": kind} for name, kind in types.items()]}
+        registry.schemas.append({"schema": json.dumps(schema)})
+        registry.subjects.setdefault(f"{topics.prefix}in-value", []).append(len(registry.schemas))
+        fastavro.schemaless_writer(body := io.BytesIO(), schema, row)
+        topics.send("in", [(None, b"\0" + len(registry.schemas).to_bytes(4) + body.getvalue())])
+    send({"id": 1}, id="int")
+    bare.start().sql(f"CREATE SOURCE t WITH ({topics.options('in')}, format = 'avro', schema_registry = '{registry.url}')")
+    send({"id": 2**40, "n": 5}, id="long", n="int")
+    until("the new columns", lambda: bare.sql("SELECT * FROM t ORDER BY id") == [{"id": 1, "n": None}, {"id": 2**40, "n": 5}])
+    send({"id": 3, "n": "many"}, id="long", n="string")
+    until("an alert", lambda: alert(bare, "t"))
+    assert len(bare.sql("TABLE t")) == 2
+    accept(bare, "t", "to text")
+    shows(bare, "SELECT n FROM t WHERE id > 1 ORDER BY id", ["many", "5"])

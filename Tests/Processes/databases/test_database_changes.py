@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from mirrors import accept
 
 from testbed.databases import Database, behind, capture, copied, database, same, says, status
 from testbed.node import Refused, binary
@@ -81,11 +82,9 @@ def test_wider_columns_and_keys(bare: Bare, pg: Database) -> None:
     pg("ALTER TABLE t ALTER price TYPE numeric(9,3), ALTER code TYPE text, ALTER n TYPE bigint", "INSERT INTO t VALUES (2, 0.125, 'longer', 1e10)",
        "UPDATE docs SET n = 1")
     follows(bare, pg, "t", "docs")
-    advice = 'ALTER TABLE named ALTER COLUMN "price" TYPE numeric(9,3)'
-    says(bare, "named", advice)
-    bare.sql(advice)
+    accept(bare, "named", "numeric(9,3)")
     same(bare, pg, "SELECT id, price FROM t ORDER BY id", "SELECT * FROM named ORDER BY id")
-    until("no more warning", lambda: advice not in str(status(bare, "named")))
+    until("no more warning", lambda: "numeric" not in str(status(bare, "named")))
     pg("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (n, id)")
     says(bare, "t", "is now (n, id)")
     pg("UPDATE t SET code = 'b'", "CREATE UNIQUE INDEX ON t (id)")
@@ -98,7 +97,7 @@ def test_keys_that_came_before_their_column_was_widened_replay_alike(bare: Bare,
     follows(bare, pg, "t")
     pg("ALTER TABLE t ALTER id TYPE bigint, ALTER code TYPE text;"
        "INSERT INTO t SELECT 2147483646::bigint + n, 'a' FROM generate_series(1, 9) n UNION ALL SELECT n, 'abc' FROM generate_series(1, 9) n")
-    says(bare, "t", "now wide enough")
+    until("the wider key", lambda: len(bare.sql("TABLE t")) > 1)
     follows(bare, pg, "t")
     assert [row["result"] for row in bare.sql("VERIFY t")] == ["equal"]
 

@@ -122,9 +122,9 @@ def test_a_burst_of_alterations_loses_no_column(bare: Bare, my: Database) -> Non
        "ALTER TABLE t RENAME COLUMN c TO b", "ALTER TABLE t RENAME COLUMN spare TO c", "ALTER TABLE t RENAME COLUMN k TO number",
        "ALTER TABLE t DROP COLUMN x", "INSERT INTO t VALUES (3, 22, 32, 12)")
     bare.sql("ALTER SOURCE t RESUME")
-    same(bare, my, "SELECT number, second_name, c, b FROM t ORDER BY 1", "SELECT * FROM t ORDER BY 1")
+    same(bare, my, "SELECT number, second_name, b, c FROM t ORDER BY 1", "SELECT * FROM t ORDER BY 1")
     my("UPDATE t SET second_name = 5, c = 6")
-    same(bare, my, "SELECT number, second_name, c, b FROM t ORDER BY 1", "SELECT * FROM t ORDER BY 1")
+    same(bare, my, "SELECT number, second_name, b, c FROM t ORDER BY 1", "SELECT * FROM t ORDER BY 1")
 
 
 @pytest.mark.seconds(40)

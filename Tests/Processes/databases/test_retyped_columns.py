@@ -12,7 +12,7 @@ OLD = [(1, "150"), (2, "200"), (3, "250")]
 def keeps_its_rows(node, name):
     def prices():
         return rows(node, f"SELECT id, price::text FROM {name} ORDER BY id")
-    until("an error or a loss", lambda: "keeps its old rows" in str(status(node, name)) or len(prices()) < 3)
+    until("an error or a loss", lambda: "keeps its old" in str(status(node, name)) or len(prices()) < 3)
     assert prices() == OLD
 
 

@@ -47,7 +47,7 @@ def test_new_tables_and_columns_reach_sources_and_sinks(bare: Bare, shop: Databa
     add(shop, "a", "b", '"It\'s"' if shop.connector == "postgres" else "`It's`", "a_old", "taken")
     shop("CREATE SCHEMA copies")
     bare.sql("CREATE SCHEMA s; CREATE VIEW s.taken AS SELECT 1; CREATE VIEW s.clash AS SELECT 1")
-    for patterns, words in (("'nothing*'", "no table like"), ("'a', 'taken'", "already exists")):
+    for patterns, words in (("'nothing*'", "no table like"), ("'taken'", "already exists")):
         with pytest.raises(Refused, match=words):
             bare.sql(f"CREATE SOURCES IN SCHEMA s FOR {patterns} WITH (connection = 'shop')")
     assert not sources(bare, "s")

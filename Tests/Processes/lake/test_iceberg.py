@@ -15,6 +15,7 @@ import pyarrow as pa
 import pytest
 from lake_writer import LakeWriter
 from lakes import KEY, SECRET, bag, clickhouse_rows, duckdb_rows, opened, pyiceberg_rows, s3_settings, seaweedfs
+from mirrors import accept, alert
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.table import Table
@@ -290,3 +291,29 @@ def test_a_sink_leaves_the_files_of_another_table_in_its_folder(bare: Bare, fold
         bare.sql(f"INSERT INTO stock VALUES ({number}, 6)")
         arrives(bare, "stock", lake)
     assert pyiceberg_rows(kept) == [{"id": 1, "amount": 5}]
+
+
+def test_a_source_follows_changes_of_the_schema(bare: Bare, folder: Path) -> None:
+    catalog = SqlCatalog("lake", uri="sqlite://", warehouse=f"file://{folder}")
+    catalog.create_namespace("shop")
+    table = catalog.create_table("shop.t", pa.schema([("id", pa.int64()), ("a", pa.string())]), f"file://{folder}/t")
+
+    def append(**row: object) -> None:
+        table.append(pa.Table.from_pylist([row], table.schema().as_arrow()))
+        publish(table)
+    append(id=1, a="old")
+    bare.start().sql(f"CREATE SOURCE t (PRIMARY KEY (id)) WITH ({options(folder / 't')})")
+    copies(bare, "t", pyiceberg_rows(table))
+    table.update_schema().union_by_name(pa.schema([("b", pa.string())])).commit()
+    append(id=2, a="old", b="new")
+    copies(bare, "t", last := pyiceberg_rows(table))
+    table.update_schema().delete_column("a").commit()
+    append(id=3)
+    until("an alert", lambda: "last good rows" in alert(bare, "t"))
+    assert bag(bare.sql("TABLE t")) == bag(last)
+    accept(bare, "t", 'no column "a"')
+    copies(bare, "t", pyiceberg_rows(table))
+    table.update_schema().delete_column("b").commit()
+    table.update_schema().union_by_name(pa.schema([("b", pa.string()), ("a", pa.string())])).commit()
+    append(id=4, a="again", b="again")
+    copies(bare, "t", pyiceberg_rows(table))

@@ -174,8 +174,13 @@ def test_a_version_is_released_and_tested(bare: Bare, folder: Path) -> None:
     assert "version 1 to version 2" in bare.command("release", "plan", pipeline)
     bare.command("release", "apply", pipeline)
     assert ask(bare, "TABLE v") == [(20,)]
-    bare.command("release", "rollback")
-    assert ask(bare, "TABLE v") == [(10,)]
+    assert "plugin:score" in bare.command("release", "rollback")
+    assert ask(bare, "TABLE v") == ask(bare, "SELECT score(1)") == [(10,)]
+    bare.sql("FINISH RELEASE; CREATE MATERIALIZED VIEW later AS SELECT score(n) FROM t")
+    bare.stop()
+    assert ask(bare.start(), "TABLE later") == ask(bare, "SELECT score(1)") == [(10,)]
+    bare.command("release", "apply", pipeline)
+    assert ask(bare, "TABLE v") == ask(bare, "SELECT score(1)") == [(20,)]
     for expected, code in [(40, 0), (20, 1)]:
         (folder / "p.test").write_text(f"case one\n given t\n | n |\n | 2 |\n expect v\n | score |\n | {expected} |\n")
         assert run(binary(), "test", folder / "p.test", "--plugins", plugins)[0] == code

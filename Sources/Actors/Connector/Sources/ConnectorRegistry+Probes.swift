@@ -20,7 +20,7 @@ extension ConnectorRegistry {
 
     private func look(
         at subject: Probe.Subject, _ connector: String, _ given: [String: String], samplesMax: Int = 0,
-        forKeeping: Bool = false
+        forKeeping: Bool = false, positions: [String: [UInt8]]? = nil
     ) async throws(ConnectorError) -> Findings {
         guard let kind: any ConnectorKind = kind(named: connector), let known = description(of: connector) else {
             throw ConnectorError("the connector \"\(connector)\" is not known")
@@ -36,7 +36,9 @@ extension ConnectorRegistry {
             format = given["format"].flatMap { formats[$0] } ?? JSONRecordFormat()
         case .connection: (options, format) = (OptionValues(connector, given, known.connection), JSONRecordFormat())
         }
-        let probe: Probe = Probe(subject, options: options, format: format, samplesMax: samplesMax)
+        var own = Probe(subject, options: options, format: format, samplesMax: samplesMax)
+        own.positions = positions
+        let probe: Probe = own
         let result: Result<Findings, ConnectorError>? = await withTaskGroup(of: Result<Findings, ConnectorError>.self) {
             group in
             group.addTask {
@@ -92,6 +94,31 @@ extension ConnectorRegistry {
             guard error.isMissing else { throw error }
             return [error.message]
         }
+    }
+
+    /// Compares a source with what its other side has now. nil if that has no schema.
+    package func compare(_ table: TableSchema, positions: [String: [UInt8]]) async throws(ConnectorError) -> Findings? {
+        var findings = Findings()
+        if tellsChanges(table) {
+            do { return try await look(at: .source(table), table.connector, table.options, positions: positions) } catch
+            {
+                guard error.isMissing else { throw error }
+                findings.missing = [error.message]
+                return findings
+            }
+        }
+        guard table.options["schema_registry"] != nil, let format = formats.format(of: table) as? any DescribedFormat
+        else { return nil }
+        findings.changes = try await format.changes(of: table)
+        return findings
+    }
+
+    /// Why a sink would stop at the columns of its target. Only tables have some.
+    package func misfits(of sink: SinkDefinition) async throws(ConnectorError) -> [String] {
+        let hasTables: Bool =
+            description(of: sink.connector)?.connection.contains { $0.name == "follow_columns" } == true
+        guard hasTables || sink.connector == "iceberg" else { return [] }
+        return try await look(at: .sink(sink), sink.connector, sink.options, positions: [:]).misfits
     }
 
     /// Why a source could not go on at its option `start`. nil if it could.

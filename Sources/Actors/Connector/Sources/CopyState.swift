@@ -5,11 +5,26 @@ internal import Synchronization
 package struct CopyState: Sendable {
     /// Whether it has all rows, with all columns that are asked for.
     package var isComplete: Bool
-    /// The columns that the other system's table has got since, and that nobody asks for.
-    package var newColumns: [ColumnSchema]
+    /// Whether it gets no changes until a user has accepted a ``SchemaChange``.
+    package var isStopped: Bool
 
-    package init(isComplete: Bool, newColumns: [ColumnSchema] = []) {
-        (self.isComplete, self.newColumns) = (isComplete, newColumns)
+    package init(isComplete: Bool, isStopped: Bool = false) {
+        self.isComplete = isComplete
+        self.isStopped = isStopped
+    }
+}
+
+extension [SchemaChange] {
+    /// As a source has stored them.
+    package init(of topic: String, in positions: [String: [UInt8]]) throws(ConnectorError) {
+        self = try StoredJSON.value(positions[SchemaChange.positionName(topic)]) ?? []
+    }
+}
+
+extension TaskBatch {
+    /// Tells the driver how the other side differs from a topic's table.
+    package mutating func set(_ changes: [SchemaChange], of topic: String) throws(ConnectorError) {
+        set(SchemaChange.positionName(topic), to: changes.isEmpty ? nil : try StoredJSON.bytes(changes))
     }
 }
 
@@ -52,6 +67,9 @@ extension ConnectorRegistry {
     package func copiesTables(_ table: TableSchema) -> Bool {
         description(of: table.connector)?.source?.copiesTables == true
     }
+
+    /// Whether its source keeps ``SchemaChange``s among its positions.
+    package func tellsChanges(_ table: TableSchema) -> Bool { copiesTables(table) || table.connector == "iceberg" }
 }
 
 extension TableSchema {

@@ -19,6 +19,8 @@ package struct Probe: Sendable {
     package let format: any RecordFormat
     /// How many samples are wanted.
     package let samplesMax: Int
+    /// Set if it only compares a source or a sink with its other side: the positions of that source.
+    package var positions: [String: [UInt8]]?
 
     package init(_ subject: Subject, options: OptionValues, format: any RecordFormat, samplesMax: Int) {
         (self.subject, self.options, self.format, self.samplesMax) = (subject, options, format, samplesMax)
@@ -46,6 +48,9 @@ package struct Findings: Sendable {
     package var records: RecordSet?
     /// The columns that the connector fills itself, because options name them.
     package var given: [ColumnSchema] = []
+    /// For a comparison: how a source's other side has changed, and why a sink would stop.
+    package var changes: [SchemaChange] = []
+    package var misfits: [String] = []
     /// Only from a ``KeepingConnector``.
     var keeping: Keeping?
 
@@ -66,4 +71,11 @@ package struct FoundColumns: Sendable {
 package protocol DescribedFormat: RecordFormat {
     /// nil if these samples do not tell.
     func columns(of table: TableSchema, in findings: Findings) async throws(ConnectorError) -> FoundColumns?
+
+    /// How the newest schema in the table's registry differs from the table.
+    func changes(of table: TableSchema) async throws(ConnectorError) -> [SchemaChange]
+}
+
+extension DescribedFormat {
+    package func changes(of table: TableSchema) async throws(ConnectorError) -> [SchemaChange] { [] }
 }

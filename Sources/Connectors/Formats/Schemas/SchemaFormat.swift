@@ -70,6 +70,44 @@ extension SchemaFormat {
         let key: [ColumnSchema] = hasKey ? try columns(await registry?.newest(of: table.topic + "-key")) : []
         return FoundColumns(found, key: key.map(\.name))
     }
+
+    /// A user may read a field as another type, or fill a column in another way. So only those columns count that an earlier schema
+    /// had as they are. The log has all fields of all messages, so nothing needs to wait.
+    func changes(of table: TableSchema) async throws(ConnectorError) -> [SchemaChange] {
+        var versions: [[ColumnSchema]] = []
+        for schema in try await SchemaRegistry(table.options, reach)?.history(of: table.topic + "-value", atMost: 20)
+            ?? []
+        where schema.language == language {
+            versions.append(try decoder(schema, isRegistered: true, for: table).columns)
+        }
+        guard let newest: [ColumnSchema] = versions.first else { return [] }
+        let aliases: [String: String] = table.lineage?.fields.aliases ?? [:]
+        func field(of own: ColumnSchema, in fields: [ColumnSchema]) -> ColumnSchema? {
+            fields.first { (aliases[$0.name] ?? $0.name).lowercased() == own.name.lowercased() }
+        }
+        var changes: [SchemaChange] = []
+        for own in table.columns
+        where versions.dropFirst().contains(where: { field(of: own, in: $0).map(own.holdsValues) == true }) {
+            guard var column: ColumnSchema = field(of: own, in: newest) else {
+                changes.append(SchemaChange(.dropped, own))
+                continue
+            }
+            column.name = own.name
+            column.isNullable = own.isNullable
+            if !own.holdsValues(of: column) {
+                changes.append(SchemaChange(column.isWider(than: own) ? .widened : .retyped, column))
+            }
+        }
+        // Otherwise it is the schema of other messages.
+        guard table.use?.follows == true, table.columns.contains(where: { field(of: $0, in: newest) != nil }) else {
+            return changes
+        }
+        for var column in newest where !table.columns.contains(where: { field(of: $0, in: [column]) != nil }) {
+            column.isNullable = true
+            changes.append(SchemaChange(.added, column))
+        }
+        return changes
+    }
 }
 
 /// Reads a row that has become a JSON object. Binary formats keep documents in strings.

@@ -68,6 +68,7 @@ struct SchemaRegistry: Sendable {
         }
 
         let id: Int32?
+        let version: Int?
         let schema: String?
         let schemaType: String?
         let references: [Reference]?
@@ -77,9 +78,13 @@ struct SchemaRegistry: Sendable {
 
     /// nil if the registry says that there is none.
     func schema(_ id: Int32) async throws(ConnectorError) -> SchemaText? {
-        let name: String = "\(id) \(user ?? "") \(password ?? "") \(url)"
+        try await knownSchema(at: "schemas/ids/\(id)")
+    }
+
+    private func knownSchema(at path: String) async throws(ConnectorError) -> SchemaText? {
+        let name: String = "\(path) \(user ?? "") \(password ?? "") \(url)"
         if let schema: SchemaText = Self.known.withLock({ $0.schemas[name] }) { return schema }
-        guard let schema: SchemaText = try await schema(at: "schemas/ids/\(id)") else { return nil }
+        guard let schema: SchemaText = try await schema(at: path) else { return nil }
         Self.known.withLock { known in
             if known.bytes > Self.knownBytesMax { known = ([:], 0) }
             known.schemas[name] = schema
@@ -90,6 +95,19 @@ struct SchemaRegistry: Sendable {
 
     func newest(of subject: String) async throws(ConnectorError) -> SchemaText? {
         try await schema(at: "subjects/\(Self.escaped(subject))/versions/latest")
+    }
+
+    /// The newest schemas of a subject, the newest first. It asks for the earlier ones only once.
+    func history(of subject: String, atMost count: Int) async throws(ConnectorError) -> [SchemaText] {
+        let path: String = "subjects/\(Self.escaped(subject))/versions/"
+        guard let last: Answer = try await ask(path + "latest"), let id: Int32 = last.id,
+            let newest: SchemaText = try await schema(id)
+        else { return [] }
+        var all: [SchemaText] = [newest]
+        for version in (1..<max(last.version ?? 1, 1)).reversed().prefix(count - 1) {
+            if let earlier: SchemaText = try await knownSchema(at: path + "\(version)") { all.append(earlier) }
+        }
+        return all
     }
 
     /// Returns the schema's id. A schema that the subject has already keeps its own.

@@ -8,19 +8,23 @@ internal import Session
 struct CreateSinks: OwnStatement {
     static let form: String =
         "CREATE SINKS [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…', table = '…*')"
-    private let family: Family
+    let family: Family
 
     init(_ parser: inout StatementParser) throws(Failure) {
         var written: [OptionSyntax] = []
         family = try Family(&parser, options: &written)
     }
 
-    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+    func check() throws(Failure) {
         guard Family.targets.contains(where: { family.options[$0]?.contains("*") == true }) else {
             throw Failure(
                 .syntaxError, "CREATE SINKS needs the option \"table\" or \"index\", with a * for each input's name",
                 hint: "For example: table = 'copies.*'.")
         }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        try check()
         return .action("CREATE SINKS", needs: [.useConnection(family.options[Connection.option] ?? "")]) {
             [catalog = binder.catalog] context in
             let all: [Relation] = catalog.entries.filter {

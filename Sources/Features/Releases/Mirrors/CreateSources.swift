@@ -5,43 +5,48 @@ internal import SQL
 internal import Session
 
 /// Creates a source for each table of a database that has none yet. It runs their statements in one transaction, as
-/// its client.
+/// its client. A table that cannot be read is left out, until ``NewTables`` finds that it can.
 struct CreateSources: OwnStatement {
     static let form: String =
         "CREATE SOURCES [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…')"
-    private let family: Family
+    let family: Family
     private var options: [OptionSyntax] = []
 
     init(_ parser: inout StatementParser) throws(Failure) { family = try Family(&parser, options: &options) }
 
-    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+    /// It has the options of each source, with those of the connection.
+    private func draft(_ binder: StatementBinder) throws(Failure) -> TableSchema {
         for option in options where ["table", "topic", TableFamily.option.name].contains(option.name) {
             throw Failure(
                 .syntaxError, "each source gets its own option \"\(option.name)\": leave it out", at: option.location)
         }
         var table: OptionSyntax = options[0]
         (table.name, table.value) = ("table", "tables")
-        let (draft, catalog): (TableSchema, Catalog) = (
-            try binder.draft(options + [table], connection: nil), binder.catalog
-        )
-        return .action("CREATE SOURCES", needs: [.logIn]) { context in
-            try await context.caller.require(
-                context.caller.reach(draft.connector, draft.options), context.rights, in: catalog, for: "create sources"
-            )
-            let listed: [ListedTable]
-            do throws(ConnectorError) {
-                listed = try await context.services.connectors.tables(
-                    like: family.patterns, except: family.except, for: draft)
-            } catch {
-                throw SessionError(.execution, .invalidTableDefinition, "no sources were created: \(error.message)")
+        return try binder.draft(options + [table], connection: nil)
+    }
+
+    func draft(_ catalog: Catalog, _ connectors: [ConnectorDescription]) async throws(SessionError) -> TableSchema {
+        do throws(SQLError) {
+            return try await SQLCompiler.binding { () throws(Failure) in
+                try draft(StatementBinder(for: catalog, connectors))
             }
-            let new: [ListedTable] = family.unread(listed, in: family.schema, catalog)
-            try await context.sessions.run(
-                new.map { try family.source(for: $0, in: family.schema) }, as: context.caller.client)
+        } catch { throw SessionError(error) }
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        _ = try draft(binder)
+        return .action("CREATE SOURCES", needs: [.logIn]) { [catalog = binder.catalog] context in
+            var notes: [String] = []
+            let (new, listed) = try await context.releaser.newTables(of: self, catalog, besides: [], notes: &notes)
+            if new.isEmpty, notes.count == listed.count, let first: String = notes.first {
+                throw SessionError(.execution, .invalidTableDefinition, "no sources were created: \(first)")
+            }
+            try await context.sessions.run(new, as: context.caller.client)
             let limit: String =
                 family.options["cursor"] == nil ? "" : ". Later tables get no source by themselves"
             return StatementResult(
-                .session("CREATE SOURCES"), notice: "\(new.count) of \(listed.count) tables are new" + limit)
+                .session("CREATE SOURCES"),
+                notice: (["\(new.count) of \(listed.count) tables are new" + limit] + notes).joined(separator: "; "))
         }
     }
 }

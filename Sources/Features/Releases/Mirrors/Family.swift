@@ -8,7 +8,7 @@ internal import Session
 
 /// What `CREATE SOURCES` or `CREATE SINKS` has said. Each member keeps it in an option, so it lasts as long as they do.
 /// This is a stored format.
-struct Family: Sendable, Codable {
+struct Family: Sendable, Equatable, Codable {
     let schema: String
     private(set) var patterns: [String] = []
     private(set) var except: [String] = []

@@ -68,20 +68,17 @@ struct NewTables: Job {
             relation in
             SinkDefinition(relation, catalog.state).map { (relation, $0.connector, $0.options) }
         }
-        // A source of a sink's table could get a sink in turn, without end. A server has many names, so that is not compared.
-        let written: Set<String> = Set(
-            sinks.filter {
-                $0.connector == own.connector
-                    && ($0.options["database"] == own.options["database"] || own.connector == "mysql")
-            }.compactMap {
-                $0.options["table"].map(Self.plain)
-            })
         let families: [Family] = sinks.filter { $0.relation.schemaName == schema && $0.relation.owner == source.owner }
             .compactMap { Family(of: $0.options) }
+        // Its next release asks before a sink writes the new table.
+        let needsConsent: Bool = catalog.releases.files.contains { file in
+            catalog.releases.consenting.contains(file.name)
+                && catalog.relations(of: file.relations).contains { $0.id == source.id }
+        }
         var problems: [String] = []
         for table in family.unread(listed, in: schema, catalog)
         where positions[TableFamily.takenPrefix + table.spellings[0]] == nil
-            && written.isDisjoint(with: table.spellings.map(Self.plain))
+            && !catalog.writes(table, like: own)
         {
             var names: Set<String> = []
             let takers: [Family] = families.filter {
@@ -90,7 +87,7 @@ struct NewTables: Job {
             do {
                 try await sessions.run(
                     [family.source(for: table, in: schema)]
-                        + takers.map { try $0.sink(for: table.name, in: schema) },
+                        + (needsConsent ? [] : takers).map { try $0.sink(for: table.name, in: schema) },
                     as: source.owner.map { Client(.owner($0), address: "") } ?? .node)
             } catch {
                 problems.append(
@@ -100,6 +97,4 @@ struct NewTables: Job {
         }
         return problems
     }
-
-    private static func plain(_ name: String) -> String { name.filter { $0 != "\"" && $0 != "`" } }
 }

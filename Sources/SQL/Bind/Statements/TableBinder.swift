@@ -51,7 +51,7 @@ enum TableBinder {
                     "changing how the log holds the records of \"\(name)\"", at: create.name.location,
                     hint: "Give the new version another topic.")
             }
-            version = try TableVersion(schema, after: old, was, catalog.columnChanges, said: catalog.columnFates)
+            version = try TableVersion(schema, after: old, was, catalog)
             schema.lineage = try version?.lineage()
         }
         var (deployment, lowering): (Deployment, Lowering) = lower(

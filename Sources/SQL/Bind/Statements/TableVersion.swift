@@ -14,19 +14,26 @@ struct TableVersion {
     private var rereads: Set<Int> = []
     /// Whether values can be made of the old ones.
     private var converts: Bool = true
+    /// The new columns that must not read old records.
+    private var reused: [String] = []
 
-    init(_ new: TableSchema, after old: Relation, _ was: TableSchema, _ changes: ColumnChanges?, said: [String: String])
-        throws(Failure)
-    {
+    init(_ new: TableSchema, after old: Relation, _ was: TableSchema, _ catalog: Catalog) throws(Failure) {
+        let changes: ColumnChanges? = catalog.columnChanges
         (self.old, self.was, self.new, isAltered) = (old, was, new, changes != nil)
-        origins = changes?.origins ?? Self.match(new.columns, was.columns, said)
+        origins = changes?.origins ?? Self.match(new.columns, was.columns, catalog.columnFates)
         for (place, column) in new.columns.enumerated() {
             guard let origin: Int = origins[place] else {
                 values.append(column.defaultValue ?? .literal(.null, type: column.type))
+                if catalog.refilledColumns.contains(column.name) { reused.append(column.name) }
                 continue
             }
             let former: ColumnSchema = was.columns[origin]
             let cast: Expression? = try Self.assign(.column(origin, type: former.type), to: column, from: former)
+            if catalog.refilledColumns.contains(former.name), !column.takesValues(of: former) {
+                values.append(
+                    (changes?.values[place] ?? cast).map(Expression.attempt) ?? .literal(.null, type: column.type))
+                continue
+            }
             let widens: Bool =
                 [.smallint, .integer, .bigint].contains(former.type) && [.bigint, .numeric].contains(column.type)
                 && column.modifier == nil || former.type == .text && column.type == .text && column.modifier == nil
@@ -77,7 +84,7 @@ struct TableVersion {
             }
         }
         let gone: [String] = isAltered ? was.columns.map(\.name).filter { names[$0] == nil } : []
-        lineage.retired = Set(before.retired + gone + lineage.renamed.keys).sorted()
+        lineage.retired = Set(before.retired + gone + reused + lineage.renamed.keys).sorted()
         if was.format == .csv, before.fields.ofLines != nil || origins != Array(was.columns.indices) {
             guard was.rules >= ReadingRules.lenient else {
                 throw .unsupported(

@@ -1,0 +1,19 @@
+internal import FoundationEssentials
+
+/// Positions as JSON.
+package enum StoredJSON {
+    package static func bytes(_ value: some Encodable) throws(ConnectorError) -> [UInt8] {
+        do { return Array(try JSONEncoder().encode(value)) } catch {
+            throw ConnectorError("cannot write a position: \(error)")
+        }
+    }
+
+    /// nil for no bytes.
+    package static func value<Value: Decodable>(_ bytes: [UInt8]?) throws(ConnectorError) -> Value? {
+        guard let bytes, !bytes.isEmpty else { return nil }
+        do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {
+            throw ConnectorError(
+                "cannot read the source's position; a later release may have written it", isFinal: true)
+        }
+    }
+}

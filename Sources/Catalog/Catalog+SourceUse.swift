@@ -1,0 +1,51 @@
+extension Relation {
+    /// It tells the columns that were found at a source from those that a user has written.
+    package static let foundMark: String = "(\n    -- as the source had them\n"
+    /// It stands behind that if the source goes on following a schema registry or an Iceberg table.
+    package static let followingMark: String = "    -- and it follows them\n"
+
+    /// Whether it is a source that has taken its columns from the other side, and was not altered by hand since.
+    package var hasFoundColumns: Bool { schema != nil && statement.contains(Self.foundMark) }
+}
+
+extension CatalogState {
+    /// - Parameter copiesTables: whether its connector copies the tables of a database.
+    package func use(ofSource table: Relation, copiesTables: Bool) -> SourceUse {
+        var use = SourceUse(servingCount: table.columns.count)
+        use.accepted = table.orders?.accepted ?? []
+        use.follows = table.statement.contains(Relation.foundMark + (copiesTables ? "" : Relation.followingMark))
+        guard copiesTables else { return use }
+        use.keepsRecords = table.cut == nil && table.schema?.retention == nil
+        use.read = Set(columnReaders(of: table).keys)
+        return use
+    }
+
+    /// For the place of each column of a table, the views and sinks that serve and whose own operators need it.
+    package func columnReaders(of table: Relation) -> [Int: Set<RelationID>] {
+        guard let first: OperatorID = table.node else { return [:] }
+        let readers: [GraphNode] = nodes(from: [first]).filter { $0.owner != table.id }
+        var found: [Int: Set<RelationID>] = [:]
+        /// `sources` has the table's columns that each column of the node comes of.
+        func visit(_ node: OperatorID, _ sources: [Set<Int>]) {
+            for reader in readers where reader.inputs.contains(node) {
+                func origins(_ columns: some Sequence<Int>) -> Set<Int> { Set(columns.flatMap { sources[$0] }) }
+                var needed: Set<Int> = []
+                switch reader.kind {
+                case .filter(let condition):
+                    needed = origins(condition.columns)
+                    visit(reader.id, sources)
+                case .project(let values): visit(reader.id, values.map { origins($0.columns) })
+                case .aggregate(let own): needed = origins(own.groupBy + own.calls.flatMap(\.columnsRead))
+                case .exchange(let key, nil):
+                    needed = origins(key)
+                    visit(reader.id, sources)
+                default: needed = origins(sources.indices)
+                }
+                guard !standsBy(reader.owner) else { continue }
+                for place in needed { found[place, default: []].insert(reader.owner) }
+            }
+        }
+        visit(first, (node(first)?.types ?? []).indices.map { $0 < table.columns.count ? [$0] : [] })
+        return found
+    }
+}

@@ -1,0 +1,114 @@
+internal import Actors
+internal import Dataflow
+
+/// The columns that a database's table has got, for a source that follows them. Their values go into the log at once, where no
+/// query sees them. So the release that adds them needs no copy. This is a stored format.
+struct NewColumns: Sendable, Equatable, Codable {
+    struct Column: Sendable, Equatable, Codable {
+        let id: Int
+        let name: String
+        /// Whether all rows that the log has without it have the same value.
+        var isKnown: Bool = false
+        var value: String?
+    }
+
+    /// How the rows get the values of a column that the source has begun to read.
+    enum Filling { case nothing, copyOfValues, copy }
+
+    private(set) var columns: [Column] = []
+    /// The names that records have had, in small letters. Their old values would show in another column of that name.
+    private var written: Set<String>
+
+    init(for schema: TableSchema) {
+        let aliases: [String] = Array((schema.lineage?.fields.aliases ?? [:]).keys)
+        written = Set((aliases + (schema.lineage?.retired ?? [])).map { $0.lowercased() })
+    }
+
+    func fields(of table: RemoteTable, _ schema: TableSchema) -> [TableBinding.Field] {
+        columns.filter { new in !schema.columns.contains { $0.name == new.name } }.compactMap { new in
+            table.columns.first { $0.id == new.id }.map {
+                TableBinding.Field(
+                    own: $0.schema(), place: .max, remote: $0, isKey: false,
+                    keepsJSONNull: schema.rules >= ReadingRules.exact)
+            }
+        }
+    }
+
+    /// What the source tells of a column that it does not read yet.
+    func change(for remote: RemoteColumn) -> SchemaChange {
+        var change = SchemaChange(.added, schema(of: remote))
+        if !columns.contains(where: { $0.id == remote.id }), written.contains(remote.name.lowercased()) {
+            change.isReused = true
+        }
+        return change
+    }
+
+    /// As our table needs it.
+    func schema(of remote: RemoteColumn) -> ColumnSchema {
+        var column: ColumnSchema = remote.schema()
+        guard let text: String = columns.first(where: { $0.id == remote.id })?.value,
+            case .success(let value) = Result(catching: { try TextFormat.parse(text, as: column.type) })
+        else { return column }
+        column.defaultValue = .literal(value, type: column.type)
+        return column
+    }
+
+    /// Ask before ``follow(_:after:_:for:isSure:)``.
+    func filling(of field: TableBinding.Field) -> Filling {
+        let new: Column? = columns.first { $0.id == field.remote.id && $0.name == field.own.name }
+        let wanted: Expression? = schema(of: field.remote).defaultValue
+        if let new, new.isKnown, (wanted == nil) == (new.value == nil), field.own.defaultValue == wanted {
+            return .nothing
+        }
+        let isFresh: Bool = new != nil || !written.contains(field.own.name.lowercased())
+        return isFresh && field.own.defaultValue == nil ? .copyOfValues : .copy
+    }
+
+    /// Forgets the columns whose logged values no longer count. Call it with each new description.
+    mutating func check(_ table: RemoteTable, after old: RemoteTable, _ difference: TableBinding.Difference) {
+        columns.removeAll { new in
+            guard table.id == old.id, let was: RemoteColumn = old.columns.first(where: { $0.id == new.id }),
+                let now: RemoteColumn = table.columns.first(where: { $0.id == new.id })
+            else { return true }
+            return now.name != new.name || !now.isLogged || now.isAltered(since: was, difference)
+        }
+    }
+
+    /// Begins to log the columns that are new in this description.
+    ///
+    /// - Parameter isSure: whether the description tells their values in the rows that the log has.
+    mutating func follow(
+        _ binding: TableBinding, after old: RemoteTable, _ difference: TableBinding.Difference, for schema: TableSchema,
+        isSure: Bool
+    ) {
+        written.formUnion(schema.columns.map { $0.name.lowercased() })
+        guard let use: SourceUse = schema.use, use.follows, use.keepsRecords, !schema.primaryKey.isEmpty,
+            !schema.isNumbered
+        else { return columns = [] }
+        let unserved: [RemoteColumn] = binding.unserved(schema)
+        columns.removeAll { new in !unserved.contains { $0.id == new.id } }
+        for remote in unserved where binding.table.id == old.id && !old.columns.contains(where: { $0.id == remote.id })
+        {
+            // A column that came and went in between may have had this name in the stream.
+            let last: Int = old.lastID ?? old.columns.map(\.id).max() ?? 0
+            let hasGap: Bool =
+                old.id != 0 && binding.table.columns.count { $0.id > last && $0.id <= remote.id } < remote.id - last
+            guard written.insert(remote.name.lowercased()).inserted, !hasGap else { continue }
+            let filling: String?? = binding.table.fillings?[remote.id]
+            columns.append(
+                Column(
+                    id: remote.id, name: remote.name,
+                    isKnown: isSure && !difference.isRewritten && filling != .some(nil),
+                    value: filling ?? nil))
+        }
+    }
+
+    /// For a database whose statements tell these values, by the names of the columns in capitals.
+    mutating func learn(_ values: [String: String?]) {
+        for (place, new) in columns.enumerated() where !new.isKnown {
+            guard let value: String? = values[new.name.uppercased()] else { continue }
+            columns[place].isKnown = true
+            columns[place].value = value
+        }
+    }
+}

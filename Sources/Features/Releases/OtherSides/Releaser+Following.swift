@@ -1,0 +1,222 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// What becomes of the changes of a source's other side: a release of those that may pass, and why the others wait.
+struct Following {
+    /// nil if none may pass.
+    var draft: ReleaseDraft?
+    var waiting: [SchemaChange] = []
+    /// The effects that nobody has accepted, and what no consent can mend.
+    var effects: [ReleaseEffect] = []
+    var obstacles: [String] = []
+
+    /// For the user. nil if nothing waits.
+    func note(for table: Relation) -> String? {
+        guard !waiting.isEmpty else { return nil }
+        let more: String = waiting.count > 5 ? ", and \(waiting.count - 5) more changes" : ""
+        var parts: [String] = [
+            "\(table.schema?.otherSide ?? "") \(waiting.prefix(5).map(\.text).joined(separator: " and "))\(more)"
+        ]
+        if waiting.contains(where: \.stopsTable) { parts.append("Source \"\(table.name)\" keeps its last good rows") }
+        let own: String = table.schema?.otherSide ?? ""
+        parts +=
+            effects.map(\.text).filter { !$0.hasPrefix(own + " has ") }.prefix(5).map { "Then " + $0 }
+            + Set(obstacles).sorted().prefix(2)
+        if !effects.isEmpty {
+            let ids: String = Set(effects.map(\.id)).sorted().joined(separator: ",")
+            parts.append("To accept that, run ALTER SOURCE \(SQLText.typed(table)) ACCEPT \(SQLText.literal(ids))")
+        }
+        return parts.joined(separator: ". ")
+    }
+}
+
+extension Releaser {
+    /// Judges each column's changes by themselves, so that one which waits holds up no other.
+    ///
+    /// - Parameter accepted: the effects that a user has named. nil if it is the node that follows.
+    func following(_ changes: [SchemaChange], of table: Relation, _ catalog: Catalog, accepted: [String]?)
+        async throws(SessionError) -> Following
+    {
+        var result = Following()
+        var passing: [SchemaChange] = []
+        var seen: Set<String> = []
+        for name in changes.map(\.column.name) where seen.insert(name).inserted {
+            let own: [SchemaChange] = changes.filter { $0.column.name == name }
+            // A new column would have no values.
+            if own[0].kind == .unreadable || own[0].kind == .added && result.waiting.contains(where: \.stopsTable) {
+                result.waiting += own
+                continue
+            }
+            do throws(SessionError) {
+                let draft: ReleaseDraft = try await draft(own, of: table, catalog, accepted: accepted)
+                let harmful: [ReleaseEffect] =
+                    try await step(of: try await permitted(draft, catalog).plan, draft)?.effects.filter {
+                        $0.verdict == .blocked || $0.verdict == .accepted
+                    } ?? []
+                if harmful.contains(where: { $0.verdict == .blocked }) {
+                    // The next statement must name again what this one has accepted.
+                    result.effects += harmful
+                    result.waiting += own
+                } else {
+                    passing += own
+                }
+            } catch {
+                guard error.isFinal, error.code != .insufficientPrivilege else { throw error }
+                result.waiting += own
+                result.obstacles.append(
+                    "It cannot follow that: \(error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message). Release a version that fits"
+                )
+            }
+        }
+        if !passing.isEmpty { result.draft = try await draft(passing, of: table, catalog, accepted: accepted) }
+        return result
+    }
+
+    private func draft(_ changes: [SchemaChange], of table: Relation, _ catalog: Catalog, accepted: [String]?)
+        async throws(SessionError) -> ReleaseDraft
+    {
+        let connectors: [ConnectorDescription] = services.connectors.descriptions
+        let whole: Catalog = catalog.with(platform.sessions.system.objects)
+        var draft: ReleaseDraft
+        do throws(SQLError) {
+            draft = try await SQLCompiler.inBackground(bytes: table.statement.utf8.count) { () throws(SQLError) in
+                try table.release(following: changes, whole, connectors)
+            }
+        } catch { throw SessionError(error) }
+        // Nobody changes by itself what a user has written.
+        let follows: Bool =
+            table.schema.map {
+                catalog.state.use(ofSource: table, copiesTables: services.connectors.copiesTables($0)).follows
+            } == true
+        var findings: [Release.Finding] = changes.filter { $0.kind != .added && ($0.kind != .widened || !follows) }.map
+        { change in
+            var finding = Release.Finding(change, of: table)
+            if change.kind != .replaced { finding.source = nil }
+            return finding
+        }
+        let plan: ReleasePlan = try await compile(draft, catalog)
+        findings += try await sinkFindings(of: plan, catalog) + rivalFindings(of: plan, table, catalog)
+        let touched: Set<String> = Set(plan.release.members.map(\.name) + [table.name])
+        // What was accepted for a staged release does not cover a column that came later.
+        for other in catalog.releases.open
+        where other.awaitsUser && other.terms?.needsConsent == true
+            && !touched.isDisjoint(with: other.file?.relations ?? [])
+        {
+            findings += changes.filter { $0.kind == .added }.map {
+                Release.Finding(
+                    "show:\(table.name).\($0.column.name)",
+                    "the readers and sinks of release \(other.number), which is staged, may get \"\($0.column.name)\"",
+                    blocks: true)
+            }
+        }
+        var terms = Release.Terms()
+        terms.followsSource = findings.contains { $0.id.hasPrefix("release:") } ? nil : true
+        terms.findings = findings.isEmpty ? nil : findings
+        terms.accepted = accepted ?? []
+        terms.needsConsent = catalog.releases.files.contains { file in
+            catalog.releases.consenting.contains(file.name)
+                && catalog.relations(of: file.relations).contains { touched.contains($0.name) }
+        }
+        draft.terms = terms
+        return draft
+    }
+
+    /// What a sink writes must not change by itself, unless its table follows.
+    private func sinkFindings(of plan: ReleasePlan, _ catalog: Catalog) async throws(SessionError) -> [Release.Finding]
+    {
+        let following: Set<RelationID> = await services.sinksThatFollowColumns
+        var asking = try await Asking(self, ReleaseDraft(source: "", tag: ""), catalog)
+        var findings: [Release.Finding] = []
+        for version in plan.versions {
+            let new: Relation = version.new.relation
+            guard let old: Relation = version.old, old.kind == .sink,
+                old.columns.map({ [$0.name, $0.typeName] }) != new.columns.map({ [$0.name, $0.typeName] })
+            else { continue }
+            if !following.contains(old.id) {
+                findings.append(
+                    Release.Finding("sink:\(new.name)", "sink \"\(new.name)\" writes other columns", blocks: true))
+            }
+            findings += try await asking.misfits(of: new, in: plan.after).map {
+                Release.Finding("target:\(new.name)", "sink \"\(new.name)\" would stop: \($0)", blocks: true)
+            }
+        }
+        return findings
+    }
+
+    /// Other releases build their other versions again. Those that cannot must end.
+    private func rivalFindings(of plan: ReleasePlan, _ table: Relation, _ catalog: Catalog) -> [Release.Finding] {
+        catalog.rivals(of: plan.release).filter { other in
+            other.awaitsUser
+                && (catalog.obstacle(toRebuilding: other) != nil
+                    || other.members.contains {
+                        $0.name == table.name && $0.change != .renamed && other.sides(of: $0).standing != nil
+                    })
+        }.map {
+            Release.Finding(
+                "release:\($0.number)",
+                "release \($0.number) \($0.state == .switched ? "can no longer be rolled back" : "must be staged again")",
+                blocks: true)
+        }
+    }
+
+    /// What a source tells of its other side, or what its registry has now. Those that a release has dealt with are left out.
+    func changes(of table: Relation, told: [SchemaChange]?, _ catalog: Catalog) async throws(ConnectorError)
+        -> [SchemaChange]
+    {
+        var all: [SchemaChange] = told ?? []
+        if told == nil, var schema: TableSchema = table.schema.map(catalog.state.connected) {
+            schema.use = catalog.state.use(ofSource: table, copiesTables: false)
+            all = try await services.connectors.compare(schema, positions: [:])?.changes ?? []
+        }
+        return table.named(all).filter { table.lacks($0) && table.orders?.accepted?.contains($0.token ?? "") != true }
+    }
+}
+
+/// Accepts what waits in `SHOW RELEASES`, as far as it names all effects.
+struct AcceptChanges: OwnStatement {
+    static let form: String = "ALTER SOURCE name ACCEPT 'effect, …'"
+    private let name: NameSyntax
+    private var options = ReleaseOptions()
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.name()
+        try parser.expect("ACCEPT")
+        let location: Int = parser.location
+        guard let problem: String = options.set("accept", to: try parser.string()) else { return }
+        throw Failure(.invalidParameterValue, problem, at: location)
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let id: RelationID = try binder.relation(name, "source") { $0.schema != nil }.id
+        return .action("ALTER SOURCE ... ACCEPT", needs: [.own(id)]) { context in
+            let releaser: Releaser = context.releaser
+            let catalog: Catalog = await context.services.catalog().0
+            guard let table: Relation = catalog.entry(id), let topic: String = table.schema?.topic else {
+                throw SessionError.changedMeanwhile("\"\(name.text)\"")
+            }
+            let changes: [SchemaChange]
+            do throws(ConnectorError) {
+                changes = try await releaser.changes(
+                    of: table, told: await context.services.schemaChanges()[topic], catalog)
+            } catch { throw SessionError(.execution, .ioError, "nothing has changed: \(error.message)") }
+            let following: Following = try await releaser.following(
+                changes, of: table, catalog, accepted: options.accepted)
+            let rest: String? = following.note(for: table)
+            guard let draft: ReleaseDraft = following.draft else {
+                throw SessionError.refusal("nothing has changed: " + (rest ?? "no change of \"\(table.name)\" waits"))
+            }
+            var notes: [String] = try await releaser.runWithNotes(draft).1 + (rest.map { [$0] } ?? [])
+            if !table.hasFoundColumns, changes.contains(where: { $0.kind != .replaced }),
+                let file: Release.File = catalog.releases.files.first(where: { $0.relations.contains(table.name) })
+            {
+                notes.append(
+                    "make the same change in \(PipelineName(stored: file.name).name), or its next release undoes it")
+            }
+            return StatementResult(
+                .session("ALTER SOURCE"), notice: notes.isEmpty ? nil : notes.joined(separator: "; "))
+        }
+    }
+}

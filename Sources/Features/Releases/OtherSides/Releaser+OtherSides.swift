@@ -1,0 +1,176 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// Compares a file with the tables that its sources read, and with those that its sinks write.
+extension Releaser {
+    /// A source that serves, and how its other side differs from it.
+    private struct Source {
+        let table: Relation
+        /// That of its statement in the draft.
+        let place: Int
+        let findings: Findings
+        /// Whether the file leaves its columns to the other side.
+        let isOpen: Bool
+    }
+
+    /// The draft with what it finds there among its effects. Sources that name no columns get those that they need.
+    func comparedWithOtherSides(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
+        guard given.terms != nil, given.copySchema == nil else { return given }
+        var asking = try await Asking(self, given, catalog)
+        var sources: [Source] = []
+        for (place, own) in given.created.enumerated() {
+            guard let table: Relation = catalog[named: own.name],
+                let findings: Findings = try await asking.compare(table)
+            else { continue }
+            let isOpen: Bool = given.lackingColumns[place] != nil && given.statements[place].text == table.statement
+            sources.append(Source(table: table, place: place, findings: findings, isOpen: isOpen))
+        }
+        var (draft, plan): (ReleaseDraft, ReleasePlan) = try await following(sources, given, catalog)
+        var findings: [Release.Finding] = []
+        for source in sources { findings += judge(source, in: plan.after, asking.rights, notes: &draft.notes) }
+        let changed: [Relation] = plan.versions.map(\.new.relation)
+        let names: Set<String> = Set(draft.created.map(\.name) + changed.map(\.name))
+        for sink in plan.after.entries where sink.kind == .sink && names.contains(sink.name) {
+            findings += try await asking.misfits(of: sink, in: plan.after).map {
+                Release.Finding("target:\(sink.name)", "sink \"\(sink.name)\" would stop: \($0)", blocks: true)
+            }
+        }
+        draft.notes += asking.notes
+        findings += asking.findings
+        draft.terms?.findings = findings.isEmpty ? nil : findings
+        return draft
+    }
+
+    /// The first that compiles: the draft with the changed columns, with the new ones too, or as it is.
+    private func following(_ sources: [Source], _ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError)
+        -> (ReleaseDraft, ReleasePlan)
+    {
+        var plain: ReleaseDraft = given
+        for source in sources {
+            plain.refill(source.findings.changes, of: source.table, services.connectors.descriptions)
+        }
+        var failure: SessionError?
+        for adds in [false, true] where sources.contains(where: { $0.isOpen && !$0.findings.changes.isEmpty }) {
+            var draft: ReleaseDraft = plain
+            for source in sources where source.isOpen {
+                let changes: [SchemaChange] = source.findings.changes.filter { adds || $0.kind != .added }
+                guard !changes.isEmpty else { continue }
+                draft.statements[source.place].text = source.table.statement(following: changes)
+                draft.droppedColumns[source.table.id] = changes.filter { $0.kind == .dropped }.map(\.column.name)
+            }
+            do { return (draft, try await compile(draft, catalog)) } catch {
+                guard error.isFinal else { throw error }
+                failure = error
+            }
+        }
+        if let failure {
+            plain.notes.append("the sources keep their columns, because with the new ones: \(failure.message)")
+        }
+        do { return (plain, try await compile(plain, catalog)) } catch { throw failure ?? error }
+    }
+
+    private func judge(_ source: Source, in after: Catalog, _ rights: Rights?, notes: inout [String]) -> [Release
+        .Finding]
+    {
+        guard let new: Relation = after[named: source.table.name], let table: TableSchema = new.schema,
+            ["table", "folder", "path"].allSatisfy({ table.options[$0] == source.table.schema?.options[$0] })
+        else { return [] }
+        var findings: [Release.Finding] = []
+        let isMirrored: Bool = Family(of: table.options) != nil
+        let views: [Relation] = after.state.readers(of: new.id).compactMap { after.entry($0) }.filter {
+            $0.kind != .sink
+        }
+        for reason in source.findings.missing {
+            let text: String =
+                "source \"\(new.name)\" cannot be read: \(reason)"
+                + (isMirrored ? ". To drop it, name its table after EXCEPT" : "")
+            // One table does not hold up a mirror.
+            if isMirrored, views.isEmpty {
+                notes.append(text)
+            } else {
+                findings.append(Release.Finding("source:\(new.name)", text, blocks: true))
+            }
+        }
+        let known: Set<String> = Set(
+            (source.findings.columns?.columns ?? new.columns).map { $0.name.lowercased() }
+                + source.table.columnNames(in: new).values.map { $0.lowercased() })
+        findings += new.columns.filter { !known.contains($0.name.lowercased()) }.map {
+            Release.Finding(
+                "source:\(new.name).\($0.name)", "\(table.otherSide) has no column \"\($0.name)\"", blocks: true)
+        }
+        for change in source.findings.changes where new.lacks(change) {
+            let text: String = "\(table.otherSide) \(change.text)"
+            let types: [ColumnSchema?] = [source.table, new].map { $0.columns.first { $0.name == change.column.name } }
+            if let own: ColumnSchema = types[1], own.typeName != types[0]?.typeName, change.kind != .replaced,
+                change.column.isWider(than: own)
+            {
+                // The user has chosen a narrower type of the new kind.
+                var finding = Release.Finding(change, of: new)
+                finding.text = "\(text), and \"\(new.name)\" reads it as \(own.typeName)"
+                finding.blocks = false
+                findings.append(finding)
+                continue
+            }
+            guard change.kind != .added, change.kind != .widened || change.stopsTable else {
+                if change.kind == .widened || source.isOpen {
+                    notes.append("\(text), which source \"\(new.name)\" has not followed")
+                }
+                continue
+            }
+            var finding = Release.Finding(change, of: new)
+            let users: [RelationID] = after.users(of: change.column.name, in: new)
+            if change.kind != .replaced {
+                let names: [String] = users.filter { rights?.allows(.see($0), in: after) != false }.map(after.name)
+                finding.id = "source:\(new.name).\(change.column.name)"
+                // Messages without a field are no mistake of their reader.
+                finding.blocks =
+                    change.kind == .dropped
+                    ? !users.isEmpty && services.connectors.tellsChanges(table)
+                    : !new.columns.contains { $0.name == change.column.name && $0.holdsValues(of: change.column) }
+                finding.text =
+                    text
+                    + (users.isEmpty
+                        ? "" : ". That breaks \(names.isEmpty ? "others' views" : names.joined(separator: ", "))")
+                    + (source.isOpen ? "" : ". Change the source's columns to fit")
+            }
+            findings.append(finding)
+        }
+        return findings
+    }
+}
+
+extension Release.Finding {
+    /// A release that accepts it lets the source go on.
+    init(_ change: SchemaChange, of table: Relation) {
+        self.init(
+            "\(change.kind == .dropped ? "drop" : "values"):\(table.name).\(change.column.name)",
+            "\(table.schema?.otherSide ?? "") \(change.text)", blocks: change.kind != .replaced)
+        token = change.token
+        source = token == nil ? nil : table.name
+    }
+}
+
+extension TableSchema {
+    /// What messages call the table or the topic that it reads.
+    var otherSide: String {
+        if let place: String = options["table"] ?? options["folder"] ?? options["path"] { return place }
+        return options["format"] == nil ? name : "the schema of \(topic)"
+    }
+}
+
+extension Relation {
+    /// A source goes on reading a column under its former name while the release that has renamed it is kept.
+    func named(_ changes: [SchemaChange]) -> [SchemaChange] {
+        changes.map { change in
+            guard change.kind != .added, !columns.contains(where: { $0.name == change.column.name }) else {
+                return change
+            }
+            var own: SchemaChange = change
+            own.column.name = schema?.lineage?.renamed[change.column.name] ?? change.column.name
+            return own
+        }
+    }
+}

@@ -1,0 +1,127 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// On the driver: releases the harmless changes of sources' other sides. For the others, it keeps a record that is blocked.
+struct SchemaWatch: Job {
+    private let releaser: Releaser
+    /// By topic.
+    private var looks: [String: Look] = [:]
+    /// What the registries have had, by topic, and when they are asked again.
+    private var registered: [String: [SchemaChange]] = [:]
+    private var registriesDue: ContinuousClock.Instant = .now
+
+    private struct Look {
+        let changes: [SchemaChange]
+        let began: ContinuousClock.Instant = .now
+        /// The catalog's version at the last verdict, and when the sinks' targets are looked at again.
+        var verdict: (version: Int64, until: ContinuousClock.Instant)?
+    }
+
+    /// A migration has several statements, and the next may undo this one.
+    private static let patience: Duration = .milliseconds(500)
+    private static let registryInterval: Duration = .seconds(5)
+    private static let verdictTime: Duration = .seconds(30)
+
+    init(_ sessions: Sessions) { releaser = Releaser(sessions, for: .node) }
+
+    mutating func step() async throws -> Wake {
+        let services: ReleaseServices = releaser.services
+        guard await services.followsTables else { return .after(.seconds(1)) }
+        let (catalog, version): (Catalog, Int64) = await services.catalog()
+        let told: [String: [SchemaChange]] = await services.schemaChanges()
+        let asksRegistries: Bool = .now >= registriesDue
+        if asksRegistries { registriesDue = .now + Self.registryInterval }
+        var before: [String: Look] = exchange(&looks, with: [:])
+        var known: [String: [SchemaChange]] = exchange(&registered, with: [:])
+        var pending: [Release] = catalog.releases.pending
+        for table in catalog.entries(with: .connector) {
+            guard let schema: TableSchema = table.schema, table.standby == nil, looks[schema.topic] == nil else {
+                continue
+            }
+            let topic: String = schema.topic
+            let isRegistered: Bool =
+                schema.connector == "kafka" && catalog.state.connected(schema).options["schema_registry"] != nil
+            guard isRegistered || services.connectors.tellsChanges(schema) else { continue }
+            let record: Release? = pending.firstIndex { $0.digest == topic }.map { pending.remove(at: $0) }
+            if isRegistered, asksRegistries {
+                // The source itself says that its registry is down.
+                do { known[topic] = try await releaser.changes(of: table, told: nil, catalog) } catch {
+                    known[topic] = nil
+                }
+            }
+            registered[topic] = known[topic]
+            guard let found: [SchemaChange] = told[topic] ?? known[topic] else { continue }
+            let changes: [SchemaChange] = try await releaser.changes(of: table, told: found, catalog)
+            var look: Look =
+                before.removeValue(forKey: topic).flatMap { $0.changes == changes ? $0 : nil } ?? Look(changes: changes)
+            defer { if !changes.isEmpty { looks[topic] = look } }
+            guard !changes.isEmpty else {
+                if let record { return try await end(record, after: version) }
+                continue
+            }
+            guard .now >= look.began + Self.patience,
+                look.verdict.map({ $0.version != version || .now >= $0.until }) != false,
+                !catalog.releases.open.contains(where: { $0.isAutomatic && $0.ids.contains(table.id) })
+            else { continue }
+            look.verdict = (version, .now + Self.verdictTime)
+            if try await follow(changes, of: table, record, catalog, version) {
+                looks.merge(before) { own, _ in own }
+                registered.merge(known) { own, _ in own }
+                return .now
+            }
+        }
+        if let orphan: Release = pending.first { return try await end(orphan, after: version) }
+        let isBusy: Bool = looks.values.contains { $0.verdict == nil }
+        // Sources keep the changes among their positions.
+        return isBusy
+            ? .after(Self.patience)
+            : .on(.log, after: .seconds(1), within: registered.isEmpty ? Wake.silenceMax : Self.registryInterval)
+    }
+
+    /// Returns whether it has changed the catalog.
+    private func follow(
+        _ changes: [SchemaChange], of table: Relation, _ old: Release?, _ catalog: Catalog, _ version: Int64
+    )
+        async throws(SessionError) -> Bool
+    {
+        var following: Following = try await releaser.following(changes, of: table, catalog, accepted: nil)
+        // A release that fails would fail again, and builds all views each time.
+        if let draft: ReleaseDraft = following.draft {
+            let last: Release? = catalog.releases.all.last {
+                $0.source == draft.source && !$0.isPending && $0.number != old?.number
+            }
+            guard let last, last.failure != nil, last.members.contains(where: { $0.old?.id == table.id }) else {
+                guard await releaser.services.catalog().version == version else { return true }
+                _ = try await releaser.begin(draft, isAutomatic: true)
+                return true
+            }
+            following.waiting = changes
+            following.obstacles.append("Release \(last.number) has failed: \(last.note ?? "")")
+        }
+        let act: Release.Act = try await releaser.platform.caller.act()
+        var record: Release =
+            old ?? Release(number: catalog.releases.nextNumber, source: "schema change of \(table.name)", staged: act)
+        record.state = .blocked
+        record.isKept = false
+        record.digest = table.schema?.topic ?? ""
+        record.members = [Release.Member(.changed, old: Release.Version(table, kind: "TABLE", statement: ""), new: nil)]
+        record.note = following.note(for: table)
+        record.failure = changes.contains(where: \.stopsTable) ? SessionError.refusal("").failure : nil
+        guard record != old else { return false }
+        try await releaser.change([.release(record)], after: version)
+        return true
+    }
+
+    private func end(_ pending: Release, after version: Int64) async throws(SessionError) -> Wake {
+        var record: Release = pending
+        record.state = .discarded
+        record.failure = nil
+        record.note = "it was accepted or undone: " + (pending.note?.split(separator: ". ").first ?? "")
+        try await releaser.change([.release(record)], after: version)
+        return .now
+    }
+}

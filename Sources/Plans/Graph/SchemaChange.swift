@@ -1,0 +1,63 @@
+/// How a column of a source differs from what its other side has by now. See `docs/decisions/0111-schema-changes.md`.
+/// This is a stored format.
+package struct SchemaChange: Hashable, Sendable, Codable {
+    package enum Kind: String, Sendable, Codable {
+        case added, widened, retyped, dropped
+        /// Its name has come to stand for another column.
+        case replaced
+        /// The table is gone, or no longer fits the source at all. No release mends that.
+        case unreadable
+    }
+
+    package let kind: Kind
+    /// With our name, and the other side's type. The default of an added one is its value in earlier rows.
+    package var column: ColumnSchema
+    /// Among ``SinkOrders/accepted``, it lets the source go on as it is defined. nil if the source needs none.
+    package var token: String?
+    /// Whether the table gets no changes at all meanwhile.
+    package var stopsTable: Bool = false
+    /// Set for an added column if earlier records may have another column's values under its name.
+    package var isReused: Bool?
+    private var reason: String?
+
+    package init(unreadable reason: String) {
+        self.init(.unreadable, ColumnSchema(name: "", type: .text))
+        self.reason = reason
+        stopsTable = true
+    }
+
+    package init(_ kind: Kind, _ column: ColumnSchema, token: String? = nil) {
+        self.kind = kind
+        self.column = column
+        self.token = token
+    }
+
+    /// A source keeps the changes of a topic's table in the position of this name.
+    package static func positionName(_ topic: String) -> String { "changes/" + topic }
+
+    /// What has happened on the other side.
+    package var text: String {
+        switch kind {
+        case .added: "has a new column \"\(column.name)\""
+        case .widened, .retyped: "has changed \"\(column.name)\" to \(column.typeName)"
+        case .dropped: "has no column \"\(column.name)\" any more"
+        case .replaced: "has given the name \"\(column.name)\" to another column"
+        case .unreadable: "cannot be read: \(reason ?? "")"
+        }
+    }
+}
+
+/// What a source must know of the catalog to judge a ``SchemaChange``.
+package struct SourceUse: Hashable, Sendable, Codable {
+    /// How many of its columns serve. The others are those of a release's other version.
+    package var servingCount: Int
+    /// The places of those that a view or a sink needs.
+    package var read: Set<Int> = []
+    /// Whether it names no columns, and so gets the other side's.
+    package var follows: Bool = false
+    /// Whether a new version reads all records again, and so finds values that it has not asked for.
+    package var keepsRecords: Bool = false
+    package var accepted: [String] = []
+
+    package init(servingCount: Int) { self.servingCount = servingCount }
+}

@@ -1,0 +1,110 @@
+package import Dataflow
+
+/// Drafts that give a source the columns of its other side.
+extension Relation {
+    /// The statement of a source that has found its columns, after these changes. A pipeline file still knows it as its own.
+    package func statement(following changes: [SchemaChange]) -> String {
+        guard var start: String.Index = statement.firstRange(of: Self.foundMark)?.upperBound else { return statement }
+        if statement[start...].hasPrefix(Self.followingMark) {
+            start = statement.index(start, offsetBy: Self.followingMark.count)
+        }
+        let items: [ArraySlice<Token>] = Lexer.tokens(Array(("(" + statement[start...]).utf8))[...].bracketed.items
+        guard let last: Token = items.dropFirst(columns.count - 1).first?.last else { return statement }
+        let end: String.Index = statement.utf8.index(start, offsetBy: last.range.upperBound - 1)
+        var all: [ColumnSchema] = columns
+        for change in changes {
+            let place: Int? = all.firstIndex { $0.name == change.column.name }
+            switch (change.kind, place) {
+            case (.added, nil): all.append(change.column)
+            case (.dropped, let place?): all.remove(at: place)
+            case (.widened, let place?), (.retyped, let place?): all[place].take(typeOf: change.column)
+            default: break
+            }
+        }
+        return statement[..<start] + SQLText.definitions(of: all, key: []) + statement[end...]
+    }
+
+    /// Whether its columns do not have this change yet.
+    package func lacks(_ change: SchemaChange) -> Bool {
+        let own: ColumnSchema? = columns.first { $0.name == change.column.name }
+        return switch change.kind {
+        case .unreadable: true
+        case .added: own == nil
+        case .dropped, .replaced: own != nil
+        case .widened, .retyped: own?.standsFor(change.column) == false
+        }
+    }
+
+    /// The release of a source that follows these changes. What reads it follows too.
+    package func release(following changes: [SchemaChange], _ catalog: Catalog, _ connectors: [ConnectorDescription])
+        throws(SQLError) -> ReleaseDraft
+    {
+        var draft = ReleaseDraft(source: "", tag: "")
+        let steps: [ColumnAlteration.Step] = changes.compactMap { change in
+            let name: String = change.column.name
+            let type: String = change.column.typeName
+            return switch change.kind {
+            case .dropped: .drop(name, ifExists: false, cascades: false)
+            case .widened: .type(name, type, using: nil)
+            case .retyped: .type(name, type, using: "CAST(CAST(\(SQLText.typed(name)) AS text) AS \(type))")
+            case .added, .replaced, .unreadable: nil
+            }
+        }
+        if hasFoundColumns {
+            draft.statements = [ReleaseDraft.Statement(statement(following: changes), replaces: id)]
+            draft.statements[0].searchPath = [schemaName]
+            draft.droppedColumns[id] = changes.filter { $0.kind == .dropped }.map(\.column.name)
+        } else if !steps.isEmpty {
+            do throws(Failure) {
+                var next = try AlteredTable(self, StatementBinder(catalog: catalog, connectors: connectors, text: ""))
+                for step in steps { try next.apply(step) }
+                if case .action(let own as ReleaseDraft) = try next.statement() { draft = own }
+            } catch {
+                throw SQLError(
+                    code: error.code, message: [error.message, error.detail].compactMap(\.self).joined(separator: ". "))
+            }
+        }
+        draft.source =
+            "schema change of \(name): "
+            + changes.prefix(5).map { "\($0.kind) \($0.column.name)" }.joined(separator: ", ")
+        draft.tag = "ALTER SOURCE"
+        draft.keep = 0
+        draft.refill(changes, of: self, connectors)
+        return draft
+    }
+}
+
+extension ReleaseDraft {
+    /// A source that copies its table will have the values of retyped and reused columns again. So no row is refused for an old one.
+    package mutating func refill(_ changes: [SchemaChange], of table: Relation, _ connectors: [ConnectorDescription]) {
+        guard !table.key.isEmpty,
+            connectors.first(where: { $0.name == table.schema?.connector })?.source?.copiesTables == true
+        else { return }
+        refilledColumns[table.id] = Set(
+            changes.filter { $0.kind == .retyped || $0.isReused == true }.map(\.column.name))
+    }
+}
+
+extension ColumnSchema {
+    fileprivate mutating func take(typeOf other: ColumnSchema) {
+        let text: String? = defaultValue?.literalValue.map { TextFormat.string($0) }
+        type = other.type
+        modifier = other.modifier
+        defaultValue = nil
+        if let text, case .success(let value) = Result(catching: { try TextFormat.parse(text, as: other.type) }) {
+            defaultValue = .literal(value, type: type)
+        }
+    }
+}
+
+extension Catalog {
+    /// The names of all that would be wrong or fail without a column of a table.
+    package func users(of column: String, in table: Relation) -> [RelationID] {
+        guard let place: Int = table.columns.firstIndex(where: { $0.name == column }) else { return [] }
+        let plain: [Relation] = readers(of: table.id).compactMap { entry($0) }.filter {
+            $0.isInlined && $0.function == nil && ReadingView($0, of: table, self).uses(column)
+        }
+        let direct: Set<RelationID> = (state.columnReaders(of: table)[place] ?? []).union(plain.map(\.id))
+        return relations(among: direct.union(state.dependents(of: direct))).filter { $0.standby == nil }.map(\.id)
+    }
+}
