@@ -84,3 +84,16 @@ def test_measures_and_refusals(bare):
         bare.sql(numbers.format(1, "n", "", f"s {'(a? | b?) ' * 40} z"))
     with pytest.raises(Refused, match="MB at once"):
         bare.sql(numbers.format(900, "array_agg(n)", "ALL ROWS PER MATCH AFTER MATCH SKIP TO NEXT ROW", "z+"))
+
+
+def test_only_the_rows_of_a_match_make_its_measures_fail(bare):
+    bare.start().sql("""CREATE TABLE events (at timestamp, kind text, cents int, items int);
+        INSERT INTO events VALUES ('2026-01-01', 'in', 0, 0), ('2026-01-02', 'buy', 900, 3), ('2026-01-03', 'buy', 40, 2), ('2026-01-04', 'out', 0, 0)""")
+    query = """SELECT * FROM events MATCH_RECOGNIZE (ORDER BY at MEASURES {} AS n PATTERN (first buy+ gift? last)
+               DEFINE first AS kind = 'in', buy AS kind = 'buy' AND sum(buy.cents + 1) > 0, gift AS kind = 'gift', last AS kind = 'out')"""
+    for measure, value in {"max(buy.cents / buy.items)": 300, "LAST(buy.cents / buy.items)": 20, "PREV(LAST(last.cents / last.items))": 20,
+                           "FIRST(coalesce(gift.cents / gift.items, 7))": None, "count(gift.cents / gift.items)": 0}.items():
+        assert bare.sql(query.format(measure)) == [{"n": value}], measure
+    for measure in ("max(cents / items)", "count(last.cents / last.items)", "FIRST(cents / items)"):
+        with pytest.raises(Refused, match="division by zero"):
+            bare.sql(query.format(measure))

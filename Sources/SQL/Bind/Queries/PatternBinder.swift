@@ -130,9 +130,49 @@ final class PatternBinder {
         var place: RowPattern.Place = given
         // That is the row in question.
         if place.variable == defined, !place.isFirst, place.offset == 0 { place.variable = nil }
-        let own: Expression = column(
-            for: .value(column: arguments.place(of: value.expression), place), value.expression.type)
-        return Bound(expression: own, location: value.location, ownType: value.ownType)
+        func read(_ own: Expression) -> Expression {
+            column(for: .value(column: arguments.place(of: own), place), own.type)
+        }
+        guard value.expression.mayFail else {
+            return Bound(expression: read(value.expression), location: value.location, ownType: value.ownType)
+        }
+        // It is computed after the search, so that other rows cause no error.
+        let type: DataType = value.expression.type
+        let branch = Expression.Branch(
+            condition: read(.literal(.boolean(true), type: .boolean)),
+            value: replacingColumns(of: value.expression, by: read))
+        return Bound(
+            expression: .branches([branch], otherwise: .literal(.null, type: type), type: type),
+            location: value.location,
+            ownType: value.ownType)
+    }
+
+    private func replacingColumns(of value: Expression, by other: (Expression) -> Expression) -> Expression {
+        let used: Set<Int> = value.columns
+        return value.substituting(input.plan.columns.enumerated().map { used.contains($0) ? other($1) : $1 })
+    }
+
+    /// An aggregate skips the rows for which its argument fails. If the match has one, this fails in its stead.
+    ///
+    /// A second aggregate finds the columns of such a row, as text.
+    private func failing(_ result: Expression, with argument: Expression, of variable: Int?) throws(Failure)
+        -> Expression
+    {
+        let fails: Expression = .isNull(.attempt(.isNull(argument)))
+        var columns: [Expression] = input.plan.columns
+        let used: [Int] = argument.columns.sorted()
+        var row: Expression = try .formula("CASE WHEN a THEN '{}'::text[] END", fails)
+        for index in used {
+            row = try .formula("CASE WHEN a THEN b || (CASE WHEN a THEN c END)::text END", fails, row, columns[index])
+        }
+        let call = AggregateCall(
+            function: .min, argument: arguments.place(of: try .formula("a::text", row)), type: .text)
+        let found: Expression = column(for: .aggregate(call, variable: variable), .text)
+        for (place, index) in used.enumerated() {
+            columns[index] = try .formula("(a::text[])[\(place + 1)]::\(columns[index].type.name)", found)
+        }
+        return try .formula(
+            "CASE WHEN a IS NULL THEN b WHEN c IS NULL THEN b END", found, result, argument.substituting(columns))
     }
 
     private func valueOfMatch(_ written: ExpressionSyntax) throws(Failure) -> Bound? {
@@ -197,8 +237,15 @@ final class PatternBinder {
                 "this form of \(call.name) in MATCH_RECOGNIZE", at: location, hint: "Collect the values with array_agg."
             )
         }
-        return ExpressionBinder.shown(
-            column(for: .aggregate(use.call { arguments.place(of: $0) }, variable: variable), use.type), use)
+        var risky: [Expression] = []
+        let own: AggregateCall = use.call { argument in
+            guard argument.mayFail else { return arguments.place(of: argument) }
+            risky.append(argument)
+            return arguments.place(of: .attempt(argument))
+        }
+        var result: Expression = column(for: .aggregate(own, variable: variable), use.type)
+        for argument in risky { result = try failing(result, with: argument, of: variable) }
+        return ExpressionBinder.shown(result, use)
     }
 
     /// Binds something over one row, and finds the variable that its columns name.
