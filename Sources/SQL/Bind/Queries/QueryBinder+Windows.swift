@@ -44,7 +44,7 @@ extension QueryBinder {
                 hint: Self.usage[call.name])
         }
         let (input, columns, name) = try windowInput(call.arguments[0])
-        let binder = rowBinder(columns, clause: "a window")
+        let binder = rowBinder(try Self.scope(columns, nil, default: name, at: location).columns, clause: "a window")
         let timeIndex = call.name == "session" ? call.arguments.count - 2 : 1
         let time = try binder.bind(call.arguments[timeIndex])
         guard let type = time.type, ClockTypes.all.contains(type) else {
