@@ -2,65 +2,59 @@ internal import Dataflow
 
 /// Finds out when the rows of a join can go, if its condition keeps the times of both sides close to each other.
 enum IntervalJoin {
-    /// If partners must have `theirs <= own`, a row can go once no row of the other side up to `own` can change.
+    /// If partners must have `theirs <= own + distance`, a row can go once no row of the other side up to that can change.
     static func expiries(_ condition: Expression?, _ left: Lowered, _ right: Lowered) -> (left: Expiry?, right: Expiry?)
     {
         let width: Int = left.types.count
-        func eventTime(_ time: Time) -> EventTimeColumn? {
-            time.column < width ? left.eventTime(time.column) : right.eventTime(time.column - width)
+        func eventTime(_ column: Int) -> EventTimeColumn? {
+            column < width ? left.eventTime(column) : right.eventTime(column - width)
         }
         var found: (left: Expiry?, right: Expiry?)
         for conjunct in condition?.conjuncts ?? [] {
-            guard let (earlier, later) = ordered(conjunct), let first: Time = Time(earlier),
-                let second: Time = Time(later)
-            else {
-                // The errors of pairs that are far apart would be lost.
-                if conjunct.mayFail { return (nil, nil) }
-                continue
+            let bounds: [TimeBound] = TimeBound.all(in: conjunct)
+            // Its errors count also for pairs that only later bounds rule out.
+            if bounds.isEmpty, conjunct.mayFail { break }
+            for bound in bounds {
+                let isLeftLater: Bool = bound.later < width
+                guard isLeftLater != (bound.earlier < width), eventTime(bound.later) != nil,
+                    let proof: EventTimeColumn = eventTime(bound.earlier), abs(proof.offset) < 1 << 61
+                else { continue }
+                let expiry = Expiry(
+                    column: bound.later - (isLeftLater ? 0 : width), offset: proof.offset + bound.distance,
+                    sources: proof.sources)
+                if isLeftLater { found.left = found.left ?? expiry } else { found.right = found.right ?? expiry }
             }
-            let isLeftLater: Bool = second.column < width
-            guard isLeftLater != (first.column < width), eventTime(second) != nil,
-                let proof: EventTimeColumn = eventTime(first), abs(proof.offset) < 1 << 61
-            else { continue }
-            let expiry = Expiry(
-                column: second.column - (isLeftLater ? 0 : width), offset: proof.offset + second.shift - first.shift,
-                sources: proof.sources)
-            if isLeftLater { found.left = found.left ?? expiry } else { found.right = found.right ?? expiry }
         }
         return found
     }
 
-    private static func ordered(_ condition: Expression) -> (earlier: Expression, later: Expression)? {
-        guard case .call(let key, let operands, _) = condition, operands.count == 2,
-            operands[0].type == operands[1].type
-        else { return nil }
-        switch key.functionName {
-        case "<", "<=": return (operands[0], operands[1])
-        case ">", ">=": return (operands[1], operands[0])
-        default: return nil
+    /// nil unless the condition compares the event times of both sides, and yet the rows of one never go.
+    static func whyRowsStay(_ join: Plan.Join, _ left: Lowered, _ right: Lowered) -> String? {
+        let times: [Set<Int>] = [
+            Set(left.eventTimes.map(\.column)), Set(right.eventTimes.map { $0.column + left.types.count }),
+        ]
+        let comparisons: [Expression] = (join.condition?.conjuncts ?? []).filter { own in
+            times.allSatisfy { !$0.isDisjoint(with: own.columns) }
         }
+        func endsBoth(_ condition: Expression?) -> Bool {
+            let found: (left: Expiry?, right: Expiry?) = expiries(condition, left, right)
+            return found.left != nil && found.right != nil
+        }
+        let isByWindow: Bool = zip(join.leftKeys, join.rightKeys).contains {
+            left.eventTime($0) != nil && right.eventTime($1) != nil
+        }
+        guard !comparisons.isEmpty, !isByWindow, !endsBoth(join.condition) else { return nil }
+        return endsBoth(Plan.conjunction(comparisons))
+            ? "a condition that may fail comes before the limits on its times. Write those first"
+            : "its condition does not keep the times within a constant distance, in both directions"
     }
 
-    /// A column of times, moved by some microseconds.
-    private struct Time {
-        let column: Int
-        var shift: Int64 = 0
-
-        init?(_ expression: Expression) {
-            guard ClockTypes.all.contains(expression.type) else { return nil }
-            if let index: Int = expression.columnIndex {
-                column = index
-                return
-            }
-            // In a time zone, a day may have 23 hours.
-            guard case .call(let key, let operands, let type) = expression, operands.count == 2,
-                operands[0].type == type,
-                let index: Int = operands[0].columnIndex, case .interval(let length)? = operands[1].literalValue,
-                length.months == 0, length.days == 0 || type == .timestamp, length.span.magnitude < 1 << 55,
-                ["+", "-"].contains(key.functionName)
-            else { return nil }
-            column = index
-            shift = Int64(key.functionName == "+" ? length.span : -length.span)
-        }
+    /// The proof for the pairs, by the time of one side. They change with that side's rows, and until their expiry.
+    ///
+    /// - Parameter start: where that side's columns begin.
+    static func eventTime(of side: Lowered, until expiry: Expiry?, start: Int) -> EventTimeColumn? {
+        guard let expiry, var proof: EventTimeColumn = side.eventTime(expiry.column) else { return nil }
+        proof.column += start
+        return proof.joined(with: EventTimeColumn(column: 0, offset: expiry.offset, sources: expiry.sources))
     }
 }

@@ -61,6 +61,14 @@ struct Lowered {
         return nil
     }
 
+    /// The proofs that are left if each row changes only rows of its partition, and none that this order puts before it.
+    func times(per partition: [Int], lookingBackBy order: [SortKey]) -> (
+        eventTimes: [EventTimeColumn], windowBounds: Set<Int>
+    ) {
+        let kept: [Int] = partition + order.prefix(1).filter { !$0.descending && !$0.nullsFirst }.map(\.column)
+        return (eventTimes.filter { kept.contains($0.column) }, windowBounds.intersection(kept))
+    }
+
     /// Whether rows with equal values in `columns` are on the same worker.
     func isPlaced(by columns: [Int]) -> Bool {
         switch placement {

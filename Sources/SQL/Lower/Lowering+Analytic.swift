@@ -104,9 +104,9 @@ extension Lowering {
         if over.expiry == nil, over.reach != nil {
             over.rowExpiry = input.expiry(of: [over.orderBy[0].column])
         }
-        let partition = Set(over.partitionBy)
         var result = input
-        (_, _, result.eventTimes, result.windowBounds) = input.moved { partition.contains($0) ? $0 : nil }
+        (result.eventTimes, result.windowBounds) = input.times(
+            per: over.partitionBy, lookingBackBy: over.calls.allSatisfy(\.looksBack) ? over.orderBy : [])
         result.types = Analytic.over(over).types(input.types)
         let calls = over.calls.map { callText($0, input.names) }
         result.names += calls
@@ -183,6 +183,18 @@ extension Lowering {
 }
 
 extension OverCall {
+    /// Whether no row changes the result of one that is sorted before it.
+    fileprivate var looksBack: Bool {
+        switch function {
+        case .rowNumber, .rank, .denseRank: true
+        // An offset may be negative.
+        case .lag: arguments.count == 1
+        case .aggregate, .firstValue, .lastValue, .nthValue:
+            if case .preceding = frame.end { true } else { frame.end == .currentRow }
+        default: false
+        }
+    }
+
     /// Whether a row at the end of a partition can change the result of every other.
     fileprivate func dependsOnAllRows(isSorted: Bool) -> Bool {
         switch function {

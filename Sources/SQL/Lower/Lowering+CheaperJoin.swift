@@ -30,8 +30,11 @@ extension Lowering {
                 ?? ExtremePartner.apply(own, other, join)
         else { return nil }
         var result: Lowered = try lower(rewritten: plan)
-        // Sinks and further views may rely on all that is known of the rows.
-        guard result.isAppendOnly || !plain.isAppendOnly, plain.eventTimes.allSatisfy(result.eventTimes.contains)
+        // Sinks and further views may rely on that, and on the windows that it joins by.
+        let windows: [EventTimeColumn] = plain.eventTimes.filter {
+            join.leftKeys.contains($0.column) || join.rightKeys.contains($0.column - first.types.count)
+        }
+        guard result.isAppendOnly || !plain.isAppendOnly, windows.allSatisfy(result.eventTimes.contains)
         else { return nil }
         result.keys = plain.keys
         result.isNullable = plain.isNullable

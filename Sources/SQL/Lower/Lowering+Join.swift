@@ -41,6 +41,12 @@ extension Lowering {
         let limits: (left: Expiry?, right: Expiry?) = IntervalJoin.expiries(join.condition, left, right)
         spec.leftExpiry = spec.leftExpiry ?? limits.left
         spec.rightExpiry = spec.rightExpiry ?? limits.right
+        // A side that may be missing has no time.
+        let bounded: [EventTimeColumn?] = [
+            join.kind == .full ? nil : IntervalJoin.eventTime(of: left, until: limits.left, start: 0),
+            join.kind == .inner ? IntervalJoin.eventTime(of: right, until: limits.right, start: width) : nil,
+        ]
+        for case let time? in bounded where !times.contains(where: { $0.column == time.column }) { times.append(time) }
         let isWide = join.kind.isWide
         let types = isWide ? left.types + right.types : left.types
         let id = node(

@@ -99,8 +99,7 @@ extension Lowering {
         let input = placed(input, by: partitionBy)
         let expiry = input.expiry(of: partitionBy)
         let types = input.types + (emitsRowNumber ? [.bigint] : [])
-        let partition = Set(partitionBy)
-        let (_, _, times, bounds) = input.moved { partition.contains($0) ? $0 : nil }
+        let (times, bounds) = input.times(per: partitionBy, lookingBackBy: orderBy)
         let by = partitionBy.map { input.names[$0] }.joined(separator: ", ")
         let order = orderBy.map { sortText($0, input.names) }.joined(separator: ", ")
         let (number, ties) =

@@ -117,7 +117,7 @@ extension Lowering {
 
 extension EventTimeColumn {
     /// The proof for this column if its rows also change until the other proof holds for the same time.
-    fileprivate func joined(with other: EventTimeColumn) -> EventTimeColumn {
+    func joined(with other: EventTimeColumn) -> EventTimeColumn {
         EventTimeColumn(
             column: column, offset: max(offset, other.offset), sources: Set(sources + other.sources).sorted())
     }

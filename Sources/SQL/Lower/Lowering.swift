@@ -29,6 +29,8 @@ final class Lowering {
     private(set) var usesClock = false
     /// Why one change may cost a view as much as all its rows do.
     private(set) var costs: [String] = []
+    /// Why joins by event time keep rows for ever.
+    private(set) var keepings: Set<String> = []
     private var known: [KnownNodes.Key: OperatorID] = [:]
     /// How many operations lie between the one that is being lowered and the result.
     private var depth: Int = 0
@@ -124,6 +126,9 @@ final class Lowering {
             isConstant: (left.isConstant, right.isConstant),
             isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
         if let other: Lowered = try cheaper(left, right, join, over: first, second, than: joined) { return other }
+        if !isRewriting, mode == .maintained, let reason: String = IntervalJoin.whyRowsStay(join, first, second) {
+            keepings.insert(reason)
+        }
         if !isRewriting, let cost: String = join.cost(left, right, ends: !joined.eventTimes.isEmpty) {
             note(cost: cost, of: joined.id)
         }

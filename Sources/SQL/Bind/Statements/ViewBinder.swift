@@ -81,6 +81,7 @@ enum ViewBinder {
         let notices: [String] =
             [deployment.watermarkNotice(catalog)].compactMap(\.self)
             + lowering.costs.map { "\"\(name)\" gets slower as its tables grow: \($0)" }
+            + lowering.keepings.sorted().map { "a join of \"\(name)\" keeps rows for ever, because \($0)" }
         deployment.notice = notices.isEmpty ? nil : notices.joined(separator: "; ")
         if options.isBackground { deployment.isBackground = true }
         guard catalog.sharing == .withState else { return (deployment, lowering) }

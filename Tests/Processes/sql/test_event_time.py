@@ -1,0 +1,87 @@
+"""Event time lasts through joins and window functions, however their limits are spelled. PostgreSQL says what each window ends with."""
+
+import random
+from datetime import UTC, datetime, timedelta
+
+import psycopg
+import pytest
+
+from testbed.postgres_client import connect
+from testbed.support import Bare, until
+
+LIMITS = [
+    "b.at BETWEEN a.at AND a.at + INTERVAL '1 day'",
+    "b.at >= a.at - INTERVAL '1 day' AND INTERVAL '3 hours' + a.at > b.at",
+    "b.at >= a.at AND b.at - a.at <= INTERVAL '1 day' AND b.id < a.id * 2",
+    "abs(extract(epoch FROM a.at - b.at)) <= 7200",
+    "extract(epoch FROM b.at) - extract(epoch FROM a.at) BETWEEN -3600 AND 3600.5",
+    "b.at::timestamp BETWEEN a.at::timestamp - INTERVAL '2 hours' AND a.at AT TIME ZONE 'Europe/London'",
+    "b.at > a.at + INTERVAL '1 month' - INTERVAL '31 days' AND b.at < a.at + INTERVAL '1 month' - INTERVAL '30 days'",
+]
+NEAR = LIMITS[0]
+BOUNDED = [
+    *(f"SELECT {side}.at, b.id AS n FROM a JOIN b ON b.k = a.k AND {limit}" for limit in LIMITS for side in "ab"),
+    f"SELECT a.at, b.id AS n FROM a LEFT JOIN b ON b.k = a.k AND {NEAR}",
+    f"SELECT at, id AS n FROM a WHERE NOT EXISTS (SELECT FROM b WHERE b.k = a.k AND b.id % 9 = 0 AND {NEAR})",
+    f"SELECT c.at, a.id AS n FROM a JOIN b ON b.k = a.k AND {NEAR} JOIN a c ON c.k = b.k AND c.at BETWEEN b.at AND b.at + INTERVAL '2 hours'",
+    "SELECT at, id - lag(id) OVER (PARTITION BY k ORDER BY at, id) AS n FROM a",
+]
+# They keep something of each key, but their windows close.
+CLOSING = [
+    "SELECT at, sum(id) OVER (PARTITION BY k ORDER BY at) + rank() OVER (PARTITION BY k ORDER BY at) AS n FROM a",
+    "SELECT at, n FROM (SELECT at, id AS n, row_number() OVER (PARTITION BY id / 7 ORDER BY at, id) AS place FROM a) s WHERE place = 1",
+]
+# A later row may change any of their rows.
+OPEN = [
+    "SELECT at, lead(id) OVER (PARTITION BY k ORDER BY at) AS n FROM a",
+    "SELECT at, lag(id, -1) OVER (PARTITION BY k ORDER BY at) AS n FROM a",
+    "SELECT at, lag(id) OVER (PARTITION BY k ORDER BY at DESC) AS n FROM a",
+    "SELECT at, sum(id) OVER (PARTITION BY k ORDER BY at ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) AS n FROM a",
+    "SELECT DISTINCT ON (k) at, id AS n FROM a ORDER BY k, at DESC",
+    "SELECT a.at, b.id AS n FROM a JOIN b ON b.k = a.k AND b.at >= a.at",
+    f"SELECT a.at, b.id AS n FROM a JOIN b ON b.k = a.k AND b.id < 100 / a.id AND {NEAR}",
+]
+HOURS = "WITH s AS ({}) SELECT window_start, count(*), sum(n)::bigint FROM tumble(s, at, INTERVAL '1 hour') GROUP BY 1 EMIT ON WINDOW CLOSE"
+SAME = "WITH s AS ({}) SELECT date_bin('1 hour', at, '2000-01-01'), count(*), sum(n)::bigint FROM s WHERE at < '2027-01-01' GROUP BY 1 ORDER BY 1"
+
+
+@pytest.mark.parametrize("day", ["2026-03-27", "2026-10-23"])
+def test_windows_close_with_their_last_rows(bare: Bare, postgres: str, day: str) -> None:
+    """The clocks change two days later."""
+    dice, start = random.Random(day), datetime.fromisoformat(day).replace(tzinfo=UTC)
+    with connect(bare.start()) as own, psycopg.connect(postgres, autocommit=True) as oracle:
+        for table in "ab":
+            oracle.execute(f"CREATE TEMPORARY TABLE {table} (id int, k int, at timestamptz)")
+            own.execute(f"CREATE TABLE {table} (id int, k int, at timestamptz) WITH (event_time = 'at', lateness = '2 hours', skew = '1000 days', partitions = 1)")
+        for session in own, oracle:
+            session.execute("SET timezone = 'Europe/Berlin'")
+        for number, query in enumerate(BOUNDED + CLOSING):
+            plan = str(own.execute(f"EXPLAIN CREATE MATERIALIZED VIEW v{number} AS {HOURS.format(query)}").fetchall())
+            assert query in CLOSING or "state kept" not in plan, plan
+            own.execute(f"CREATE MATERIALIZED VIEW v{number} AS {HOURS.format(query)}")
+        for query in OPEN:
+            with pytest.raises(psycopg.Error, match="window is closed"):
+                own.execute(f"CREATE MATERIALIZED VIEW never AS {HOURS.format(query)}")
+        steps = [[f"({3 * hour + n + 1}, {dice.randrange(2)}, '{start + timedelta(minutes=60 * hour + 30 * dice.randrange(5))}')" for n in range(3)]
+                 for hour in range(96) for _ in "ab"]
+        for place, rows in enumerate([*steps, ["(0, 9, '2027-01-02')"], ["(0, 8, '2027-01-02')"]]):
+            for session in own, oracle:
+                session.execute(f"INSERT INTO {'ab'[place % 2]} VALUES {', '.join(rows)}")
+            own.execute("SELECT 1 FROM v0 LIMIT 1")
+        for number, query in enumerate(BOUNDED + CLOSING):
+            wanted = oracle.execute(SAME.format(query)).fetchall()
+            assert wanted, query
+            until(query, lambda number=number, last=wanted[-1]: own.execute(f"SELECT 1 FROM v{number} WHERE window_start = %s", last[:1]).fetchall())
+            assert own.execute(f"TABLE v{number} ORDER BY 1").fetchall() == wanted, query
+
+
+def test_create_says_why_a_join_keeps_its_rows(bare: Bare) -> None:
+    with connect(bare.start()) as own:
+        notices: list[str] = []
+        own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        own.execute("CREATE TABLE t (id int, k int, at timestamptz) WITH (event_time = 'at')")
+        for number, (limit, reason) in enumerate({NEAR: "", "b.id < a.id": "", "b.at >= a.at": "in both directions",
+                                                  f"b.id < 100 / a.id AND {NEAR}": "Write those first"}.items()):
+            notices.clear()
+            own.execute(f"CREATE MATERIALIZED VIEW v{number} AS SELECT count(*) FROM t a JOIN t b ON b.k = a.k AND {limit}")
+            assert reason in str(notices) and ("for ever" in str(notices)) == bool(reason), limit
