@@ -12,7 +12,8 @@ struct SourceMap {
             position = charactersBefore + Self.characters(original.prefix(location)) + 1
         }
         return SQLError(
-            code: failure.code, message: failure.message, position: position, hint: failure.hint, detail: failure.detail
+            code: failure.code, message: failure.message, position: position,
+            hint: ForeignText.advice(on: failure, in: original) ?? failure.hint, detail: failure.detail
         )
     }
 
