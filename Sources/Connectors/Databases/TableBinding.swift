@@ -16,6 +16,8 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// Our columns whose names have gone to other columns, and those whose columns have got other types.
     private var replaced: Set<String>?
     private var retyped: Set<String>?
+    /// Our columns that were dropped on both sides, and are kept for a rollback. Each takes the next column of its name.
+    private var abandoned: Set<String>?
     /// How often changes were accepted. So no token comes twice.
     private var acceptances: Int?
     /// Whether a column that was widened has had a value that ours refuses.
@@ -103,7 +105,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         (table, ids, names) = (new, [:], new.id == 0 ? [:] : nil)
         replaced = nil
         retyped = nil
-        for own in schema.columns {
+        let left: Set<String> = exchange(&abandoned, with: nil) ?? []
+        for (place, own) in schema.columns.enumerated() {
             let key: String =
                 schema.lineage?.fields.aliases.first {
                     $0.value == own.name && (before[$0.key] != nil || called[$0.key] != nil)
@@ -118,8 +121,14 @@ struct TableBinding: Sendable, Equatable, Codable {
                 known = new[name]
             }
             if marked.retyped.contains(key) { retyped = (retyped ?? []).union([own.name]) }
-            guard let column: RemoteColumn = known ?? (before[key] == nil || !isSame ? new[own.name] : nil) else {
+            let serves: Bool = place < schema.use?.servingCount ?? .max
+            let isAbandoned: Bool = before[key] != nil && (!serves || left.contains(key))
+            let isFree: Bool =
+                before[key] == nil || !isSame
+                || isAbandoned && (serves || new[own.name].map { own.standsFor($0.schema()) } == true)
+            guard let column: RemoteColumn = known ?? (isFree ? new[own.name] : nil) else {
                 if before[key] != nil { ids[own.name] = Self.gone }
+                if isAbandoned { abandoned = (abandoned ?? []).union([own.name]) }
                 continue
             }
             ids[own.name] = column.id

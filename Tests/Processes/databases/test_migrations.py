@@ -108,6 +108,21 @@ def test_a_column_that_is_renamed_aside_gets_its_new_name(bare: Bare, db: Databa
     same(bare, db, "SELECT id, amount, former FROM t ORDER BY id")
 
 
+@pytest.mark.parametrize("kind", ["varchar(9)", "int"])
+def test_a_column_comes_back_on_both_sides(bare: Bare, db: Database, kind: str) -> None:
+    text = SOURCE.format("(id int PRIMARY KEY, amount int {})")
+    applied(bare, text.format(", state varchar(9)"))
+    copied(bare, "t")
+    db("ALTER TABLE t DROP state")
+    until("an alert", lambda: alert(bare, "t"))
+    applied(bare, text.format(""))
+    db("UPDATE t SET amount = 1", f"ALTER TABLE t ADD state {kind}", "UPDATE t SET state = id WHERE id < 9")
+    same(bare, db, "SELECT id, amount FROM t ORDER BY id")
+    applied(bare, text.format(f", state {kind}"))
+    follows(bare, db)
+    until("no alert", lambda: not alert(bare, "t"))
+
+
 def test_a_table_that_is_gone_raises_an_alert(bare: Bare, db: Database) -> None:
     bare.sql(SOURCE.format("") + TOTAL)
     follows(bare, db)
