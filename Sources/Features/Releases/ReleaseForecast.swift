@@ -58,7 +58,20 @@ extension Releaser {
 
     /// Changes nothing. Without `measuring`, it has no numbers, reads no records, and compares with no other system.
     package func plan(_ given: ReleaseDraft, measuring: Bool = true) async throws(SessionError) -> ReleaseForecast {
-        let catalog: Catalog = await platform.catalog().0
+        try await retrying { catalog, version async throws(SessionError) in
+            do throws(SessionError) { return try await plan(given, catalog, measuring: measuring) } catch {
+                // A source may have followed its other side meanwhile.
+                guard error.origin == .node(.relationUnknown), await platform.catalog().version != version else {
+                    throw error
+                }
+                return nil
+            }
+        }
+    }
+
+    private func plan(_ given: ReleaseDraft, _ catalog: Catalog, measuring: Bool) async throws(SessionError)
+        -> ReleaseForecast
+    {
         var draft: ReleaseDraft = try await completed(given, catalog)
         if measuring { draft = try await comparedWithOtherSides(draft, catalog) }
         let (plan, rights): (ReleasePlan, Rights?) = (
