@@ -58,7 +58,7 @@ extension Releaser {
                     } ?? []
                 if harmful.contains(where: { $0.verdict == .blocked }) {
                     // The next statement must name again what this one has accepted.
-                    result.effects += harmful
+                    result.effects += harmful.filter { !result.effects.contains($0) }
                     result.waiting += own
                 } else {
                     passing += own
