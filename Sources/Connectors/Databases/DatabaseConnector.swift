@@ -137,7 +137,7 @@ struct DatabaseConnector: ConsumingConnector {
             findings.changes += serving.filter { binding.unfed(of: table).contains($0.name) && !told.contains($0.name) }
                 .map { SchemaChange(.dropped, $0) }
             findings.changes += binding.unserved(table).map {
-                SchemaChange(.added, (isSame ? binding.newColumns?.schema(of: $0) : nil) ?? $0.schema())
+                (isSame ? binding.newColumns?.change(for: $0) : nil) ?? SchemaChange(.added, $0.schema())
             }
             guard told.isEmpty, let obstacle = binding.obstacle(for: table, captures: table.options["cursor"] == nil)
             else { break }
