@@ -1,5 +1,6 @@
 package import Actors
 package import Dataflow
+internal import Control
 internal import Log
 internal import Reading
 
@@ -25,7 +26,7 @@ extension Coordinator {
         var trials: [TableTrial] = []
         var failure: QueryError?
         for schema in schemas where failure == nil {
-            var source: TableLog = held.log(as: schema)
+            var source: TableLog = held.log(as: schema.endingEras(of: held.topic))
             // A generator refuses nothing.
             source.parts = held.topic.plan.origin.computed == nil ? parts : []
             do throws(QueryError) { trials.append(try await TableTrial(of: source)) } catch { failure = error }
@@ -53,11 +54,23 @@ extension Coordinator {
             var source = LaneSetup.Source(topic, tables: [])
             for (node, own) in tables.sorted(by: { $0.key < $1.key }) {
                 guard let like = topic.tables.first(where: { $0.schema.id == own.like }) else { continue }
+                let schema: TableSchema = own.schema.endingEras(of: topic)
                 source.tables.append(
-                    .init(schema: own.schema, node: node, start: topic.start(of: like), keepsDeadLetters: false))
+                    .init(schema: schema, node: node, start: topic.start(of: like), keepsDeadLetters: false))
             }
             setup.sources.append(source)
         }
         return setup
+    }
+}
+
+extension TableSchema {
+    /// A version that is only planned has an era without an end. All the records that are there belong to it.
+    fileprivate func endingEras(of topic: ControlState.Topic) -> TableSchema {
+        var table: TableSchema = self
+        for (place, era) in (lineage?.eras ?? []).enumerated() where era.ends == nil {
+            table.lineage?.eras[place].ends = Dictionary(topic.partitions.map { ($0.partition, .max) }) { $1 }
+        }
+        return table
     }
 }
