@@ -80,7 +80,9 @@ class History:
     def next_type(self, column: str) -> str:
         wider = {"int": ["bigint", "decimal(20,2)"], "bigint": ["decimal(20,2)"], "decimal(20,2)": ["decimal(24,4)"],
                  "varchar(9)": ["varchar(30)", "int"], "varchar(30)": ["int"]}.get(self.columns[column], [self.columns[column]])
-        return self.dice.choice(wider + ["varchar(30)"] * (column != "amount" and self.columns[column] in ("int", "bigint")))
+        # The texts of large numbers never become integers again.
+        text = "varchar(40)" if self.columns[column] == "bigint" else "varchar(30)"
+        return self.dice.choice(wider + [text] * (column != "amount" and self.columns[column] in ("int", "bigint")))
 
     def migration(self) -> list[str]:
         self.serial += 1
