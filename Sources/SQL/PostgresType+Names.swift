@@ -129,3 +129,10 @@ extension ColumnSchema {
         return "\(SQLText.literal(text))::\(PostgresType.title(oid: oid, typmod: -1) ?? type.name)"
     }
 }
+
+extension Relation {
+    /// The expression of a generated column, as SQL.
+    package func generationText(of column: ColumnSchema) -> String? {
+        column.generated.map { ExpressionText.describe($0, columns.map { SQLText.typed($0.name) }) }
+    }
+}

@@ -21,11 +21,12 @@ package final class KeyPlacement {
         precondition(!schema.primaryKey.isEmpty, "table \(schema.name) has no key")
         self.schema = schema.present
         self.partitionCount = partitionCount
-        keyDecoder = Self.decoder(ofKey: schema.logForm.keyTable(of: schema.present))
+        let received: TableSchema = schema.present.received
+        keyDecoder = Self.decoder(ofKey: schema.hasGeneratedKey ? schema : schema.logForm.keyTable(of: received))
         firstKeyDecoder = schema.lineage?.keyTypes.map { types in
-            var first: TableSchema = schema.present
-            for (column, type) in zip(schema.primaryKey, types) where type != schema.columns[column].type {
-                first.columns[column] = ColumnSchema(name: schema.columns[column].name, type: type)
+            var first: TableSchema = received
+            for (column, type) in zip(received.primaryKey, types) where type != received.columns[column].type {
+                first.columns[column] = ColumnSchema(name: received.columns[column].name, type: type)
             }
             return Self.decoder(ofKey: first.logForm.keyTable(of: first))
         }

@@ -24,7 +24,8 @@ struct AnswerFiles {
     let mark: [UInt8]
 
     /// nil for JSON.
-    init?(_ schema: TableSchema, _ format: any RecordFormat) {
+    init?(_ whole: TableSchema, _ format: any RecordFormat) {
+        let schema: TableSchema = whole.received
         guard schema.formatName != "json" else { return nil }
         parameterColumn = schema.options[BusPart.parameter.name]
         mark = schema.format == .csv ? [CSVRecordFormat.objectMark] : []

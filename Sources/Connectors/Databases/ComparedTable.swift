@@ -181,7 +181,7 @@ private struct ComparedTable: Counterpart {
                 found.rows = comparison.rows(rows, among: comparison.digests(of: rows))
             }
             found.isWhole = open.isEmpty
-            found.notes = dropped.map {
+            found.notes = dropped.filter(schema.isField).map {
                 "\(table.fullName) has no column for \"\(schema.columns[$0].name)\", so that does not count"
             }
             return found

@@ -106,7 +106,7 @@ struct TableBinding: Sendable, Equatable, Codable {
         replaced = nil
         retyped = nil
         let left: Set<String> = exchange(&abandoned, with: nil) ?? []
-        for (place, own) in schema.columns.enumerated() {
+        for (place, own) in schema.columns.enumerated() where own.generated == nil {
             let key: String =
                 schema.lineage?.fields.aliases.first {
                     $0.value == own.name && (before[$0.key] != nil || called[$0.key] != nil)
@@ -224,8 +224,8 @@ struct TableBinding: Sendable, Equatable, Codable {
                 continue
             }
             all[number].stopsTable =
-                schema.use?.read.contains(place) != false || !own.isNullable || schema.isNumbered
-                || place >= UpsertWeight.keptColumnsMax || schema.rules < ReadingRules.origins
+                schema.use?.read.contains(place) != false || !schema.mayKeep(place) || schema.isNumbered
+                || schema.rules < ReadingRules.origins
             if !waiting.contains(own.name) { waiting.append(own.name) }
         }
         frozen = waiting.isEmpty ? nil : waiting
@@ -326,7 +326,7 @@ struct TableBinding: Sendable, Equatable, Codable {
 
     /// The columns of ours that get no values.
     func unfed(of schema: TableSchema) -> [String] {
-        schema.columns.map(\.name).filter {
+        schema.received.columns.map(\.name).filter {
             ids[$0] ?? Self.gone == Self.gone && !(schema.isNumbered && $0 == TableSchema.numberColumn)
         }
     }

@@ -15,7 +15,7 @@ struct IcebergBinding: Equatable, Codable {
     mutating func follow(_ fields: [JSONTree], for schema: TableSchema, _ ids: inout [String: Int]) -> [SchemaChange] {
         var changes: [SchemaChange] = []
         var taken: Set<Int?> = []
-        for own in schema.columns {
+        for own in schema.received.columns {
             let namesake: JSONTree? = fields.first { $0["name"].string?.lowercased() == own.name.lowercased() }
             var known: JSONTree? = fields.first { $0["id"].integer == ids[own.name] }
             taken.formUnion([namesake, known].map { $0?["id"].integer })
@@ -58,7 +58,7 @@ struct IcebergBinding: Equatable, Codable {
     /// the name of one of our columns, so that the table must be copied again.
     mutating func log(_ fields: [String: JSONTree], for schema: TableSchema) -> Bool {
         let numbers: [String: Int] = fields.compactMapValues { $0["id"].integer }
-        let isStale: Bool = schema.columns.contains { logged[$0.name] ?? numbers[$0.name] != numbers[$0.name] }
+        let isStale: Bool = schema.received.columns.contains { logged[$0.name] ?? numbers[$0.name] != numbers[$0.name] }
         logged = isStale ? numbers : logged.merging(numbers) { first, _ in first }
         return isStale
     }

@@ -221,7 +221,7 @@ struct IcebergSource: SplitSource {
     /// The table's fields, by the names that they get in records. Those without a column go there too, for later versions.
     private func fields(of table: IcebergTable, _ ids: inout [String: Int]) throws -> [String: JSONTree] {
         var (rest, found): ([JSONTree], [String: JSONTree]) = (table.schema["fields"].elements, [:])
-        for name in fed.schema.columns.map(\.name) {
+        for name in fed.schema.received.columns.map(\.name) {
             let names: [String] = [name] + (fed.schema.lineage?.fields.aliases ?? [:]).filter { $0.value == name }.keys
             let known: Int? = rest.firstIndex { $0["id"].integer == ids[name] }
             guard

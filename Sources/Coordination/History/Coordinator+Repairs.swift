@@ -14,7 +14,7 @@ extension Coordinator {
         var sets: [RecordSet] = [RecordSet()]
         for delta in differences {
             let deletes: Bool = delta.weight(at: 0) > 0
-            let written: [Int] = deletes ? table.primaryKey : Array(table.columns.indices)
+            let written: [Int] = deletes ? table.primaryKey : table.columns.indices.filter(table.isField)
             let columns: [Column] = written.map {
                 table.format == .json ? delta.columns[$0].markingJSONNulls() : delta.columns[$0]
             }

@@ -98,7 +98,11 @@ extension TableSchema {
     package func reading(_ era: Lineage.Era) -> TableSchema {
         var table: TableSchema = present
         (table.columns, table.eventTime) = (era.columns, nil)
-        table.primaryKey = Set(primaryKey.flatMap { era.values[$0].columns }).sorted()
+        // A tombstone has either a generated key or what that is made of.
+        let inputs: [Int] = inputs(of: primaryKey).subtracting(primaryKey).flatMap { era.values[$0].columns }
+        for column in inputs { table.columns[column].isNullable = true }
+        if hasGeneratedKey { table.hasNullKeys = true }
+        table.primaryKey = Set(primaryKey.flatMap { era.values[$0].columns } + inputs).sorted()
         table.lineage?.fields = era.fields
         return table
     }

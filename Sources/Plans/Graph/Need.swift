@@ -56,7 +56,7 @@ extension OperatorKind {
 extension Expression {
     /// Adds what the expression reads of the columns, if `need` is read of its value. An expression whose value nobody
     /// reads may still fail.
-    fileprivate func addNeeds(_ need: Need, to input: inout [Need]) {
+    package func addNeeds(_ need: Need, to input: inout [Need]) {
         switch self {
         case .column(let index, _): input[index] = input[index].union(need)
         case .isNull(let operand): operand.addNeeds(.kind, to: &input)

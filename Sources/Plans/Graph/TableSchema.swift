@@ -9,6 +9,8 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var defaultValue: Expression?
     /// A default that is random. Only INSERT and COPY use it: they draw the value, and store it in the record.
     package var drawnDefault: Expression?
+    /// `GENERATED ALWAYS AS`: its value over the table's other columns.
+    package var generated: Expression?
     /// For an answer's column of a type of PostgreSQL's catalogue, such as `oid` or `name[]`: the OID of that type, or of
     /// its elements. ``type`` then only holds the values. It is never stored.
     package var alias: UInt32?
@@ -56,7 +58,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var typeName: String { TypeModifier.describe(type, modifier) }
 
     private enum CodingKeys: String, CodingKey {
-        case name, type, modifier, isNullable, defaultValue, drawnDefault, identity
+        case name, type, modifier, isNullable, defaultValue, drawnDefault, identity, generated
         /// The key that columns of the first releases had instead of a modifier.
         case numeric
     }
@@ -69,6 +71,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
         modifier = try container.decodeIfPresent(TypeModifier.self, forKey: .modifier)
         defaultValue = try container.decodeIfPresent(Expression.self, forKey: .defaultValue)
         drawnDefault = try container.decodeIfPresent(Expression.self, forKey: .drawnDefault)
+        generated = try container.decodeIfPresent(Expression.self, forKey: .generated)
         identity = try container.decodeIfPresent(Identity.self, forKey: .identity)
         if let numeric = try container.decodeIfPresent(NumericModifier.self, forKey: .numeric) {
             modifier = .numeric(numeric)
@@ -84,6 +87,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
         try container.encodeIfPresent(defaultValue, forKey: .defaultValue)
         try container.encodeIfPresent(drawnDefault, forKey: .drawnDefault)
         try container.encodeIfPresent(identity, forKey: .identity)
+        try container.encodeIfPresent(generated, forKey: .generated)
     }
 }
 

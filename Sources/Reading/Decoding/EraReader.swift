@@ -16,7 +16,7 @@ final class EraReader {
         }
     }
 
-    private static func compile(_ value: Expression) -> CompiledExpression {
+    static func compile(_ value: Expression) -> CompiledExpression {
         do throws(GraphError) { return try CompiledExpression(value) } catch {
             preconditionFailure("a conversion that no plan can hold: \(error.message)")
         }
@@ -25,10 +25,7 @@ final class EraReader {
     /// What is converted is always built, because a conversion may refuse the record.
     func build(_ needs: [Need]) {
         var own: [Need] = era.columns.map { _ in .nothing }
-        for (value, need) in zip(era.values, needs) {
-            if case .column = value, need == .nothing { continue }
-            for column in value.columns { own[column] = .whole }
-        }
+        for (value, need) in zip(era.values, needs) { value.addNeeds(need, to: &own) }
         parser.build(own)
     }
 
@@ -38,6 +35,7 @@ final class EraReader {
         var failed: [Int: String] = [:]
         columns = era.values.enumerated().map { index, value in
             if case .column(let column, _) = value { return read[column] }
+            if table.columns[index].generated != nil { return Column(nulls: count, of: value.type) }
             var errors: [RowError] = []
             let made: Column = (compiled[index] ?? Self.compile(value.at(clock: .timestamptz(appendTime))))
                 .evaluate(read, count: count, errors: &errors)

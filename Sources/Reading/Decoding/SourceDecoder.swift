@@ -12,6 +12,9 @@ package final class SourceDecoder {
     private let textParser: TextRecordParser?
     /// For the records that former versions of the table have written, oldest first.
     private let eras: [EraReader]
+    private let generated: GeneratedColumns?
+    /// Reads present records, if the table has generated columns.
+    private let present: EraReader?
     private let isLenient: Bool
     /// Dead letters say how far ahead a record is. For older tables they do not, so that a replay gives the same ones.
     private let explainsSkew: Bool
@@ -40,7 +43,8 @@ package final class SourceDecoder {
             guard needs != oldValue else { return }
             var built: [Need] = needs ?? schema.columns.map { _ in .whole }
             if let eventTime = schema.eventTime { built[eventTime.column] = .whole }
-            parser.build(built)
+            generated?.addNeeds(to: &built)
+            if let present { present.build(built) } else { parser.build(built) }
             for era in eras { era.build(built) }
         }
     }
@@ -90,7 +94,9 @@ package final class SourceDecoder {
         self.partition = partition
         isLenient = schema.rules >= ReadingRules.lenient
         self.explainsSkew = explainsSkew || isLenient
-        parser = schema.logForm.parser(for: schema)
+        generated = GeneratedColumns(schema)
+        present = generated.map { _ in EraReader(schema.presentEra, of: schema, end: .max) }
+        parser = present?.parser ?? schema.logForm.parser(for: schema)
         textParser = parser as? TextRecordParser
         eras = (schema.lineage?.eras ?? []).compactMap { era in
             era.ends?[partition].map { EraReader(era, of: schema, end: $0) }
@@ -231,7 +237,9 @@ package final class SourceDecoder {
         }
         var columns: [Column] = values?.columns ?? parser.finish()
         if !bases.isEmpty { keeping += weightsOfBases() }
-        if let era { convert(&columns, &keeping, by: era, records, dead) }
+        if values == nil, let reader: EraReader = era ?? present {
+            convert(&columns, &keeping, by: reader, records, dead)
+        }
         return Parsed(
             columns: columns, numbers: numbers, tombstones: tombstones, hasTombstones: hasTombstones, keeping: keeping,
             truncations: truncations, markCount: markCount, dead: dead)
@@ -285,7 +293,8 @@ package final class SourceDecoder {
         _ columns: inout [Column], _ keeping: inout [(row: Int, weight: Int64)], by era: EraReader,
         _ records: RawRecords, _ dead: DeadLetters
     ) {
-        let failed: [Int: String] = era.convert(&columns, tombstones: tombstones, appendTime: records.appendTime)
+        var failed: [Int: String] = era.convert(&columns, tombstones: tombstones, appendTime: records.appendTime)
+        if let generated { failed.merge(generated.fill(&columns, tombstones: tombstones)) { first, _ in first } }
         guard !failed.isEmpty else { return }
         for (row, message) in failed.sorted(by: { $0.key < $1.key }) { refuse(row, .malformed, message, records, dead) }
         let kept: [Int32] = (0..<Int32(numbers.count)).filter { failed[Int($0)] == nil }
@@ -532,7 +541,7 @@ package final class SourceDecoder {
 /// For the archive, which keeps the values of records, so that they are parsed once.
 extension SourceDecoder {
     /// From now on, a value of jsonb may be its text. Its first byte tells.
-    package func keepDocumentsAsWritten() { textParser?.keepDocumentsAsWritten() }
+    package func keepDocumentsAsWritten() { if generated == nil { textParser?.keepDocumentsAsWritten() } }
 
     package func admits(anyOf offsets: Range<Int64>) -> Bool { amendments?.admits(anyOf: offsets) == true }
 

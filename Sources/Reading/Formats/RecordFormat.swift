@@ -47,7 +47,10 @@ package struct FormatRegistry: Sendable {
 
 /// What a reader reads, and for which table.
 package struct FormatInput: Sendable {
+    /// See ``TableSchema/received``.
     package let table: TableSchema
+    /// The names of the columns that an update may leave out.
+    package let keepable: Set<String>
     /// The layout of a file or request. nil for messages, each of which is one record.
     package let layout: InputLayout?
     /// The columns that the transport fills, such as the one for Kafka's key.
@@ -56,13 +59,20 @@ package struct FormatInput: Sendable {
     package let isKeyedByMessage: Bool
 
     package init(_ table: TableSchema, layout: InputLayout) {
-        (self.table, self.layout, given, isKeyedByMessage) = (table, layout, [], false)
+        (self.table, self.layout, given, isKeyedByMessage) = (table.received, layout, [], false)
+        keepable = Self.keepable(in: table)
     }
 
     /// - Parameter keyColumn: the name of the given column that has the message's key.
     package init(messagesOf table: TableSchema, given: [ColumnSchema] = [], keyColumn: String? = nil) {
-        (self.table, layout, self.given) = (table, nil, given)
+        (self.table, layout, self.given) = (table.received, nil, given)
+        keepable = Self.keepable(in: table)
         isKeyedByMessage = table.primaryKey.count == 1 && table.columns[table.primaryKey[0]].name == keyColumn
+    }
+
+    private static func keepable(in table: TableSchema) -> Set<String> {
+        !table.formatName.hasPrefix("debezium")
+            ? [] : Set(table.columns.indices.filter(table.mayKeep).map { table.columns[$0].name })
     }
 
     /// The columns that records have.

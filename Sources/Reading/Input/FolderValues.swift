@@ -9,8 +9,9 @@ struct FolderValue: Hashable, Sendable, Codable {
 extension RecordFormat {
     /// The layout of a file whose folders have these values, by names in lower case.
     package func layout(
-        of sample: UnsafeRawBufferPointer, isWhole: Bool, for table: TableSchema, folders: [String: String?]
+        of sample: UnsafeRawBufferPointer, isWhole: Bool, for whole: TableSchema, folders: [String: String?]
     ) -> InputLayout? {
+        let table: TableSchema = whole.received
         guard let plain: InputLayout = layout(of: sample, isWhole: isWhole, for: table) else { return nil }
         var values: [FolderValue] = table.columns.enumerated().compactMap { index, column in
             folders[column.name.lowercased()].map { FolderValue(column: index, name: column.name, text: $0) }

@@ -37,14 +37,7 @@ struct ForeignColumns {
             return depth == 0 && angles == 0 && token.isSymbol(",")
         }
         for item in items { add(item) }
-        if let time: String = options["event_time"], computed.contains(time) {
-            options["event_time"] = nil
-            options["lateness"] = nil
-            notes.append("The event time must be a field of the records, so \(time) cannot be it.")
-        }
     }
-
-    private var computed: [String] = []
 
     private mutating func add(_ item: ForeignText.Tokens) {
         var rest: ForeignText.Tokens = item
@@ -77,8 +70,10 @@ struct ForeignColumns {
         if text.take("as", from: &rest) {
             isForeign = true
             guard text.take("proctime", from: &rest) else {
-                computed.append(name)
-                return notes.append("Compute \(name) in a view: \(text.text(rest)).")
+                let formula: String = text.text(rest.prefix { !$0.isWord("comment", in: text.bytes) })
+                if written.isEmpty { notes.append("Give \(name) its type.") }
+                return lines.append(
+                    "\(written.isEmpty ? SQLText.typed(name) + " …" : line) GENERATED ALWAYS AS (\(formula)) STORED")
             }
             return lines.append("\(SQLText.typed(name)) timestamptz DEFAULT now()")
         } else if text.take("metadata", from: &rest) {

@@ -7,6 +7,7 @@ internal import Dataflow
 /// - `QUALIFY x` becomes `WINDOW mark AS (PARTITION BY x)`.
 /// - `lag(x) IGNORE NULLS` and `lag(x IGNORE NULLS)` become `lag(x, mark)`.
 /// - `t MATCH_RECOGNIZE (…)` becomes `t CROSS JOIN mark()`. ``PatternSyntax`` reads the rest.
+/// - A generated column that is `VIRTUAL`, or has no such word, becomes `STORED`. They are the same here.
 struct ForeignClauses {
     static let mark: String = "? clause"
 
@@ -32,6 +33,11 @@ struct ForeignClauses {
                 edits += qualify(at: index)
             } else if has("nulls", at: index + 1), has("ignore", at: index) || has("respect", at: index) {
                 edits += nulls(at: index)
+            } else if has("always", at: index - 1), has("as", at: index), tokens[index + 1].isSymbol("(") {
+                let last: Int = min(tokens[(index + 1)...].bracketed.endIndex, tokens.endIndex - 1)
+                if !has("stored", at: last + 1) {
+                    edits.append((span(last, has("virtual", at: last + 1) ? last + 1 : last), ") STORED"))
+                }
             }
             index += 1
         }

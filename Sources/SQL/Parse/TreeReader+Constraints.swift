@@ -31,8 +31,7 @@ extension TreeReader {
             case PG_QUERY__CONSTR_TYPE__CONSTR_UNIQUE: .unique
             case PG_QUERY__CONSTR_TYPE__CONSTR_FOREIGN: .foreignKey
             case PG_QUERY__CONSTR_TYPE__CONSTR_CHECK: .check
-            case PG_QUERY__CONSTR_TYPE__CONSTR_EXCLUSION: throw .unsupported("an EXCLUDE constraint", at: location)
-            default: throw .unsupported("a generated column", at: location, hint: "Compute it in a view.")
+            default: throw .unsupported("an EXCLUDE constraint", at: location)
             }
         guard Self.string(node.indexname).isEmpty else {
             throw .unsupported("a constraint USING INDEX", at: location, hint: "Name its columns.")

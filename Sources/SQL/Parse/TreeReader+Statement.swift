@@ -95,6 +95,7 @@ extension TreeReader {
             case PG_QUERY__CONSTR_TYPE__CONSTR_NOTNULL: column.isNotNull = true
             case PG_QUERY__CONSTR_TYPE__CONSTR_NULL: break
             case PG_QUERY__CONSTR_TYPE__CONSTR_IDENTITY: column.identity = try Self.identity(constraint)
+            case PG_QUERY__CONSTR_TYPE__CONSTR_GENERATED: column.generated = try optional(constraint.raw_expr)
             case PG_QUERY__CONSTR_TYPE__CONSTR_DEFAULT: column.defaultValue = try optional(constraint.raw_expr)
             default: try add(constraint, of: column, to: &table)
             }

@@ -34,6 +34,19 @@ struct AlteredTable {
         ]
         private static let joiners: [String] = ["not", "default", "by", "set", "is", "then", "else"]
 
+        /// The expression of a generated column, in brackets.
+        var generation: String? {
+            guard let text: [UInt8] = clauses.first(where: { $0.word == "generated" }).map({ Array($0.text.utf8) }),
+                case let tokens:ArraySlice<Token> = Lexer.tokens(text).dropFirst(3), tokens.first?.isSymbol("(") == true
+            else { return nil }
+            return "(\(SQLText.text(of: tokens.bracketed, in: text)))"
+        }
+
+        mutating func generate(_ expression: String) {
+            clauses.removeAll { $0.word == "generated" }
+            clauses.append(("generated", "GENERATED ALWAYS AS \(expression) STORED"))
+        }
+
         var text: String { ([SQLText.typed(name), type] + clauses.map(\.text)).joined(separator: " ") }
     }
 
@@ -93,13 +106,24 @@ struct AlteredTable {
             if ifExists, !columns.contains(where: { $0.name == name }) {
                 return skipped.append("\(subject(name)) does not exist, skipping")
             }
-            if let origin: Int = columns.remove(at: try place(of: name)).origin { try drop(origin, cascades) }
+            let gone: Column = columns.remove(at: try place(of: name))
+            for user in columns where user.generation.map(ReadingView.identifiers)?.contains(name) == true {
+                guard cascades else { throw dependedOn(name, by: ["column \(user.name)"]) }
+                skipped.append("drop cascades to column \(user.name) of table \(table.localName)")
+                try apply(.drop(user.name, ifExists: false, cascades: true))
+            }
+            if let origin: Int = gone.origin { try drop(origin, cascades) }
         case .rename(let old, let new):
             let place: Int = try place(of: old)
             guard !columns.contains(where: { $0.name == new }) else {
                 throw Failure(.duplicateColumn, "\(subject(new)) already exists")
             }
             columns[place].name = new
+            for (place, column) in columns.enumerated() {
+                if let text: String = column.generation {
+                    columns[place].generate(ReadingView.renaming(text, [old: new]))
+                }
+            }
             options = options.map { ($0.0, $0.1 == old && namesColumn($0.0) ? new : $0.1) }
         case .type(let name, let type, let using):
             let place: Int = try place(of: name)
@@ -126,7 +150,7 @@ struct AlteredTable {
         }
         changesRows = true
         switch step {
-        case .type, .drop, .clause(_, "default", _): changesValues = true
+        case .type, .drop, .clause(_, "default", _), .clause(_, "generated", _): changesValues = true
         default: break
         }
     }
@@ -163,14 +187,16 @@ struct AlteredTable {
             throw .unsupported("dropping a column of the primary key", at: nil, hint: "Create another table.")
         }
         let users: [RelationID] = readers.filter { $0.uses(name) }.map(\.view.id)
-        guard users.isEmpty || cascades else {
-            throw Failure(
-                .dependentObjectsStillExist,
-                "cannot drop column \(name) of table \(table.localName) because other objects depend on it",
-                hint: "Use DROP ... CASCADE to drop the dependent objects too.",
-                detail: "These depend on it: \(binder.catalog.names(of: users).joined(separator: ", ")).")
-        }
+        guard users.isEmpty || cascades else { throw dependedOn(name, by: binder.catalog.names(of: users)) }
         dropped.formUnion(DropBinder.withDependents(users, binder.catalog))
+    }
+
+    private func dependedOn(_ column: String, by users: [String]) -> Failure {
+        Failure(
+            .dependentObjectsStillExist,
+            "cannot drop column \(column) of table \(table.localName) because other objects depend on it",
+            hint: "Use DROP ... CASCADE to drop the dependent objects too.",
+            detail: "These depend on it: \(users.joined(separator: ", ")).")
     }
 
     private var readers: [ReadingView] {
@@ -240,14 +266,18 @@ struct AlteredTable {
         }
         if columns.contains(where: { $0.using != nil }) { draft.rebuilt = [id] }
         draft.dropped = dropped
-        draft.notes += [binder.catalog.notice(ofCascadeTo: dropped)].compactMap(\.self)
+        draft.notes += skipped + [binder.catalog.notice(ofCascadeTo: dropped)].compactMap(\.self)
         if changesValues { draft.rereads = [id] }
         return .action(draft)
     }
 
     /// SQL for a column's value in an old row. nil for a new column.
     private func source(of column: Column) -> String? {
-        column.origin.map { origin in column.using.map { "(\($0))" } ?? SQLText.typed(table.columns[origin].name) }
+        if let text: String = column.generation {
+            return ReadingView.renaming(text, Dictionary(names.map { ($1, $0) }) { first, _ in first })
+        }
+        return column.origin.map { origin in column.using.map { "(\($0))" } ?? SQLText.typed(table.columns[origin].name)
+        }
     }
 
     /// The rows must fit new constraints, and those whose columns get other values.
@@ -256,7 +286,9 @@ struct AlteredTable {
         for (place, (column, new)) in zip(columns, version.columns).enumerated() {
             let standard: Substring? = column.clauses.first { $0.word == "default" }?.text.dropFirst("DEFAULT".count)
             var value: String = source(of: column) ?? standard.map { String($0) } ?? "NULL"
-            if column.using != nil || column.origin.map({ table.columns[$0].declaredType }) != new.declaredType {
+            if column.using != nil || column.generation != nil
+                || column.origin.map({ table.columns[$0].declaredType }) != new.declaredType
+            {
                 changed.insert(place)
                 value = "CAST(\(value) AS \(new.declaredType))"
             }
@@ -303,6 +335,19 @@ struct AlteredTable {
         let (from, nulls): (String, String) = (
             "FROM \(SQLText.qualified(table))", "\(subject(new.name)) contains null values"
         )
+        if let value: Expression = new.generated, let text: String = source(of: columns[place]) {
+            guard columns[place].using == nil else {
+                throw Failure(.invalidTableDefinition, "cannot specify USING when altering type of generated column")
+            }
+            // A column that this statement adds has no old values.
+            guard value.columns.allSatisfy({ columns[$0].origin != nil }) else { return nil }
+            let cast: String = "CAST(\(text) AS \(new.declaredType))"
+            checks.append(
+                .init(
+                    "SELECT 1 \(from) HAVING count(\(cast)) \(new.isNullable ? "< 0" : "< count(*)")",
+                    .notNullViolation, nulls))
+            return nil
+        }
         guard let origin: Int = columns[place].origin else {
             if new.identity != nil || new.drawnDefault != nil {
                 let reason: String =

@@ -89,7 +89,12 @@ package struct ColumnAlteration: OwnStatement {
         if parser.take("ADD GENERATED") {
             return .clause(column, word: "generated", text: "GENERATED " + rest(&parser))
         }
-        if parser.take("DROP IDENTITY IF EXISTS") || parser.take("DROP IDENTITY") {
+        if parser.take("SET EXPRESSION AS") {
+            return .clause(column, word: "generated", text: "GENERATED ALWAYS AS \(rest(&parser)) STORED")
+        }
+        if ["IDENTITY IF EXISTS", "IDENTITY", "EXPRESSION IF EXISTS", "EXPRESSION"].contains(where: {
+            parser.take("DROP " + $0)
+        }) {
             return .clause(column, word: "generated", text: nil)
         }
         if parser.take("DROP DEFAULT") { return .clause(column, word: "default", text: nil) }

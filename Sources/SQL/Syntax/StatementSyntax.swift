@@ -51,6 +51,7 @@ struct ColumnSyntax: Sendable {
     var isNotNull: Bool
     var defaultValue: ExpressionSyntax?
     var identity: ColumnSchema.Identity?
+    var generated: ExpressionSyntax?
     var location: Int
 }
 

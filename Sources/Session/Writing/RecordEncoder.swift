@@ -7,7 +7,8 @@ internal import Reading
 /// Turns rows into the same records that a push would make.
 package enum RecordEncoder {
     /// - Parameter written: the columns that the records have. With `deletes`, these are the key's.
-    package static func records(_ rows: Delta, of table: TableSchema, written: [Int], deletes: Bool) -> RecordSet {
+    package static func records(_ rows: Delta, of table: TableSchema, written all: [Int], deletes: Bool) -> RecordSet {
+        let written: [Int] = deletes ? all : all.filter { table.columns[$0].generated == nil }
         let columns: [Column] = written.map { rows.columns[$0].markingJSONNulls() }
         var lengths: [RecordSet.Lengths] = []
         lengths.reserveCapacity(rows.count)

@@ -6,11 +6,15 @@ struct RowRules {
     private let target: WriteTarget
     let rewrite: WritePlan.Rewrite
     private let values: [CompiledExpression]
+    private let generated: [(place: Int, value: CompiledExpression)]
     private let checks: [(name: String, condition: CompiledExpression)]
 
     init(_ rewrite: WritePlan.Rewrite, _ target: WriteTarget, clock: Int64) throws(SessionError) {
         (self.target, self.rewrite) = (target, rewrite)
         values = try rewrite.row.map(Self.compile)
+        generated = try target.schema.columns.enumerated().compactMap { place, column in
+            column.generated.map { (place, $0) }
+        }.map { place, value throws(SessionError) in (place, try Self.compile(value)) }
         checks = try target.checks.map { check throws(SessionError) in
             (check.name, try Self.compile(check.condition.at(clock: .timestamptz(clock))))
         }
@@ -49,6 +53,10 @@ struct RowRules {
         var columns: [Column] = []
         for value in values { columns.append(try Self.evaluate(value, source)) }
         return Delta(columns: columns, count: source.count)
+    }
+
+    func generate(_ rows: inout Delta) throws(SessionError) {
+        for (place, value) in generated { rows.columns[place] = try Self.evaluate(value, rows) }
     }
 
     func check(_ rows: Delta) throws(SessionError) {

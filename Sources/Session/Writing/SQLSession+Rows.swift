@@ -220,6 +220,7 @@ extension SQLSession {
         for index in rules.rewrite.numbered {
             rows.columns[index] = try await numbered(rows.columns[index], index, write)
         }
+        try rules.generate(&rows)
         try await require(rules.rewrite.newRowTest, of: rows, isNew: true, write)
         try rules.check(rows)
         return rows

@@ -186,7 +186,7 @@ extension CatalogueObjects {
             for (place, var column) in relation.columns.enumerated() {
                 if varchars.contains(column.name) { column.alias = PostgresType[named: "varchar"]?.oid }
                 columns.append(Attribute(column))
-                var text: String? = column.defaultText(in: catalog)
+                var text: String? = column.defaultText(in: catalog) ?? relation.generationText(of: column)
                 if let sequence: Relation = column.sequence.flatMap({ catalog[$0] }) {
                     text = "nextval(\(SQLText.literal(catalog.typed(sequence)))::regclass)"
                 }

@@ -23,7 +23,7 @@ extension SystemTable {
             """
             attrelid oid, attname, atttypid oid, attstattarget int4=-1, attlen int2, attnum int2, attndims int4,
             attcacheoff int4=-1, atttypmod int4, attbyval bool, attalign char, attstorage char, attcompression char='',
-            attnotnull bool, atthasdef bool, atthasmissing bool=f, attidentity char, attgenerated char='',
+            attnotnull bool, atthasdef bool, atthasmissing bool=f, attidentity char, attgenerated char,
             attisdropped bool=f, attislocal bool=t, attinhcount int4=0, attcollation oid, attacl text[]=,
             attoptions text[]=, attfdwoptions text[]=, attmissingval text[]=
             """, rows: attributes),
@@ -181,13 +181,14 @@ extension SystemTable {
                     attribute.type, attribute.column.identity?.kind
                 )
                 let identity: String = kind == .always ? "a" : kind == .byDefault ? "d" : ""
+                let generation: String = attribute.column.generated == nil ? "" : "s"
                 let (number, dimensions, typmod): (Int, Int, Int) = (
                     place + 1, type.isArray ? 1 : 0, Int(attribute.column.typmod)
                 )
                 let (isFirm, hasDefault): (Bool, Bool) = (!attribute.column.isNullable, attribute.standard != nil)
                 rows.append([
                     own.oid, attribute.column.name, type.oid, type.length, number, dimensions, typmod, type.isByValue,
-                    type.alignment, type.storage, isFirm, hasDefault, identity, type.collation,
+                    type.alignment, type.storage, isFirm, hasDefault, identity, generation, type.collation,
                 ])
             }
         }

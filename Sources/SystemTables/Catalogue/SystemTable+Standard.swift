@@ -36,8 +36,8 @@ extension SystemTable {
             udt_catalog=dataprism, udt_schema, udt_name, scope_catalog=, scope_schema=, scope_name=,
             maximum_cardinality int4=, dtd_identifier, is_self_referencing varchar=NO, is_identity varchar,
             identity_generation varchar, identity_start varchar, identity_increment varchar, identity_maximum varchar,
-            identity_minimum varchar, identity_cycle varchar=NO, is_generated varchar=NEVER,
-            generation_expression varchar=, is_updatable varchar
+            identity_minimum varchar, identity_cycle varchar=NO, is_generated varchar,
+            generation_expression varchar, is_updatable varchar
             """, rows: columns),
         standard(
             "views",
@@ -158,11 +158,14 @@ extension SystemTable {
                 let (title, isIdentity): (String, Bool) = (
                     type.category == "A" ? "ARRAY" : type.isEnum ? "USER-DEFINED" : type.title, identity != nil
                 )
+                let standard: String? = column.generated == nil ? attribute.standard?.text : nil
+                let formula: String? = column.generated == nil ? nil : attribute.standard?.text
+                let made: String = formula == nil ? "NEVER" : "ALWAYS"
                 rows.append([
-                    own.schema.name, own.name, column.name, number, attribute.standard?.text, column.isNullable, title,
+                    own.schema.name, own.name, column.name, number, standard, column.isNullable, title,
                     measures.characters, measures.bytes, measures.precision, measures.radix, measures.scale,
                     measures.digits, measures.fields, home, type.name, number, isIdentity, generation, identity?.start,
-                    identity?.step, most, least, own.isWritable,
+                    identity?.step, most, least, made, formula, own.isWritable,
                 ])
             }
         }

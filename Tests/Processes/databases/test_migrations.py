@@ -374,3 +374,11 @@ def test_nobody_accepts_for_the_owner(bare: Bare, db: Database) -> None:
         own.execute("GRANT SELECT ON t TO PUBLIC; CREATE USER ada")
     ada = User.keeper(bare).token("FOR ada")
     assert ada.status("ALTER SOURCE t ACCEPT 'drop:t.state'") == 403 and not alert(ada, "t")
+
+
+def test_a_source_computes_its_generated_columns(bare: Bare, db: Database) -> None:
+    text = SOURCE.format("(id int PRIMARY KEY, twice int GENERATED ALWAYS AS (amount * 2) STORED, amount int)")
+    applied(bare, text)
+    db("UPDATE t SET amount = id WHERE id < 9", "DELETE FROM t WHERE id = 3")
+    until("the rows", lambda: rows(bare, "SELECT id, twice FROM t ORDER BY id") == db("SELECT id, amount * 2 FROM t ORDER BY id"))
+    assert not blocked(step(bare, "plan", text)[1]) and not alert(bare, "t")

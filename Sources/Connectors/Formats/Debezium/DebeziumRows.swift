@@ -34,8 +34,7 @@ final class DebeziumRows {
         columns = input.columns
         key = Set(input.table.primaryKey.map { input.table.columns[$0].name })
         let mayKeep: Bool = input.table.rules >= ReadingRules.origins && !key.isEmpty
-        keepable = Set(
-            input.table.columns.prefix(mayKeep ? UpsertWeight.keptColumnsMax : 0).filter(\.isNullable).map(\.name))
+        keepable = mayKeep ? input.keepable : []
         values = DebeziumValues(input.table.options)
     }
 
@@ -133,7 +132,7 @@ final class DebeziumRows {
                 "Debezium has left out a large value that did not change, so the row stays as it was. Run ALTER TABLE … "
                     + "REPLICA IDENTITY FULL in the database, or "
                     + (isUpdate
-                        ? "declare the column without NOT NULL, among the first \(UpsertWeight.keptColumnsMax)"
+                        ? "declare the column without NOT NULL, among the first \(UpsertWeight.keptColumnsMax), and let no generated column read it"
                         : "leave the column out here"))
         }
         kept.append(column)

@@ -86,7 +86,7 @@ extension SchemaFormat {
             fields.first { (aliases[$0.name] ?? $0.name).lowercased() == own.name.lowercased() }
         }
         var changes: [SchemaChange] = []
-        for own in table.columns
+        for own in table.received.columns
         where versions.dropFirst().contains(where: { field(of: own, in: $0).map(own.holdsValues) == true }) {
             guard var column: ColumnSchema = field(of: own, in: newest) else {
                 changes.append(SchemaChange(.dropped, own))

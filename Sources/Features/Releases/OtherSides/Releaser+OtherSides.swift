@@ -97,7 +97,7 @@ extension Releaser {
         let known: Set<String> = Set(
             (source.findings.columns?.columns ?? new.columns).map { $0.name.lowercased() }
                 + source.table.columnNames(in: new).values.map { $0.lowercased() })
-        findings += new.columns.filter { !known.contains($0.name.lowercased()) }.map {
+        findings += table.received.columns.filter { !known.contains($0.name.lowercased()) }.map {
             Release.Finding(
                 "source:\(new.name).\($0.name)", "\(table.otherSide) has no column \"\($0.name)\"", blocks: true)
         }

@@ -36,7 +36,9 @@ package struct CSVRecordFormat: LogForm {
         }
     }
 
-    package func assumedLayout(for table: TableSchema) -> InputLayout { Self.layout(table.columns, table.options) }
+    package func assumedLayout(for table: TableSchema) -> InputLayout {
+        Self.layout(table.received.columns, table.options)
+    }
 
     static func layout(_ columns: [ColumnSchema], _ options: [String: String]) -> InputLayout {
         var layout = InputLayout(.fields, .fields)
@@ -53,7 +55,7 @@ package struct CSVRecordFormat: LogForm {
     }
 
     package func layout(of sample: UnsafeRawBufferPointer, isWhole: Bool, for table: TableSchema) -> InputLayout? {
-        var finder = CSVLayoutFinder(sample, isWhole: isWhole, for: table)
+        var finder = CSVLayoutFinder(sample, isWhole: isWhole, for: table.received)
         return finder.fields()
     }
 
@@ -107,7 +109,9 @@ package struct CSVRecordFormat: LogForm {
                 write(row, &bytes)
             }
         }
-        let fields = table.columns.indices.map { index in indexes.firstIndex(of: index).map { columns[$0] } }
+        let fields = table.columns.indices.filter(table.isField).map { index in
+            indexes.firstIndex(of: index).map { columns[$0] }
+        }
         return { row, bytes in CSVReader.append(fields, row: row, to: &bytes) }
     }
 

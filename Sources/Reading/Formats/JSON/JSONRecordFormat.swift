@@ -10,7 +10,7 @@ package struct JSONRecordFormat: LogForm {
         output: .init(mediaType: "application/x-ndjson", ending: ".ndjson"))
 
     package func layout(of sample: UnsafeRawBufferPointer, isWhole: Bool, for table: TableSchema) -> InputLayout? {
-        let finder = JSONLayoutFinder(sample, isWhole: isWhole, for: table)
+        let finder = JSONLayoutFinder(sample, isWhole: isWhole, for: table.received)
         return finder.objects().map(finder.notingNames)
     }
 

@@ -3,7 +3,7 @@ internal import Dataflow
 /// `LIKE name INCLUDING …` among the columns of a table.
 struct LikeSyntax: Sendable {
     /// By its bit in PostgreSQL's parser.
-    enum Part: UInt32 { case comments = 1, constraints = 4, defaults = 8, identity = 32, indexes = 64 }
+    enum Part: UInt32 { case comments = 1, constraints = 4, defaults = 8, generated = 16, identity = 32, indexes = 64 }
 
     var name: NameSyntax
     var options: UInt32
@@ -57,7 +57,10 @@ extension StatementBinder {
             let hasDefault: Bool =
                 column.identity?.kind == .serial || column.writtenDefault != nil || column.sequence != nil
             let isWanted: Bool =
-                hasDefault ? like.includes(.defaults) : column.identity != nil && like.includes(.identity)
+                hasDefault
+                ? like.includes(.defaults)
+                : column.identity != nil && like.includes(.identity)
+                    || column.generated != nil && like.includes(.generated)
             if isWanted, place < written.count {
                 return written[place] + (written[place].uppercased().hasSuffix(rule) ? "" : rule)
             }

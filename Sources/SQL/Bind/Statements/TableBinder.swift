@@ -11,6 +11,7 @@ enum TableBinder {
             table: create.name.name, connectors)
         let types: QueryBinder = QueryBinder(catalog: catalog, mode: .maintained)
         var columns = try self.columns(create, types)
+        try generate(&columns, of: create)
         if let fixed = options.source.columns?(options.options) { columns = try check(columns, fixed, create) }
         guard !columns.isEmpty else {
             throw Failure(.invalidTableDefinition, "table \"\(name)\" has no columns", at: create.name.location)
@@ -32,6 +33,7 @@ enum TableBinder {
         TopicName.keepApart(&schema, after: old?.schema, catalog)
         if create.hasNullKeys { schema.hasNullKeys = true }
         try checkNewOptions(schema, create, catalog)
+        try checkGenerated(schema, options.source, at: create.name.location)
         do throws(OptionProblem) {
             try options.check(schema)
         } catch {
@@ -244,8 +246,9 @@ enum TableBinder {
     ) throws(Failure) -> [ColumnSchema] {
         let made = fixed.columns
         guard !columns.isEmpty else { return made }
+        let given: [ColumnSchema] = columns.filter { $0.generated == nil }
         let isSame =
-            columns.count == made.count && zip(columns, made).allSatisfy { $0.name == $1.name && $0.type == $1.type }
+            given.count == made.count && zip(given, made).allSatisfy { $0.name == $1.name && $0.type == $1.type }
         guard isSame else {
             let list = made.map { "\($0.name) \($0.type.name)" }.joined(separator: ", ")
             throw Failure(

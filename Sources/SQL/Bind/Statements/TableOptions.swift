@@ -84,7 +84,7 @@ struct TableOptions {
     /// Refuses options that do not go with the table's columns.
     func check(_ table: TableSchema) throws(OptionProblem) {
         try source.check?(table)
-        try format?.check?(table, source.columnOptions.compactMap { options[$0] })
+        try format?.check?(table.received, source.columnOptions.compactMap { options[$0] })
     }
 
     private mutating func readStorage(_ given: [String: OptionSyntax]) throws(Failure) {

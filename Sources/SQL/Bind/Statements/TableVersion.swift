@@ -22,13 +22,15 @@ struct TableVersion {
         (self.old, self.was, self.new, isAltered) = (old, was, new, changes != nil)
         origins = changes?.origins ?? Self.match(new.columns, was.columns, catalog.columnFates)
         for (place, column) in new.columns.enumerated() {
-            guard let origin: Int = origins[place] else {
+            guard let origin: Int = origins[place], new.isField(place) else {
                 values.append(column.defaultValue ?? .literal(.null, type: column.type))
                 if catalog.refilledColumns.contains(column.name) { reused.append(column.name) }
                 continue
             }
             let former: ColumnSchema = was.columns[origin]
-            let cast: Expression? = try Self.assign(.column(origin, type: former.type), to: column, from: former)
+            let cast: Expression? = try Self.assign(
+                (was.isField(origin) ? nil : former.generated) ?? .column(origin, type: former.type), to: column,
+                from: former)
             if catalog.refilledColumns.contains(former.name), !column.takesValues(of: former) {
                 values.append(
                     (changes?.values[place] ?? cast).map(Expression.attempt) ?? .literal(.null, type: column.type))
@@ -38,10 +40,36 @@ struct TableVersion {
                 [.smallint, .integer, .bigint].contains(former.type) && [.bigint, .numeric].contains(column.type)
                 && column.modifier == nil || former.type == .text && column.type == .text && column.modifier == nil
             let isSame: Bool = column.takesValues(of: former)
-            if changes?.values[place] == nil, !isAltered || widens || isSame { rereads.insert(place) }
+            if changes?.values[place] == nil, was.isField(origin), !isAltered || widens || isSame {
+                rereads.insert(place)
+            }
             converts = converts && (changes?.values[place] ?? cast) != nil
             values.append(changes?.values[place] ?? cast ?? .literal(.null, type: column.type))
         }
+        guard new.hasGeneratedKey || was.hasGeneratedKey else { return }
+        guard keepsKey, new.primaryKey.allSatisfy(keepsValues) else {
+            throw .unsupported(
+                "changing how the key of \"\(old.name)\" is generated", at: nil, hint: "Create another table.")
+        }
+    }
+
+    /// Each column's value over an old row, also of the generated ones.
+    private var rowValues: [Expression] {
+        new.columns.enumerated().map { place, column in
+            guard let origin: Int = origins[place], keepsValues(place) else {
+                return column.generated?.substituting(values) ?? values[place]
+            }
+            return .column(origin, type: column.type)
+        }
+    }
+
+    /// Whether a column has the values of its origin, be they read or generated.
+    private func keepsValues(_ place: Int) -> Bool {
+        guard let origin: Int = origins[place] else { return false }
+        let former: ColumnSchema = was.columns[origin]
+        if former.generated != nil, new.primaryKey.contains(place), new.columns[place].generated == nil { return false }
+        return new.columns[place].generated?.substituting(values) ?? values[place]
+            == former.generated ?? .column(origin, type: former.type)
     }
 
     /// A column has its old name, or the user has said which it was. Else it is guessed from its place and its type.
@@ -72,9 +100,7 @@ struct TableVersion {
             names[was.columns[origin].name] = column.name
         }
         (lineage.origins, lineage.renamed) = (origins, names.filter { $0.key != $0.value })
-        lineage.converted = new.columns.indices.filter { place in
-            origins[place].map { values[place] != .column($0, type: was.columns[$0].type) } == true
-        }
+        lineage.converted = new.columns.indices.filter { origins[$0] != nil && !keepsValues($0) }
         lineage.fields.aliases = before.fields.aliases.compactMapValues { names[$0] }.merging(lineage.renamed) { $1 }
             .filter { alias in !new.columns.contains { $0.name == alias.key } }
         lineage.first = before.first ?? old.id
@@ -85,12 +111,14 @@ struct TableVersion {
         }
         let gone: [String] = isAltered ? was.columns.map(\.name).filter { names[$0] == nil } : []
         lineage.retired = Set(before.retired + gone + reused + lineage.renamed.keys).sorted()
-        if was.format == .csv, before.fields.ofLines != nil || origins != Array(was.columns.indices) {
+        let fields: [String] = was.received.columns.map(\.name)
+        let newFields: [Int?] = new.columns.indices.filter(new.isField).map { origins[$0] }
+        if was.format == .csv, before.fields.ofLines != nil || newFields != was.columns.indices.filter(was.isField) {
             guard was.rules >= ReadingRules.lenient else {
                 throw .unsupported(
                     "other columns for a CSV table of release 0.1", at: nil, hint: "Create another table.")
             }
-            lineage.fields.ofLines = (before.fields.ofLines ?? was.columns.map(\.name)).map { names[$0] ?? "" }
+            lineage.fields.ofLines = (before.fields.ofLines ?? fields).map { names[$0] ?? "" }
         }
         let keyTypes: [DataType] = before.keyTypes ?? was.primaryKey.map { was.columns[$0].type }
         if keepsKey, keyTypes != new.primaryKey.map({ new.columns[$0].type }) { lineage.keyTypes = keyTypes }
@@ -98,16 +126,17 @@ struct TableVersion {
             lineage.timeName = before.timeName ?? was.columns[time].name
         }
         guard new.options["storage"] != "virtual" else { return lineage }
-        let last: Lineage.Era = Lineage.Era(
-            columns: was.columns, fields: before.fields,
-            values: was.columns.enumerated().map { .column($0, type: $1.type) })
-        let eras: [Lineage.Era] = (before.eras + [last]).map { follow($0, retired: lineage.retired) }
+        let eras: [Lineage.Era] = (before.eras + [was.presentEra]).map { follow($0, retired: lineage.retired) }
         lineage.eras = isNeeded(eras[eras.count - 1], lineage) ? eras : eras.dropLast()
         return lineage
     }
 
     private var keepsKey: Bool { new.primaryKey.map { origins[$0] } == was.primaryKey }
-    private var keepsTimes: Bool { new.eventTime.map { origins[$0.column] ?? -1 } == was.eventTime?.column }
+    private var keepsTimes: Bool {
+        guard new.eventTime.map({ origins[$0.column] ?? -1 }) == was.eventTime?.column else { return false }
+        guard let time: Int = new.eventTime?.column, new.columns[time].generated != nil else { return true }
+        return keepsValues(time)
+    }
 
     /// The same records with the values of the new columns.
     private func follow(_ former: Lineage.Era, retired: [String]) -> Lineage.Era {
@@ -115,6 +144,7 @@ struct TableVersion {
         let hasOnlyLines: Bool = was.format == .csv && former.fields.ofLines == nil
         let uses: [Set<Int>] = values.map { $0.substituting(former.values).columns }
         era.values = new.columns.enumerated().map { place, column in
+            guard new.isField(place) else { return values[place] }
             let isFree: Bool = !retired.contains(column.name) && !era.columns.contains { $0.name == column.name }
             guard let origin: Int = origins[place] else {
                 guard isFree, !hasOnlyLines else { return values[place] }
@@ -128,7 +158,8 @@ struct TableVersion {
             else { return values[place].substituting(former.values) }
             let read: ColumnSchema = era.columns[own]
             (era.columns[own].type, era.columns[own].modifier) = (column.type, column.modifier)
-            era.columns[own].isNullable = column.isNullable || isAltered && read.isNullable && !new.primaryKey.isEmpty
+            era.columns[own].isNullable =
+                column.isNullable || column.generated != nil || isAltered && read.isNullable && !new.primaryKey.isEmpty
             let keepsDefault: Bool = isAltered || column.defaultValue == was.columns[origin].defaultValue
             let converted: Expression? = read.defaultValue.map { value in
                 values[place].substituting(was.columns.map { _ in value })
@@ -148,13 +179,14 @@ struct TableVersion {
     private func isNeeded(_ era: Lineage.Era, _ lineage: Lineage) -> Bool {
         if lineage.fields.ofLines != nil, era.fields.ofLines == nil { return true }
         return !zip(new.columns, era.values).allSatisfy { column, value in
-            guard case .column(let place, _) = value else { return false }
+            guard case .column(let place, _) = value else { return column.generated != nil }
             let read: ColumnSchema = era.columns[place]
             let hasName: Bool =
                 read.name == column.name
                 || lineage.fields.aliases[read.name] == column.name && era.fields.aliases[column.name] == read.name
             return hasName && read.type == column.type && read.modifier == column.modifier
-                && read.isNullable == column.isNullable && read.defaultValue == column.defaultValue
+                && read.isNullable == (column.isNullable || column.generated != nil)
+                && read.defaultValue == column.defaultValue
         }
     }
 
@@ -167,7 +199,7 @@ struct TableVersion {
             was.sourceColumns.lastIndex { $0.name == column.name }.map { .column($0, type: column.type) }
                 ?? .literal(.integer(0), type: column.type)
         }
-        if keepsKey, converts { heir.values = values + others }
+        if keepsKey, converts { heir.values = rowValues + others }
         if let all: [Expression] = heir.values, !new.primaryKey.isEmpty, let own = table.node, let former = old.node {
             heir.operators = [own.rawValue: former.rawValue]
             heir.rows = Inheritance.Rows(

@@ -14,6 +14,11 @@ extension WriteBinder {
         } else {
             (rewrite, given) = try select(source, syntax, named, target)
         }
+        for column in given.map({ target.schema.columns[$0] }) where column.generated != nil {
+            throw Failure(
+                .generatedAlways, "cannot insert a non-DEFAULT value into column \"\(column.name)\"",
+                detail: Self.alwaysDetail(column))
+        }
         for index in given where target.schema.columns[index].identity?.kind ?? .serial != .serial {
             let column: ColumnSchema = target.schema.columns[index]
             if syntax.overriding == .userValue {
@@ -22,7 +27,7 @@ extension WriteBinder {
             } else if syntax.overriding == .nothing, column.identity?.kind == .always {
                 throw Failure(
                     .generatedAlways, "cannot insert a non-DEFAULT value into column \"\(column.name)\"",
-                    hint: "Use OVERRIDING SYSTEM VALUE to override.", detail: Self.alwaysDetail(column.name))
+                    hint: "Use OVERRIDING SYSTEM VALUE to override.", detail: Self.alwaysDetail(column))
             }
         }
         let namesKey: Bool = syntax.conflict.map { !$0.parts.isEmpty || $0.constraint != nil } == true
@@ -48,7 +53,15 @@ extension WriteBinder {
 
     func copy(into name: NameSyntax, _ names: [String]) throws(Failure) -> WritePlan {
         let target: WriteTarget = try target(name, for: .copy)
-        let named: [Int] = try indices(of: names.map { ($0, -1) }, in: target)
+        let named: [Int] = try indices(of: names.map { ($0, -1) }, in: target).filter {
+            target.schema.columns[$0].generated == nil
+        }
+        if let name: String = names.first(where: { name in !named.contains { target.schema.columns[$0].name == name } })
+        {
+            throw Failure(
+                .invalidColumnReference, "column \"\(name)\" is a generated column",
+                detail: "Generated columns cannot be used in COPY.")
+        }
         let input: [ColumnSchema] = named.map { target.schema.columns[$0] }
         let values: [Expression] = input.enumerated().map {
             Coercion.applying($1.modifier, to: .column($0, type: $1.type), isExplicit: false)
@@ -114,8 +127,10 @@ extension WriteBinder {
         var rewrite: WritePlan.Rewrite = Self.rewrite(
             named, columns.enumerated().map { .column($0, type: $1.type) }, target)
         var given: [Int] = []
-        for (place, column) in columns.enumerated() where column.isNumbered {
-            if rows.contains(where: { $0[place].isDefault }) { rewrite.numbered.append(named[place]) }
+        for (place, column) in columns.enumerated() where column.isNumbered || column.generated != nil {
+            if column.isNumbered, rows.contains(where: { $0[place].isDefault }) {
+                rewrite.numbered.append(named[place])
+            }
             if rows.contains(where: { !$0[place].isDefault }) { given.append(named[place]) }
         }
         let queries: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)

@@ -180,10 +180,11 @@ struct WriteBinder {
             guard !assigned.contains(index) else {
                 throw Failure(.syntaxError, "multiple assignments to same column \"\(assignment.column)\"")
             }
-            if columns[index].identity?.kind == .always, !assignment.value.isDefault {
+            if columns[index].identity?.kind == .always || columns[index].generated != nil, !assignment.value.isDefault
+            {
                 throw Failure(
                     .generatedAlways, "column \"\(assignment.column)\" can only be updated to DEFAULT",
-                    detail: Self.alwaysDetail(assignment.column))
+                    detail: Self.alwaysDetail(columns[index]))
             }
             if columns[index].isNumbered, assignment.value.isDefault { rewrite.numbered.append(index) }
             assigned.append(index)
@@ -197,12 +198,14 @@ struct WriteBinder {
         }
         (rewrite.query, rewrite.carried) = (source, columns.count..<start)
         rewrite.assigned = assigned
-        rewrite.movesKey = assigned.contains(where: target.schema.primaryKey.contains)
+        let key: [Int] = target.schema.primaryKey
+        rewrite.movesKey = assigned.contains(where: target.schema.inputs(of: key).union(key).contains)
         return (rewrite, scope)
     }
 
-    static func alwaysDetail(_ column: String) -> String {
-        "Column \"\(column)\" is an identity column defined as GENERATED ALWAYS."
+    static func alwaysDetail(_ column: ColumnSchema) -> String {
+        "Column \"\(column.name)\" is "
+            + (column.generated == nil ? "an identity column defined as GENERATED ALWAYS." : "a generated column.")
     }
 
     func returning(

@@ -1,0 +1,47 @@
+/// Generated columns are computed when a record is read. No record has them, but a tombstone may name such a key.
+extension TableSchema {
+    package var hasGeneratedColumns: Bool { columns.contains { $0.generated != nil } }
+    package var hasGeneratedKey: Bool { primaryKey.contains { columns[$0].generated != nil } }
+
+    /// Whether records may have a field for the column.
+    package func isField(_ column: Int) -> Bool { columns[column].generated == nil || primaryKey.contains(column) }
+
+    /// The columns that the generated ones among these read.
+    package func inputs(of places: some Sequence<Int>) -> Set<Int> {
+        places.reduce(into: []) { $0.formUnion(columns[$1].generated?.columns ?? []) }
+    }
+
+    /// Whether an update may leave the column out, so that it keeps its value. See ``UpsertWeight``.
+    package func mayKeep(_ column: Int) -> Bool {
+        columns[column].isNullable && column < UpsertWeight.keptColumnsMax
+            && !inputs(of: columns.indices).contains(column)
+    }
+
+    /// The table with only the columns that records have.
+    package var received: TableSchema {
+        guard hasGeneratedColumns else { return self }
+        var table: TableSchema = self
+        let places: [Int] = columns.indices.filter(isField)
+        table.columns = places.map { place in
+            var column: ColumnSchema = columns[place]
+            if column.generated.take() != nil { column.isNullable = true }
+            return column
+        }
+        table.primaryKey = primaryKey.compactMap(places.firstIndex)
+        table.eventTime = eventTime.flatMap { time in
+            places.firstIndex(of: time.column).map { EventTime(column: $0, lateness: time.lateness, skew: time.skew) }
+        }
+        return table
+    }
+
+    /// How it reads the records that are appended now. A column that is no field is NULL.
+    package var presentEra: Lineage.Era {
+        let places: [Int] = columns.indices.filter(isField)
+        return Lineage.Era(
+            columns: received.columns, fields: lineage?.fields ?? Lineage.Fields(),
+            values: columns.enumerated().map { place, column in
+                places.firstIndex(of: place).map { .column($0, type: column.type) }
+                    ?? .literal(.null, type: column.type)
+            })
+    }
+}
