@@ -169,6 +169,7 @@ let features: [Module] = [
     Module(name: "Quality", kind: .feature, on: ["Session"]),
     Module(name: "RecordedCalls", kind: .feature, on: ["Session"]),
     Module(name: "Roles", kind: .feature, on: ["Session"]),
+    Module(name: "Subscriptions", kind: .feature, on: ["Session"]),
     Module(name: "Traces", kind: .feature, on: ["Session"]),
     Module(name: "Releases", kind: .feature, on: ["Session"]),
     Module(name: "Corrections", kind: .feature, on: ["Session"]),

@@ -5,6 +5,7 @@ internal import RecordedCalls
 internal import Releases
 internal import Roles
 internal import Session
+internal import Subscriptions
 internal import Traces
 
 extension Features {
@@ -13,6 +14,7 @@ extension Features {
         ReleaseFeature(),
         QualityFeature(),
         TraceFeature(),
+        SubscriptionFeature(),
         CallFeature(),
         RoleFeature(),
         AdministrationFeature(),

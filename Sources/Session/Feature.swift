@@ -76,7 +76,7 @@ package struct Features: Sendable {
     package init(_ all: [any Feature]) {
         list = all
         statements =
-            SQLCompiler.definitions + [Subscribe.self, LockTables.self, Listen.self] + all.flatMap(\.statements)
+            SQLCompiler.definitions + [LockTables.self, Listen.self] + all.flatMap(\.statements)
     }
 
     func first<Wanted>(_ kind: Wanted.Type) throws(SessionError) -> Wanted {

@@ -15,6 +15,13 @@ package final class Rows: Sendable {
     /// For a stream without an end: whether it has a batch now.
     private let hasNews: (@Sendable () -> Bool)?
 
+    package convenience init(
+        _ columns: [ColumnSchema], hasNews: @escaping @Sendable () -> Bool,
+        endless next: @escaping @Sendable () async throws(SessionError) -> Delta?
+    ) {
+        self.init(QueryResult(columns: columns, batches: []), hasNews: hasNews, then: next)
+    }
+
     init(
         _ result: QueryResult, _ memory: MemoryBudget.Share? = nil, hasNews: (@Sendable () -> Bool)? = nil,
         then stream: (@Sendable () async throws(SessionError) -> Delta?)? = nil

@@ -16,13 +16,14 @@ import Session
 import Simulation
 import Synchronization
 import SystemTables
+import Subscriptions
 import Testing
 import Traces
 
 extension Features {
     static let all = Features([
         ReleaseFeature(), QualityFeature(), TraceFeature(), CallFeature(), RoleFeature(), AdministrationFeature(),
-        CorrectionFeature(),
+        CorrectionFeature(), SubscriptionFeature(),
     ])
 }
 

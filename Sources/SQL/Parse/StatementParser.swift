@@ -139,6 +139,9 @@ package struct StatementParser {
         }
     }
 
+    /// The text from a ``location`` up to here.
+    package func text(from start: Int) -> String { String(decoding: text[start..<location], as: UTF8.self) }
+
     /// An expression. It ends where a query would.
     package mutating func expression(before stops: String...) throws(Failure) -> ExpressionSyntax {
         try expression(count(before: stops))

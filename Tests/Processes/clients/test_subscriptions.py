@@ -317,7 +317,7 @@ def test_cursors_and_copy(db, bare):
 
     db.execute("RESET statement_timeout; CREATE VIEW plain AS SELECT 1 AS one")
     for text, code in {"SUBSCRIBE TO totals": "42P01", "SUBSCRIBE TO sales": "42809", "SUBSCRIBE TO plain": "42809",
-                       "SUBSCRIBE TO (SELECT 1)": "0A000", "SUBSCRIBE TO items AFTER 'x'": "22023", "SUBSCRIBE": "42601",
+                       "SUBSCRIBE TO (SELECT * FROM pg_class)": "0A000", "SUBSCRIBE TO items AFTER 'x'": "22023", "SUBSCRIBE": "42601",
                        "SUBSCRIBE TO items WITH (rows = 7)": "22023", "SET as_of = 1; SUBSCRIBE TO items": "25006"}.items():
         with pytest.raises(psycopg.Error) as caught:
             db.execute(text)
@@ -378,3 +378,26 @@ def test_rights_hold_for_as_long_as_a_subscription_lasts(bare):
         assert items.change() + items.change() == [(1, "tea"), (1, "jam")]
         keeper.sql("DROP USER ada")
         assert "revoked" in end(items)["message"]
+
+
+@pytest.mark.parametrize("query", [
+    "SELECT item, total % 2 AS odd FROM totals WHERE total > 2",
+    "SELECT count(*), max(a.total) FROM totals a JOIN items USING (item)",
+    "SELECT item FROM totals ORDER BY total DESC, item LIMIT 2",
+])
+def test_a_query_is_followed_and_resumed(db, bare, query):
+    bare.sql(SHOP)
+    sell(bare, tea=1, jam=3)
+    folded, start = Counter(), ""
+    for amounts in ({"tea": 4}, {"jam": 2, "oat": 9}), ({"oat": -8}, {"rye": 7}):
+        with db.transaction():
+            db.execute(f"DECLARE c CURSOR FOR SUBSCRIBE ({query}) AFTER '{start}'")
+            for own in amounts:
+                sell(bare, **own)
+                wanted = Counter(tuple(row.values()) for row in bare.sql(query))
+                while +folded != wanted:
+                    for _, diff, token, *row in db.execute("FETCH ALL c"):
+                        folded[tuple(row)] += diff
+                        start = token or start
+        sell(bare, bran=5)
+    assert min(folded.values()) >= 0
