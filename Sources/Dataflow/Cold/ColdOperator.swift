@@ -11,6 +11,8 @@ final class ColdOperator: Operator {
     /// For each port. Within a key, insertions come first: so the rows up to any point would be a valid epoch.
     private var waiting: [Int: ColdStore] = [:]
     private var large: LargeKeys?
+    /// Of an aggregate: its large keys have taken rows, and have not told their results yet. These may be as large.
+    private var unflushed: LargeKeys?
     /// nil if others read the stores in each epoch, or if a key's values are stored apart from it.
     let hot: HotKeys?
     /// Of an upsert: see ``UpsertOperator/reader``.
@@ -93,7 +95,11 @@ final class ColdOperator: Operator {
             do throws(StateError) {
                 try input.scan(rows: min(batchRows, disk.batchRows)) { batch in
                     if stop?.endsWork() == true { return 0 }
-                    if exchange(&last, with: batch.entries.last?.hash) == batch.entries[0].hash { refresh() }
+                    if exchange(&last, with: batch.entries.last?.hash) == batch.entries[0].hash {
+                        refresh()
+                    } else {
+                        flushLarge(emit)
+                    }
                     if hot?.operation != nil, hot?.isOverfull == true {
                         hot?.release(to: stores)
                         refresh()
@@ -109,7 +115,12 @@ final class ColdOperator: Operator {
                     return batchRows
                 }
             } catch { disk.fail(error) }
+            flushLarge(emit)
         }
+    }
+
+    private func flushLarge(_ emit: (Delta) -> Void) {
+        unflushed.take()?.change(stores) { operation in asPart(operation) { pass(operation, emit) } }
     }
 
     private func refresh() { versions = stores.map(\.version) }
@@ -154,13 +165,17 @@ final class ColdOperator: Operator {
         func run(in large: LargeKeys) {
             let own: Input = input.kept(large.keys.contains)
             guard !own.batch.entries.isEmpty else { return }
-            large.change(stores) { self.run($0, own, emit) }
+            large.change(stores) { self.run($0, own, flushes: !shape.isAggregate, emit) }
+            if shape.isAggregate { unflushed = large }
             input = input.kept { !large.keys.contains($0) }
         }
         if let own: LargeKeys = large {
             run(in: own)
             let touched: [UInt64] = all.batch.keys.filter(own.keys.contains)
-            if !own.isBusy(rows: all.batch.entries.count, keys: touched, on: disk) { large = nil }
+            if !own.isBusy(rows: all.batch.entries.count, keys: touched, on: disk) {
+                flushLarge(emit)
+                large = nil
+            }
         }
         // A join reads only the other side.
         let read: [ColdVersion] = shape.join == nil ? versions : [versions[1 - all.port]]
@@ -169,6 +184,7 @@ final class ColdOperator: Operator {
         let hashes: [UInt64] = input.batch.entries.map(\.hash)
         let growing: [UInt64] = zip(hashes, hashes.dropFirst(disk.batchRows / 2)).filter { $0 == $1 }.map(\.0)
         for key in ColdCodec.keys(read.flatMap { $0.large(among: keys) } + growing) {
+            flushLarge(emit)
             let own: LargeKeys = large.flatMap { $0.isWorthKeeping(on: disk) ? $0 : nil } ?? LargeKeys(shape.make())
             large = own
             run(in: admit(key, to: own))
@@ -196,12 +212,12 @@ final class ColdOperator: Operator {
     }
 
     /// Runs an epoch of its own.
-    func run(_ operation: Operator, _ input: Input, _ emit: (Delta) -> Void) {
+    func run(_ operation: Operator, _ input: Input, flushes: Bool = true, _ emit: (Delta) -> Void) {
         asPart(operation) {
             input.codec.decode(input.batch, keepsOrder: shape.isUpsert) {
                 operation.process($1, port: input.port, emit: emit)
             }
-            DecimalScratch.scoped { pass(operation, emit) }
+            if flushes { DecimalScratch.scoped { pass(operation, emit) } }
         }
     }
 
