@@ -37,6 +37,8 @@ final class Lane {
     private var running: Running?
     /// That of the last step. The next one uses its room.
     private var ended: Running?
+    /// See ``StepPlan/viewTime``.
+    private var viewTime: Int64?
     /// The tables' watermarks, as the plans so far have them.
     private var planned: [RelationID: Int64] = [:]
     /// Where the last finished step ended, and the feed that is pushing rows now.
@@ -135,6 +137,7 @@ final class Lane {
         watched = WatchedLane(sign, worker.readers, fabric.placement)
         worker.clock = { MonotonicClock.nanoseconds }
         worker.sign = sign
+        worker.onOverrun { [weak self] in self?.hurry() }
         worker.refuse = { [weak self] in self?.suspendViewsAtWork($0) }
     }
 
@@ -224,6 +227,7 @@ final class Lane {
             current.bounds.append(bound)
         }
         running = current
+        viewTime = plan.viewTime
         looksForSlowAt = plan.viewTime.map { MonotonicClock.nanoseconds + $0 * 10 * limits.cpu() } ?? .max
         processorTime = (pthread_self(), ThreadClock.nanoseconds)
         outsideTime = 0
@@ -378,6 +382,12 @@ final class Lane {
         outgrow(reasons.mapValues { _ in 0 }, reasons: reasons)
     }
 
+    /// A loop is unlikely to end soon. So views may take only half a second of this step.
+    private func hurry() {
+        viewTime = viewTime.map { min($0, 500_000) }
+        looksForSlowAt = .min
+    }
+
     /// Gives up views that work on the step for longer than they may: it goes on without them, and its report names them. Also from within the
     /// work of an operator.
     ///
@@ -387,7 +397,7 @@ final class Lane {
             processorTime = (pthread_self(), ThreadClock.nanoseconds)
         }
         guard looksForSlowAt < .max, MonotonicClock.nanoseconds >= looksForSlowAt,
-            let limit = running?.plan.viewTime
+            isRunning, let limit = viewTime
         else { return }
         // A look takes longer the more views there are.
         looksForSlowAt = MonotonicClock.nanoseconds + limit * 10 * limits.cpu() / 8

@@ -59,6 +59,9 @@ package final class Worker {
         get { stop.refuse }
         set { stop.refuse = newValue }
     }
+
+    /// See ``StopFlag/overrun``.
+    package func onOverrun(_ body: @escaping () -> Void) { stop.overrun = body }
     /// Read around each batch, if there is one, to tell where time goes; it decides nothing of what operators give.
     package var clock: (() -> Int64)?
     /// The node that works now, and since when.

@@ -8,6 +8,9 @@ package final class StopFlag {
     /// Only on the common flag: ends the views or the query of the operator at work, for this reason.
     package var refuse: ((String) -> Void)?
 
+    /// Only on the common flag: a loop of the operator at work has used up its budget for the epoch.
+    package var overrun: (() -> Void)?
+
     package init(common: StopFlag? = nil) { self.common = common }
 
     package var isSet: Bool {
@@ -20,6 +23,8 @@ package final class StopFlag {
         (common ?? self).refuse?(reason)
         return isSet
     }
+
+    package func noteOverrun() { (common ?? self).overrun?() }
 
     /// Gives others their turn; returns whether the work must end.
     package func endsWork() -> Bool {

@@ -9,6 +9,9 @@ final class RecursionOperator: Operator {
     /// Copies of one row. With more, the product of two weights could overflow.
     private static let weightMax: Int64 = 1 << 31
 
+    /// With more rounds in one epoch, its view must soon go on beside the others.
+    private static let roundsBudget: Int = 10_000
+
     private final class Callback: Outlet {
         private let body: (Delta) -> Void
 
@@ -67,6 +70,7 @@ final class RecursionOperator: Operator {
         while !step.stop.isSet, let next: [Delta] = rows.next(emit) {
             let added: [Delta] = next.filter { $0.weights(contain: { $0 > 0 }) }
             if !added.isEmpty { levels += 1 }
+            if levels == Self.roundsBudget { stop?.noteOverrun() }
             bytes += added.reduce(0) { $0 + $1.byteCount }
             guard levels <= spec.levelsMax else {
                 return refuse(

@@ -15,6 +15,12 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
     /// A query's rows end, and so do its open matches.
     private let ends: Bool
     private var searches: [PatternSearch] = []
+    /// The open attempts, by the hash of their key's state. They follow from that state, so no snapshot has them.
+    private var paused: [Int: PatternSearch.Progress] = [:]
+    private var pausedBytes: Int = 0
+
+    /// With more, they are forgotten, and searched again.
+    private static let pausedBytesMax: Int = 32 << 20
 
     /// nil if the operator has no pattern.
     init?(_ spec: OperatorKind.Process, types input: [DataType]) throws(GraphError) {
@@ -36,7 +42,14 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
         let rows = PatternRows(call, types: types)
         for variable in conditions.indices { judgeAll(as: variable, rows) }
         while searches.count < rows.keys.count { searches.append(PatternSearch(pattern, results: results)) }
-        for key in rows.keys.indices { searches[key].begin(key, of: rows, until: call.until) }
+        for key in rows.keys.indices {
+            searches[key].begin(key, of: rows, until: call.until)
+            guard !paused.isEmpty, let progress = paused.removeValue(forKey: Self.hash(call.states, key)) else {
+                continue
+            }
+            pausedBytes -= progress.byteCount
+            searches[key].resume(progress, rows)
+        }
         var open: [Int] = Array(rows.keys.indices)
         var asking: [[Int]] = conditions.map { _ in [] }
         while !open.isEmpty, !LongWork.isOver {
@@ -54,7 +67,27 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
                 asking[variable].removeAll(keepingCapacity: true)
             }
         }
-        return answer(to: call, rows)
+        let made: ProcessorAnswer = answer(to: call, rows)
+        if !LongWork.isOver { pause(rows, in: made.states) }
+        return made
+    }
+
+    private static func hash(_ states: Column, _ key: Int) -> Int {
+        var hasher = Hasher()
+        states.withRaw(key) { hasher.combine(bytes: $0) }
+        return hasher.finalize()
+    }
+
+    private func pause(_ rows: PatternRows, in states: Column) {
+        for key in rows.keys.indices {
+            guard let progress: PatternSearch.Progress = searches[key].progress(rows) else { continue }
+            if pausedBytes > Self.pausedBytesMax {
+                paused = [:]
+                pausedBytes = 0
+            }
+            pausedBytes += progress.byteCount
+            pausedBytes -= paused.updateValue(progress, forKey: Self.hash(states, key))?.byteCount ?? 0
+        }
     }
 
     /// A condition that reads nothing of the match is computed once for all rows.

@@ -53,6 +53,39 @@ final class PatternSearch {
         attempt(at: rows.keys[key].start, rows)
     }
 
+    /// How far an open attempt has come.
+    struct Progress {
+        fileprivate let matched: [(variable: Int, previous: Int)]
+        fileprivate let lasts: [Int]
+        fileprivate let choices: [(step: Int, count: Int)]
+        fileprivate let visits: [UInt64]
+        fileprivate let step: Int
+        fileprivate let tries: Int
+        fileprivate let clock: Int64
+
+        var byteCount: Int { 16 * (matched.count + choices.count) + 8 * visits.count + 256 }
+    }
+
+    /// nil if it is little work to search the attempt again.
+    func progress(_ rows: PatternRows) -> Progress? {
+        guard start < range.upperBound, tries >= 32 else { return nil }
+        return Progress(
+            matched: matched, lasts: lasts, choices: choices, visits: Array(rows.visits[start...furthest]), step: step,
+            tries: tries, clock: clock)
+    }
+
+    /// Call it after ``begin(_:of:until:)``, for a key with the same state.
+    func resume(_ progress: Progress, _ rows: PatternRows) {
+        matched = progress.matched
+        lasts = progress.lasts
+        choices = progress.choices
+        step = progress.step
+        tries = progress.tries
+        clock = progress.clock
+        furthest = start + progress.visits.count - 1
+        rows.visits.replaceSubrange(start...furthest, with: progress.visits)
+    }
+
     private func attempt(at row: Int, _ rows: PatternRows) {
         cut(to: 0)
         choices.removeAll(keepingCapacity: true)
