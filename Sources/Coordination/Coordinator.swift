@@ -262,6 +262,8 @@ package import Logging
         (control.state.catalog, control.state.catalogVersion)
     }
 
+    package var isLogInKafka: Bool { context.stored?.outsideName(of: "") != nil }
+
     /// Whether names are on their way to other versions. Only the driver knows.
     package var isSwitching: Bool { generation.isSwitching }
 

@@ -6,6 +6,7 @@ package import Log
 /// Reads and changes the catalog.
 package protocol CatalogService: Sendable {
     var connectors: ConnectorRegistry { get }
+    @NodeActor var isLogInKafka: Bool { get }
     func news(of kind: NodeEvent) -> News
     func currentCatalog() async -> CatalogState
     @NodeActor var catalogState: (state: CatalogState, version: Int64) { get }

@@ -9,6 +9,7 @@ extension CatalogService {
     @NodeActor package func catalog() -> (Catalog, version: Int64) {
         var catalog = Catalog(catalogState.state)
         catalog.state.numbersIDs = true
+        catalog.isLogInKafka = isLogInKafka
         return (catalog, catalogState.version)
     }
 

@@ -3,7 +3,8 @@ internal import Cluster
 internal import Dataflow
 
 extension WireVersions {
-    /// What a node must speak for ordered sinks, for keys and groups in Kafka, and for virtual topics that expire.
+    /// What a node must speak for ordered sinks, for keys and groups in Kafka, for virtual topics that expire,
+    /// for generated columns and for joins by append time.
     package static let topics: Int = 12
 
     /// What a node must speak to know which projects ask for consent, and to pass over the new columns in a MySQL record.
@@ -20,6 +21,8 @@ extension [CatalogOperation] {
         for table in deployments.compactMap(\.relation.schema) where table.rules >= ReadingRules.signedZeros {
             if table.columns.contains(where: { $0.type.element == .real || $0.type.element == .double }) { return true }
         }
+        if deployments.contains(where: { $0.relation.schema?.hasGeneratedColumns == true }) { return true }
+        if deployments.contains(where: { $0.graph.nodes.contains(where: \.kind.isLookup) }) { return true }
         for case .sink(let sink) in deployments.flatMap(\.graph.nodes).map(\.kind) {
             let hasEnvelope: Bool = sink.connector == "kafka" && sink.options.keys.contains { $0.hasSuffix("_column") }
             if sink.isOrdered == true || hasEnvelope || isNew(sink.options) { return true }

@@ -72,6 +72,8 @@ package struct EpochClock: Sendable, Equatable {
 
     /// How many nodes run the epochs.
     package var nodeCount: Int = 1
+    /// The topics that each epoch reads to their ends.
+    var unlimited: Set<String> = []
 
     /// It grows a little slower than the cost, so a load near the limit still has short epochs. It reaches
     /// ``Limits/delayMax`` at a cost of 100 ms. In a cluster, each node spends that time. Beyond three, the added cores pay.
@@ -130,7 +132,7 @@ package struct EpochClock: Sendable, Equatable {
         var limited: Set<TopicPartition> = []
         taken = [:]
         for (partition, end) in open {
-            let most = recordsMax(partition)
+            let most = unlimited.contains(partition.topic) ? .max : recordsMax(partition)
             let count = min(end - frontier[partition], most)
             if count < end - frontier[partition] { limited.insert(partition) }
             next[partition] = frontier[partition] + count

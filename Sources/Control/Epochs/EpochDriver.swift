@@ -125,7 +125,10 @@ package struct EpochDriver: Sendable {
                 recovered([], &pass)
             }
         case (.looked(let look), .looking): looked(look, &pass)
-        case (.fixed(let frontier, let tick), _): run(to: frontier, tick: tick, &pass)
+        case (.fixed(let frontier, let tick), _):
+            let whole: Frontier = lane.lookups.completed(frontier, ends: lane.sources.ends)
+            if whole != frontier { return pass.effects.append(.fix(whole, limited: [])) }
+            run(to: frontier, tick: tick, &pass)
         case (.recorded, .running(let record, _, let reports)): commit(record, isRecorded: true, reports, &pass)
         case (.looked, _), (.recorded, _): preconditionFailure("nobody asked for \(event)")
         case (.done(.main, let reports), .installing), (.done(.main, let reports), .restoring),
@@ -218,6 +221,8 @@ package struct EpochDriver: Sendable {
 
     private mutating func looked(_ look: Look, _ pass: inout Pass) {
         lane.take(look)
+        lane.lookups.follow(pass.fold)
+        lane.clock.unlimited = lane.lookups.topics
         if pipeline.wantsEpoch(lane, pass.fold) { lane.isForced = true }
         if look.isRecorded {
             lane.clock.begin(recorded: look.ends, now: pass.now.microseconds)
@@ -245,6 +250,7 @@ package struct EpochDriver: Sendable {
     private mutating func run(to frontier: Frontier, tick: Int64?, isRecorded: Bool = false, _ pass: inout Pass) {
         if let tick, let time = lane.time, tick < time { pipeline.clockWentBack(&lane, &pass) }
         var (plan, records) = lane.beginEpoch(to: frontier, tick: tick, isSettled: pipeline.isSettled, pass.fold)
+        lane.lookups.begin(&plan, at: lane.clock.frontier, ends: lane.sources.ends, now: pass.now)
         var record = EpochRecord(
             epoch: plan.epoch, frontier: lane.clock.frontier, controlVersion: pass.fold.version, generation: generation,
             term: term)
@@ -294,7 +300,10 @@ package struct EpochDriver: Sendable {
         if case .closing(id) = phase { return close(id, &pass) }
         if pipeline.checkpoints(id, &lane, &pass) { return }
         let (head, most) = (lane.head, lane.settings.limits.recordsMax)
-        let isEnding: Bool = lane.backfills[id]?.endIfNear(head, recordsMax: most, now: pass.now) == true
+        lane.lookups.follow(pass.fold)
+        let isEnding: Bool =
+            !lane.lookups.isHeadIncomplete
+            && lane.backfills[id]?.endIfNear(head, recordsMax: most, now: pass.now) == true
         if !isEnding { step(id, isClosing: false, &pass) }
         if case .tapping(id) = phase { return changeOrLook(&pass) }
         if isEnding { return pass.effects.append(.hurry) }
@@ -303,7 +312,8 @@ package struct EpochDriver: Sendable {
     }
 
     private mutating func step(_ id: LaneID, isClosing: Bool, _ pass: inout Pass) {
-        let (head, most) = (lane.head, lane.settings.limits.recordsMax)
+        let head: Committed = lane.head
+        let most: Int64 = lane.lookups.isHeadIncomplete && !isClosing ? 0 : lane.settings.limits.recordsMax
         let isNearlyDone: Bool = lane.backfills[id]?.hasFewRecordsLeft(to: head) == true
         guard var plan = lane.backfills[id]?.nextStep(head, recordsMax: most, isClosing: isClosing, now: pass.now)
         else { preconditionFailure("lane \(id.rawValue) has no backfill") }

@@ -29,6 +29,7 @@ package struct MainLane: Sendable {
     private var history: [(epoch: Epoch, time: Instant)] = []
 
     package var sources = LaneSources()
+    var lookups = Lookups()
     package private(set) var nodes: Set<OperatorID> = []
     /// Nodes whose state has moved: see ``StateMove``.
     var spread: Set<OperatorID> = []

@@ -33,6 +33,9 @@ struct Recovery: Sendable {
         let partitions = lane.sources.bounds(last.frontier, fold).keys
         cursor = ReplayCursor(
             from: Dictionary(partitions.map { ($0, lane.catchUp.restored[$0]) }) { $1 }, in: fold.orderedTopics)
+        var lookups = Lookups()
+        lookups.follow(fold)
+        cursor.first = lookups.topics
         // At least a hundred steps, so that progress is visible, but none too small to be worth a step.
         recordsMax = min(lane.settings.limits.recordsMax, max(cursor.lag(to: last.frontier) / 100, 65_536))
         return true

@@ -127,6 +127,7 @@ struct BackfillPlanner {
         let all: [GraphNode] = new + catalog.nodes(among: inputs.shared)
         // Watermarks come only with records.
         if all.contains(where: { if case .watermark = $0.kind { true } else { false } }) { return nil }
+        guard all.allSatisfy({ !$0.kind.isLookup }) else { return nil }
         let read: Set<RelationID> = Supply(for: new, catalog, reach: .tables).tables
         // An index is copied while the main lane stands still. That pays only if it spares the log, and has the same rows.
         if !read.isEmpty, !read.contains(where: { catalog[$0]?.lostRows != nil || fold.isCut($0) }),

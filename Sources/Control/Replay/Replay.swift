@@ -40,6 +40,7 @@ package struct Replay: Sendable {
         self.lane = lane
         start = .log
         cursor = ReplayCursor(from: setup.starts)
+        cursor.first = setup.lookedUpTopics
     }
 
     /// Reads the tables whose sources are among `nodes`.
@@ -82,6 +83,7 @@ package struct Replay: Sendable {
         self.lane = lane
         self.start = start
         cursor = ReplayCursor(from: position, in: fold.topics(readBy: nodes))
+        cursor.first = setup.lookedUpTopics
     }
 
     /// Begins the next step towards an end. Its rows get a number below all epochs.
@@ -129,5 +131,12 @@ package struct Replay: Sendable {
             }
         }
         return watermarks
+    }
+}
+
+extension LaneSetup {
+    var lookedUpTopics: Set<String> {
+        let tables: Set<RelationID> = nodes.lookedUpTables
+        return Set(sources.filter { $0.tables.contains { tables.contains($0.schema.id) } }.map(\.name))
     }
 }

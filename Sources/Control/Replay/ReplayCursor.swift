@@ -14,6 +14,8 @@ package struct ReplayCursor: Sendable {
     private var stepRecords: Int64 = 0
     /// See ``ControlState/Topic/keyChanges``.
     private let keyChanges: [[TopicPartition: Int64]]
+    /// The topics that are read to the end before all others, because their tables are looked up by append time.
+    var first: Set<String> = []
 
     /// Fewer records of a partition are not worth a step. With more, dear rows would hold up checkpoints and moves.
     private static let stepRecordsMin: Double = 2_048
@@ -33,6 +35,7 @@ package struct ReplayCursor: Sendable {
         -> [TopicPartition: SourceBound]
     {
         var end: Frontier = end
+        let whole: Frontier = end
         for change in keyChanges where change.contains(where: { position[$0.key] ?? .max < min($0.value, end[$0.key]) })
         {
             for (partition, offset) in change { end[partition] = min(end[partition], offset) }
@@ -41,9 +44,13 @@ package struct ReplayCursor: Sendable {
         let records = Int64(min(Double(most), max(perSecond, Self.stepRecordsMin)))
         began = now
         stepRecords = min(lag(to: end), records)
+        let othersWait: Bool = position.contains {
+            first.contains($0.key.topic) && max($0.value, min(end[$0.key], $0.value + records)) < whole[$0.key]
+        }
         var bounds: [TopicPartition: SourceBound] = [:]
         for (partition, from) in position {
-            let to: Int64 = min(max(from, end[partition]), from + records)
+            let waits: Bool = othersWait && !first.contains(partition.topic)
+            let to: Int64 = waits ? from : min(max(from, end[partition]), from + records)
             bounds[partition] = SourceBound(end: to, readAheadEnd: readAhead[partition])
             position[partition] = to
         }

@@ -80,6 +80,9 @@ final class AsOfOperator: Operator {
 
     private func changeLeft(_ delta: Delta, _ emit: (Delta) -> Void) {
         let encoded: EncodedKeys = left.encode(delta)
+        if spec.waits, spec.comparison.looksBack, delta.columns[spec.leftTime].type.storage == .int64 {
+            return show(delta, partners(of: delta, in: right.find(encoded)), emit)
+        }
         let entries: [Entry] = left.rows.store(delta)
         let partners: [Int32] = zip(entries, right.find(encoded)).map { partner(of: $0, in: $1)?.row ?? -1 }
         if spec.waits {
@@ -88,6 +91,15 @@ final class AsOfOperator: Operator {
             for (entry, slot) in zip(entries, left.insertKeys(encoded, of: delta)) { left.add(entry, to: slot) }
         }
         show(delta, partners, emit)
+    }
+
+    /// For rows that are not kept, and whose times are timestamps.
+    private func partners(of delta: Delta, in slots: [Int32]) -> [Int32] {
+        delta.columns[spec.leftTime].withValues(as: Int64.self) { times in
+            slots.indices.map { row in
+                partner(of: Entry(place: times[row], value: 0, row: -1), in: slots[row])?.row ?? -1
+            }
+        }
     }
 
     private func changeRight(_ emit: (Delta) -> Void) {

@@ -26,6 +26,8 @@ extension Worker {
 /// - A deletion has no time. It counts from just after the watermark and all versions of its key. If the row came
 ///   within a minute of its time, event times follow the clock, so it counts from its append time at the earliest.
 /// - No version counts from before an earlier deletion of its key. So deleted keys stay here.
+///
+/// For a lookup, each version counts from its append time instead.
 final class VersionsOperator: Operator {
     private struct State {
         /// The last row; −1 for none.
@@ -48,6 +50,8 @@ final class VersionsOperator: Operator {
         keys = KeyTable(encoder: KeyEncoder(types: spec.key.map { types[$0] }, equality: .sql))
         rows = RowStore(types: types)
     }
+
+    private var timeColumn: Int { spec.time?.column ?? spec.width + 2 }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         let watermarks: [Int64] = Self.numbers(delta, rows.types.count)
@@ -77,11 +81,11 @@ final class VersionsOperator: Operator {
                 row = merge(record, with: state.row, weight)
                 leaving.append(record)
             }
-            let time: Int64 = rows.timestamp(column: spec.time.column, row: record)
-            let since: Int64 = max(time, spec.time.earliest(after: watermarks[place]), state.deleted)
+            let time: Int64 = rows.timestamp(column: timeColumn, row: record)
+            let since: Int64 = max(time, spec.time?.earliest(after: watermarks[place]) ?? .min, state.deleted)
             if state.isLive, isOlder(record, than: state.row) {
                 // The table ignores it. By its own time, it may still have a place among the earlier versions.
-                if spec.newestBy == spec.time.column, since == time { add(row, record, since, isLive: true) }
+                if spec.newestBy == timeColumn, since == time { add(row, record, since, isLive: true) }
                 leaving.append(row)
                 continue
             }
@@ -99,7 +103,9 @@ final class VersionsOperator: Operator {
         let (row, appendTime): (Int32, Int) = (states[index].row, spec.width + 2)
         var since: Int64 = min(max(watermark, states[index].newest), .max - 1) + 1
         let minuteBefore: Int64 = rows.timestamp(column: appendTime, row: row) - 60_000_000
-        if rows.timestamp(column: spec.time.column, row: row) >= minuteBefore {
+        if spec.time == nil {
+            since = rows.timestamp(column: appendTime, row: record)
+        } else if rows.timestamp(column: timeColumn, row: row) >= minuteBefore {
             since = max(since, rows.timestamp(column: appendTime, row: record))
         }
         states[index] = State(row: states[index].row, isLive: false, newest: since, deleted: since)
@@ -151,7 +157,7 @@ final class VersionsOperator: Operator {
         let columns: [Column] = rows.types.indices.map { column in
             (column < spec.width ? values : records).withUnsafeBufferPointer { rows.gather(column: column, $0) }
         }
-        let times: Column = Column(type: rows.types[spec.time.column], count: values.count) {
+        let times: Column = Column(type: rows.types[timeColumn], count: values.count) {
             (out: UnsafeMutableBufferPointer<Int64>) in for row in since.indices { out[row] = since[row] }
         }
         let flags: Column = Column(type: .boolean, count: values.count) { (out: UnsafeMutableBufferPointer<UInt8>) in

@@ -30,7 +30,7 @@ package struct EmbeddedLogOptions: Sendable {
     package var areCheckpointsGuarded = true
 
     package init(
-        synchronous: Synchronous = .full, now: @escaping @Sendable () -> Int64 = { WallClock.microseconds },
+        synchronous: Synchronous = .full, now: @escaping @Sendable () -> Int64 = { WallClock.steadyMicroseconds },
         waitingMax: Int = 4096, busyMilliseconds: Int = 2000, openingMilliseconds: Int = 10_000, readers: Int = 2
     ) {
         self.synchronous = synchronous

@@ -168,6 +168,8 @@ package struct OverCall: Hashable, Sendable, Codable {
     package var type: DataType
     /// `IGNORE NULLS`; nil for no.
     package var ignoresNulls: Bool?
+    /// The distance of `lag` or `lead`, if that is a constant and not negative.
+    package var distance: Int?
 
     package init(function: Function, arguments: [Int], frame: WindowFrame, type: DataType) {
         self.function = function

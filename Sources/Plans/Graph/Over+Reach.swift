@@ -14,8 +14,10 @@ extension OperatorKind.Over {
         for call in calls {
             switch call.function {
             case .lag where call.ignoresNulls == true, .lead where call.ignoresNulls == true: return nil
-            case .lag where call.arguments.count == 1: reach.rowsBefore = max(reach.rowsBefore, 1)
-            case .lead where call.arguments.count == 1: reach.rowsAfter = max(reach.rowsAfter, 1)
+            case .lag, .lead:
+                guard let rows: Int = call.arguments.count == 1 ? 1 : call.distance else { return nil }
+                reach.rowsBefore = max(reach.rowsBefore, call.function == .lag ? rows : 0)
+                reach.rowsAfter = max(reach.rowsAfter, call.function == .lead ? rows : 0)
             case .aggregate, .firstValue, .lastValue, .nthValue:
                 guard call.frame.unit != .groups, let start: Int64 = Self.distance(to: call.frame.start),
                     let end: Int64 = Self.distance(to: call.frame.end)

@@ -25,6 +25,8 @@ extension OperatorKind {
         package var tieBy: [SortKey] = []
         /// A left row comes only once its partner is final. So it is not kept.
         package var waits: Bool
+        /// Set if both times are append times. No left row then waits: see ``Swift/Sequence/lookedUpTables``.
+        package var isLookup: Bool?
         /// When the partner of a left time is final. Only for a join that looks back.
         package var leftExpiry: Expiry?
         /// When no left row can come or go at a right time. Once both have passed, only the newest right row stays.
@@ -46,11 +48,12 @@ extension OperatorKind {
     package struct Versions: Hashable, Sendable, Codable {
         package var key: [Int]
         package var newestBy: Int?
-        package var time: TableSchema.EventTime
+        /// nil if a version counts from its append time.
+        package var time: TableSchema.EventTime?
         /// The number of the table's declared columns.
         package var width: Int
 
-        package init(key: [Int], newestBy: Int?, time: TableSchema.EventTime, width: Int) {
+        package init(key: [Int], newestBy: Int?, time: TableSchema.EventTime?, width: Int) {
             (self.key, self.newestBy, self.time, self.width) = (key, newestBy, time, width)
         }
     }
@@ -82,4 +85,30 @@ extension OperatorKind {
 
         package init(kind: Kind, moments: [Moment]) { (self.kind, self.moments) = (kind, moments) }
     }
+}
+
+extension OperatorKind {
+    package var isLookup: Bool { if case .asOf(let join) = self { join.isLookup == true } else { false } }
+}
+
+extension Sequence<GraphNode> {
+    /// The tables that these nodes join by append time. A step reads an event only with all records that they had then.
+    package var lookedUpTables: Set<RelationID> {
+        var records: [OperatorID: RelationID] = [:]
+        var tables: Set<RelationID> = []
+        for node in self {
+            switch node.kind {
+            case .records(let table): records[node.id] = table
+            case .exchange: records[node.id] = records[node.inputs[0]]
+            case .versions(let own) where own.time == nil: records[node.inputs[0]].map { _ = tables.insert($0) }
+            default: break
+            }
+        }
+        return tables
+    }
+}
+
+extension RelationID {
+    /// Stands among the watermarks for a time before which no record is appended any more. It only ends state.
+    package static let appendTimes: RelationID = "_dataprism.appends"
 }

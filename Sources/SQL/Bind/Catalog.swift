@@ -48,6 +48,7 @@ package struct Catalog: CatalogView, Equatable {
         case nothing
     }
 
+    package var isLogInKafka: Bool = false
     /// Whether the statement runs with `as_of`.
     package var readsPast: Bool = false
     /// Answers of recorded functions that the present query has got.

@@ -19,7 +19,7 @@ extension ForeignText {
         ("mz_now (", "For mz_now(), write now(), and compare it with a time."),
         (
             "as of proctime (",
-            "For AS OF PROCTIME(), join the table without it, or write FOR SYSTEM_TIME AS OF with the event's time."
+            "For AS OF PROCTIME(), write FOR SYSTEM_TIME AS OF e._append_time, where e is the table of the events."
         ),
         ("in cluster", "Leave IN CLUSTER out: all nodes share all work."),
         ("grace period", "For GRACE PERIOD, give the table the option lateness."),

@@ -65,7 +65,10 @@ struct Lowered {
     func times(per partition: [Int], lookingBackBy order: [SortKey]) -> (
         eventTimes: [EventTimeColumn], windowBounds: Set<Int>
     ) {
-        let kept: [Int] = partition + order.prefix(1).filter { !$0.descending && !$0.nullsFirst }.map(\.column)
+        let kept: [Int] =
+            partition
+            + order.drop { partition.contains($0.column) }.prefix(1).filter { !$0.descending && !$0.nullsFirst }.map(
+                \.column)
         return (eventTimes.filter { kept.contains($0.column) }, windowBounds.intersection(kept))
     }
 

@@ -100,13 +100,23 @@ extension Lowering {
     private func over(_ unplaced: Lowered, _ over: OperatorKind.Over) -> Lowered {
         let input = placed(unplaced, by: over.partitionBy)
         var over = over
+        // Without an event time, the distance is of no use.
+        for (place, call) in over.calls.enumerated()
+        where [.lag, .lead].contains(call.function) && call.arguments.count > 1 && !input.eventTimes.isEmpty {
+            guard case .integer(let rows)? = constant(call.arguments[1], of: input.id), rows >= 0 else { continue }
+            over.calls[place].distance = Int(rows)
+        }
         over.expiry = input.expiry(of: over.partitionBy)
         if over.expiry == nil, over.reach != nil {
             over.rowExpiry = input.expiry(of: [over.orderBy[0].column])
         }
         var result = input
+        let aheads: [Int64] = over.calls.compactMap(\.ahead)
         (result.eventTimes, result.windowBounds) = input.times(
-            per: over.partitionBy, lookingBackBy: over.calls.allSatisfy(\.looksBack) ? over.orderBy : [])
+            per: over.partitionBy, lookingBackBy: aheads.count == over.calls.count ? over.orderBy : [])
+        for place in result.eventTimes.indices where !over.partitionBy.contains(result.eventTimes[place].column) {
+            result.eventTimes[place].offset += aheads.max() ?? 0
+        }
         result.types = Analytic.over(over).types(input.types)
         let calls = over.calls.map { callText($0, input.names) }
         result.names += calls
@@ -132,6 +142,19 @@ extension Lowering {
             note(cost: "each change computes a window's whole partition again", of: result.id)
         }
         return result
+    }
+
+    /// The value of a column that has a literal in all rows.
+    private func constant(_ column: Int, of id: OperatorID) -> Datum? {
+        guard let node: GraphNode = self[id] else { return nil }
+        switch node.kind {
+        case .project(let values):
+            return values[column].literalValue
+                ?? values[column].columnIndex.flatMap { constant($0, of: node.inputs[0]) }
+        case .filter, .exchange, .over:
+            return column < self[node.inputs[0]]?.types.count ?? 0 ? constant(column, of: node.inputs[0]) : nil
+        default: return nil
+        }
     }
 
     private func callText(_ call: OverCall, _ names: [String]) -> String {
@@ -183,15 +206,20 @@ extension Lowering {
 }
 
 extension OverCall {
-    /// Whether no row changes the result of one that is sorted before it.
-    fileprivate var looksBack: Bool {
+    /// How many microseconds later a row may be that changes the result of another. nil if there is no limit.
+    fileprivate var ahead: Int64? {
         switch function {
-        case .rowNumber, .rank, .denseRank: true
-        // An offset may be negative.
-        case .lag: arguments.count == 1
+        case .rowNumber, .rank, .denseRank: return 0
+        case .lag: return arguments.count == 1 || distance != nil ? 0 : nil
         case .aggregate, .firstValue, .lastValue, .nthValue:
-            if case .preceding = frame.end { true } else { frame.end == .currentRow }
-        default: false
+            switch frame.end {
+            case .preceding, .currentRow: return 0
+            // A day in a zone is at most twice as long.
+            case .following(.interval(let length)) where length.months == 0 && length.span < 1 << 55:
+                return Int64(length.span) + (length.days == 0 ? 0 : Timestamp.microsecondsPerDay)
+            default: return nil
+            }
+        default: return nil
         }
     }
 

@@ -47,6 +47,13 @@ extension Lowering {
             join.kind == .inner ? IntervalJoin.eventTime(of: right, until: limits.right, start: width) : nil,
         ]
         for case let time? in bounded where !times.contains(where: { $0.column == time.column }) { times.append(time) }
+        // A constant side changes no pair later.
+        if constant == .right { times = left.eventTimes }
+        if constant == .left, join.kind == .inner {
+            times = right.eventTimes.map {
+                EventTimeColumn(column: $0.column + width, offset: $0.offset, sources: $0.sources)
+            }
+        }
         let isWide = join.kind.isWide
         let types = isWide ? left.types + right.types : left.types
         let id = node(

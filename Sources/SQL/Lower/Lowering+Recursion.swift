@@ -22,7 +22,7 @@ extension Lowering {
         }
         add(scan, as: .scan(relation: ""), reading: [])
         for id in inner.flatMap(\.inputs) where !own.contains(id) && numbers[id] == nil {
-            guard let other: GraphNode = nodes.first(where: { $0.id == id }) ?? catalog.state.node(id) else { continue }
+            guard let other: GraphNode = self[id] else { continue }
             let source: OperatorID = other.kind.isExchange ? other.inputs[0] : id
             inputs.append(node(.exchange(key: []), [source], other.types, "Exchange to one worker"))
             add(other, as: .scan(relation: ""), reading: [])

@@ -5,6 +5,7 @@ extension Lowering {
     func asOf(_ first: Lowered, _ second: Lowered, _ written: OperatorKind.AsOf) throws(Failure) -> Lowered {
         var join: OperatorKind.AsOf = written
         var (left, right) = colocated(first, second, join.leftKeys, join.rightKeys)
+        if join.isLookup == true { return lookup(left, right, join) }
         let isMaintained: Bool = mode == .maintained
         let final: EventTimeColumn? =
             isMaintained && join.comparison.looksBack ? right.eventTime(join.rightTime) : nil
@@ -31,6 +32,59 @@ extension Lowering {
             names: left.names + right.names, isNullable: left.isNullable + right.isNullable.map { $0 || join.isOuter },
             placement: left.placement, isAppendOnly: left.isAppendOnly && join.waits, eventTimes: times,
             windowBounds: left.windowBounds.intersection(times.map(\.column)), keys: left.keys)
+    }
+
+    /// A row's partner is final when the row comes. So all that is known of the left rows stays true.
+    private func lookup(_ left: Lowered, _ right: Lowered, _ written: OperatorKind.AsOf) -> Lowered {
+        var join: OperatorKind.AsOf = written
+        if let distance: Int64 = distance(ofArrival: join.leftTime, in: left.id) {
+            join.leftExpiry = Expiry(column: join.leftTime, offset: distance + 1, sources: [.appendTimes])
+            join.rightExpiry = Expiry(column: join.rightTime, offset: distance + 1, sources: [.appendTimes])
+        }
+        var result: Lowered = left
+        result.types += right.types
+        result.names += right.names
+        result.isNullable += right.isNullable.map { $0 || join.isOuter }
+        result.sessions = nil
+        let on: [String] = zip(join.leftKeys, join.rightKeys).map { "\(left.names[$0]) = \(right.names[$1])" }
+        let versions: String =
+            join.rightExpiry == nil ? "state kept" : "versions kept for 15 minutes, then the newest of a key"
+        result.id = node(
+            .asOf(join), [left.id, right.id], result.types,
+            "Lookup \(join.isOuter ? "left " : "")join on \(on.joined(separator: " AND ")); left not kept, right \(versions)"
+        )
+        return result
+    }
+
+    /// How far a column lies before the append time of its row. nil unless each row passes just once, when it is read.
+    private func distance(ofArrival column: Int, in id: OperatorID) -> Int64? {
+        guard let node: GraphNode = self[id] else { return nil }
+        switch node.kind {
+        case .source(let table): return catalog[table]?.schema?.options["storage"] == "virtual" ? nil : 0
+        case .project(let values):
+            var (value, before): (Expression, Int64) = (values[column], 0)
+            while case .call(_, let operands, _) = value, let length: Int64 = operands.last.flatMap(TimeRange.span) {
+                value = operands[0]
+                before += length
+            }
+            return value.columnIndex.flatMap { distance(ofArrival: $0, in: node.inputs[0]) }.map { $0 + before }
+        case .asOf where !node.kind.isLookup: return nil
+        case .filter, .exchange, .expand, .asOf: return distance(ofArrival: column, in: node.inputs[0])
+        default: return nil
+        }
+    }
+
+    /// The operators of other views that the rows of new lookups pass. Their state would come before the versions do.
+    var sharedBeforeLookups: Set<OperatorID> {
+        var open: [OperatorID] = nodes.filter(\.kind.isLookup).map { $0.inputs[0] }
+        var seen: Set<OperatorID> = []
+        while let id: OperatorID = open.popLast() {
+            guard let node: GraphNode = self[id], catalog[node.owner]?.node != id, seen.insert(id).inserted else {
+                continue
+            }
+            open += node.inputs
+        }
+        return seen.filter { !isNew($0) && self[$0].flatMap { catalog[$0.owner]?.schema } == nil }
     }
 
     private func title(_ join: OperatorKind.AsOf, _ left: [String], _ right: [String]) -> String {
@@ -82,7 +136,7 @@ extension Lowering {
                 .invalidTableDefinition, "\(clause) needs a column that tells when a row's window is closed",
                 at: location,
                 hint:
-                    "The table needs an event_time and no primary key. Select window_end of a tumble, hop or session over that column, its date_bin, or its date_trunc in UTC."
+                    "The table needs an event_time and no primary key. Select window_end of a tumble, hop or session over that column, its date_bin or its date_trunc."
             )
         }
         return bounds.isEmpty ? input.eventTimes : bounds

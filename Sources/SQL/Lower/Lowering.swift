@@ -12,8 +12,6 @@ final class Lowering {
     private(set) var root: OperatorID?
     /// The line of EXPLAIN for each operator, including shared ones from other deployments.
     private(set) var titles: [OperatorID: String] = [:]
-    /// Whether the view must know when its windows close. `date_trunc` then makes windows, too.
-    var closesWindows: Bool = false
     /// For a query.
     var estimate: PlanEstimate?
     /// The part of a query's plan that each operator ends.
@@ -29,8 +27,8 @@ final class Lowering {
     private(set) var usesClock = false
     /// Why one change may cost a view as much as all its rows do.
     private(set) var costs: [String] = []
-    /// Why joins by event time keep rows for ever.
-    private(set) var keepings: Set<String> = []
+    /// Why joins that compare event times keep rows for ever.
+    private(set) var keepings: [OperatorID: String] = [:]
     private var known: [KnownNodes.Key: OperatorID] = [:]
     /// How many operations lie between the one that is being lowered and the result.
     private var depth: Int = 0
@@ -75,6 +73,8 @@ final class Lowering {
         return id
     }
 
+    subscript(id: OperatorID) -> GraphNode? { nodes.last { $0.id == id } ?? catalog.state.node(id) }
+
     /// Whether a view adds the operator, and does not share it.
     func isNew(_ id: OperatorID) -> Bool { id.rawValue >= catalog.nextOperator }
 
@@ -84,6 +84,8 @@ final class Lowering {
         if !costs.contains(cost) { costs.append(cost) }
         if titles[id]?.hasSuffix(cost) == false { titles[id]?.append("; costly: \(cost)") }
     }
+
+    func explain(_ id: OperatorID, keepsBecause reason: String) { titles[id]?.append("; for ever, because \(reason)") }
 
     /// Names a deployed operator of a table or view for EXPLAIN.
     func read(_ node: GraphNode) { titles[node.id] = "Read \(catalog.name(of: node.owner))" }
@@ -127,7 +129,7 @@ final class Lowering {
             isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
         if let other: Lowered = try cheaper(left, right, join, over: first, second, than: joined) { return other }
         if !isRewriting, mode == .maintained, let reason: String = IntervalJoin.whyRowsStay(join, first, second) {
-            keepings.insert(reason)
+            keepings[joined.id] = reason
         }
         if !isRewriting, let cost: String = join.cost(left, right, ends: !joined.eventTimes.isEmpty) {
             note(cost: cost, of: joined.id)
@@ -238,8 +240,7 @@ final class Lowering {
         }
         var (placement, keys, times, bounds) = input.moved { places[$0] }
         for (index, expression) in expressions.enumerated() {
-            let cut = closesWindows ? EventTimeProof.truncation(expression, from: input) : nil
-            guard let (proof, isWindow) = cut ?? EventTimeProof.derive(expression, from: input) else { continue }
+            guard let (proof, isWindow) = EventTimeProof.derive(expression, from: input) else { continue }
             if !times.contains(where: { $0.column == index }) {
                 times.append(EventTimeColumn(column: index, offset: proof.offset, sources: proof.sources))
             }

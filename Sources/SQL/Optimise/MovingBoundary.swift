@@ -19,7 +19,7 @@ enum MovingBoundary {
             return plan
         }
         let steps: [Step] = ((join.condition?.conjuncts ?? []) + conditions).flatMap(steps)
-        guard steps.count <= stepsMax, steps.contains(where: { isInequality($0.condition) }) else { return plan }
+        guard steps.count <= stepsMax, steps.contains(where: { $0.condition.inequality != nil }) else { return plan }
         let (width, rightWidth): (Int, Int) = (left.types.count, right.types.count)
         let shown: Set<Int> = outputs.reduce(into: []) { $0.formUnion($1.columnsUsed) }
         if shown.allSatisfy({ $0 < width }), isMovingValue(right, for: join.rightKeys) {
@@ -35,10 +35,6 @@ enum MovingBoundary {
         return .project(rows, outputs.map { $0.mappingColumns { $0 - width } })
     }
 
-    private static func isInequality(_ condition: Expression) -> Bool {
-        if case .call(let key, _, _) = condition { ["<", "<=", ">", ">="].contains(key.functionName) } else { false }
-    }
-
     /// `ANY` and `ALL` are a `CASE` whose first branch has the comparison.
     private static func steps(of condition: Expression) -> [Step] {
         let (yes, no): (Expression, Expression) = (
@@ -48,7 +44,7 @@ enum MovingBoundary {
         if case .not(let operand) = condition { choice = operand }
         guard case .branches(let branches, let otherwise, _) = choice, branches.count > 1, branches[0].value == yes,
             case .coalesce(let operands, _) = branches[0].condition, operands.count == 2, operands[1] == no,
-            isInequality(operands[0])
+            operands[0].inequality != nil
         else { return [(.semi, condition)] }
         let rest: [Expression.Branch] = Array(branches.dropFirst())
         guard choice == condition else {

@@ -3,7 +3,7 @@ internal import Dataflow
 /// Rule: "the latest row before this one" is an ASOF join, however it is written.
 ///
 /// `LATERAL … LIMIT 1`, a sub-query with `max`, and a row number of 1 over a join all pair each row with all earlier
-/// ones, and then keep one pair.
+/// ones, and then keep one pair. A limit in the other direction is checked on that pair: no row behind it would pass.
 enum NearestRow {
     static func apply(_ plan: Plan) -> Plan {
         let plan: Plan = plan.with(inputs: plan.inputs.map(apply))
@@ -40,10 +40,8 @@ enum NearestRow {
             layers.append(expressions)
             core = input
         }
-        guard case .join(let left, let right, let join) = core, join.kind == .inner, join.nullSafe.isEmpty,
-            case .call(let key, let operands, _)? = join.condition, operands.count == 2,
-            operands[0].type == operands[1].type, OperatorKind.Join.Range.serves(operands[0].type),
-            OperatorKind.AsOf.Comparison(rawValue: key.functionName) != nil
+        guard case .join(let left, let right, let join) = core, [.inner, .left].contains(join.kind),
+            join.nullSafe.isEmpty
         else { return nil }
         let outputs: [Expression] = layers.reversed().reduce(core.columns) { below, layer in
             layer.map { $0.substituting(below) }
@@ -51,24 +49,32 @@ enum NearestRow {
         let (partition, order): ([Int], [Int]) = (
             partitionBy.compactMap { outputs[$0].columnIndex }, orderBy.compactMap { outputs[$0.column].columnIndex }
         )
-        guard partition.count == partitionBy.count, order.count == orderBy.count, let time: Int = order.first,
-            let place: Int = operands.firstIndex(where: { $0.columnIndex == time }),
-            let symbol: String = place == 1 ? key.functionName : Expression.mirrored[key.functionName],
-            let comparison: OperatorKind.AsOf.Comparison = OperatorKind.AsOf.Comparison(rawValue: symbol),
-            comparison.looksBack == orderBy[0].descending
-        else { return nil }
-
         let width: Int = left.types.count
+        guard partition.count == partitionBy.count, order.count == orderBy.count, let time: Int = order.first,
+            join.kind == .inner || time >= width, OperatorKind.Join.Range.serves(core.types[time])
+        else { return nil }
         var own: Side = Side(plan: left, keys: join.leftKeys, columns: 0..<width)
         var other: Side = Side(plan: right, keys: join.rightKeys, columns: width..<core.types.count)
         if time < width { swap(&own, &other) }
-        let limit: Expression = operands[1 - place]
+        var near: [(comparison: OperatorKind.AsOf.Comparison, limit: Expression)] = []
+        var rest: [Expression] = []
+        for condition in join.condition?.conjuncts ?? [] {
+            let found = Self.limit(of: time, in: condition, over: core.types)
+            guard (found?.limit ?? condition).columnsUsed.allSatisfy(own.columns.contains), !condition.isVolatile
+            else { return nil }
+            if let found, found.comparison.looksBack == orderBy[0].descending {
+                near.append(found)
+            } else {
+                rest.append(condition)
+            }
+        }
+        guard near.count == 1, case let (comparison, limit) = near[0] else { return nil }
         // Each partition must have just one row of the own side.
         let fixed: [Int] = partition.compactMap { column in
             own.index(of: column) ?? other.index(of: column).flatMap(other.keys.firstIndex).map { own.keys[$0] }
         }
-        guard fixed.count == partition.count, limit.columnsUsed.allSatisfy(own.columns.contains), !limit.isVolatile,
-            !limit.readsClock, own.plan.uniqueKeys.contains(where: Set(fixed).isSuperset)
+        guard fixed.count == partition.count, !limit.readsClock, !rest.contains(where: \.readsClock),
+            own.plan.uniqueKeys.contains(where: Set(fixed).isSuperset)
         else { return nil }
 
         var columns: [Expression] = own.plan.columns
@@ -76,17 +82,34 @@ enum NearestRow {
         if value.columnIndex == nil { columns.append(value) }
         var asOf: OperatorKind.AsOf = OperatorKind.AsOf(
             leftKeys: own.keys, rightKeys: other.keys, leftTime: value.columnIndex ?? columns.count - 1,
-            rightTime: time - other.columns.lowerBound, comparison: comparison, isOuter: false, waits: false)
+            rightTime: time - other.columns.lowerBound, comparison: comparison, isOuter: join.kind == .left,
+            waits: false)
         // An ASOF join takes the last of rows with equal times.
         asOf.tieBy = zip(order, orderBy).dropFirst().compactMap { column, key in
             other.index(of: column).map {
                 SortKey(column: $0, descending: !key.descending, nullsFirst: !key.nullsFirst)
             }
         }
+        func place(_ column: Int) -> Int { own.index(of: column) ?? columns.count + column - other.columns.lowerBound }
+        let pairs: Plan = .asOf(.project(own.plan, columns), other.plan, asOf)
+        let checks: [Expression] = rest.map { $0.mappingColumns(place) }
         return (
-            .asOf(.project(own.plan, columns), other.plan, asOf),
-            outputs.map { $0.mappingColumns { own.index(of: $0) ?? columns.count + $0 - other.columns.lowerBound } }
+            asOf.isOuter ? pairs.emptying(columns.count..<pairs.types.count, unless: checks) : .filtered(pairs, checks),
+            outputs.map { $0.mappingColumns(place) }
         )
+    }
+
+    /// The value that a condition compares the column with, and how that value compares with it.
+    private static func limit(of time: Int, in condition: Expression, over types: [DataType])
+        -> (comparison: OperatorKind.AsOf.Comparison, limit: Expression)?
+    {
+        guard let (less, more, isStrict) = condition.inequality, less.type == more.type else { return nil }
+        if less.columnIndex == time { return (isStrict ? .after : .atOrAfter, more) }
+        if more.columnIndex == time { return (isStrict ? .before : .atOrBefore, less) }
+        guard case let bounds = TimeBound.all(in: condition), bounds.count == 1, bounds[0].isExact,
+            [bounds[0].earlier, bounds[0].later].contains(time)
+        else { return nil }
+        return limit(of: time, in: bounds[0].comparison(over: types, alone: time), over: types)
     }
 
     private struct Side {

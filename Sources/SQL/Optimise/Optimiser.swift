@@ -13,6 +13,7 @@ enum Optimiser {
         }
         try run("SharedPlans", SharedPlans.apply)
         try run("FilterPushdown", FilterPushdown.apply)
+        try run("JoinBounds", JoinBounds.apply)
         try run("NearestRow", NearestRow.apply)
         try run("ProductRule") { ProductRule.apply($0, mode) }
         if mode == .maintained { try run("TemporalFilters", TemporalFilters.apply) }

@@ -6,7 +6,10 @@ internal import Dataflow
 /// conditions. ``ClockComparisons`` handles such comparisons in other places. The clock cannot be used otherwise,
 /// because rows would then change with every tick.
 enum TemporalFilters {
-    static func apply(_ plan: Plan) throws(Failure) -> Plan {
+    static func apply(_ written: Plan) throws(Failure) -> Plan {
+        var normal: [Expression: Expression] = [:]
+        for own in written.expressions where own.readsClock { normal[own] = try ClockForm.normal(own) }
+        let plan: Plan = normal.isEmpty ? written : written.mappingExpressions { normal[$0] ?? $0 }
         var inputs: [Plan] = []
         for input in plan.inputs { inputs.append(try apply(input)) }
         guard case .filter(_, let condition) = plan, condition.readsClock else {
@@ -126,7 +129,11 @@ enum TemporalFilters {
         let aDay = Timestamp.microsecondsPerDay
         switch (name, operands.count) {
         case ("cast_timestamp", 1), ("cast_timestamptz", 1): return inner
-        case ("timezone", 2): return operands[0].literalValue == .text("UTC") ? inner : nil
+        case ("timezone", 2):
+            guard case .text(let place)? = operands[0].literalValue else { return nil }
+            guard place != "UTC" else { return inner }
+            guard place.contains("/"), let zone: TimeZone = TimeZones.setting(place) else { return nil }
+            return inner + [type == .timestamp ? .local(zone.name) : .instant(zone.name)]
         case ("cast_date", 1): return inner + [.floor(aDay, from: 0)]
         case ("date_trunc", 2):
             guard case .text(let unit) = operands[0].literalValue else { return nil }
@@ -184,7 +191,7 @@ enum TemporalFilters {
     }
 
     static let hint =
-        "A view may only compare now() with a time of the row, as in ts > now() - INTERVAL '1 hour'."
+        "A view may only compare now() with a time of the row, as in ts > now() - INTERVAL '1 hour' or ts + ttl > now()."
 
     private static func refusal(_ what: String) -> Failure { .unsupported(what, at: nil, hint: hint) }
 

@@ -51,3 +51,18 @@ extension ArrivalOrder {
             keys: first.keys, isByValue: first.isByValue)
     }
 }
+
+extension Plan {
+    /// The rows, with NULL in some columns where the conditions do not hold.
+    func emptying(_ columns: Range<Int>, unless conditions: [Expression]) -> Plan {
+        guard let test: Expression = Plan.conjunction(conditions) else { return self }
+        return .project(
+            self,
+            self.columns.enumerated().map { place, value in
+                guard columns.contains(place) else { return value }
+                return .branches(
+                    [Expression.Branch(condition: test, value: value)], otherwise: .literal(.null, type: value.type),
+                    type: value.type)
+            })
+    }
+}

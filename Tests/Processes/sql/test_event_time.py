@@ -25,9 +25,16 @@ BOUNDED = [
     f"SELECT at, id AS n FROM a WHERE NOT EXISTS (SELECT FROM b WHERE b.k = a.k AND b.id % 9 = 0 AND {NEAR})",
     f"SELECT c.at, a.id AS n FROM a JOIN b ON b.k = a.k AND {NEAR} JOIN a c ON c.k = b.k AND c.at BETWEEN b.at AND b.at + INTERVAL '2 hours'",
     "SELECT at, id - lag(id) OVER (PARTITION BY k ORDER BY at, id) AS n FROM a",
+    "SELECT at, lag(id, 2, 0) OVER (PARTITION BY k ORDER BY at, id) AS n FROM a",
+    "SELECT a.at, b.id AS n FROM a JOIN b ON abs(extract(epoch FROM a.at - b.at)) < 3600",
+    "SELECT a.at, b.id AS n FROM a JOIN b ON b.k = a.k AND tstzrange(a.at, a.at + INTERVAL '1 hour', '[]') @> b.at",
+    "SELECT date_trunc('day', at) AS at, count(*) AS n FROM a GROUP BY 1",
+    "SELECT (at AT TIME ZONE 'Asia/Tokyo')::timestamptz - INTERVAL '1 day' AS at, id AS n FROM a",
 ]
 # They keep something of each key, but their windows close.
 CLOSING = [
+    "SELECT at, id * f AS n FROM a JOIN (VALUES (0, 2), (1, 3)) v (k, f) USING (k)",
+    "SELECT at, sum(id) OVER (PARTITION BY k ORDER BY at RANGE BETWEEN CURRENT ROW AND INTERVAL '3 hours' FOLLOWING) AS n FROM a",
     "SELECT at, sum(id) OVER (PARTITION BY k ORDER BY at) + rank() OVER (PARTITION BY k ORDER BY at) AS n FROM a",
     "SELECT at, n FROM (SELECT at, id AS n, row_number() OVER (PARTITION BY id / 7 ORDER BY at, id) AS place FROM a) s WHERE place = 1",
 ]
@@ -80,8 +87,28 @@ def test_create_says_why_a_join_keeps_its_rows(bare: Bare) -> None:
         notices: list[str] = []
         own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
         own.execute("CREATE TABLE t (id int, k int, at timestamptz) WITH (event_time = 'at')")
-        for number, (limit, reason) in enumerate({NEAR: "", "b.id < a.id": "", "b.at >= a.at": "in both directions",
+        for number, (limit, reason) in enumerate({NEAR: "", "b.id < a.id": "does not limit", "b.at >= a.at": "in both directions",
                                                   f"b.id < 100 / a.id AND {NEAR}": "Write those first"}.items()):
             notices.clear()
             own.execute(f"CREATE MATERIALIZED VIEW v{number} AS SELECT count(*) FROM t a JOIN t b ON b.k = a.k AND {limit}")
             assert reason in str(notices) and ("for ever" in str(notices)) == bool(reason), limit
+
+
+def test_create_says_which_step_keeps_a_stream_for_ever(bare: Bare) -> None:
+    with connect(bare.start()) as own:
+        notices: list[str] = []
+        own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        own.execute("CREATE TABLE t (id int, k int, at timestamptz) WITH (event_time = 'at'); CREATE TABLE d (k int PRIMARY KEY, n int)")
+        hours = "WITH s AS ({}) SELECT window_start, count(*) FROM tumble(s, at, INTERVAL '1 hour') GROUP BY 1".format
+        for number, (query, reason) in enumerate({
+            "SELECT k, count(*) FROM t GROUP BY k": "",
+            hours("SELECT DISTINCT id, at FROM t"): "",
+            hours("SELECT DISTINCT ON (id) at FROM t ORDER BY id, at"): "a ranking of",
+            hours("SELECT at FROM t JOIN d USING (k)"): "FOR SYSTEM_TIME AS OF",
+            "SELECT sum(id) OVER (PARTITION BY k ORDER BY at) FROM t": "without a limit",
+        }.items()):
+            notices.clear()
+            own.execute(f"CREATE MATERIALIZED VIEW v{number} AS {query}")
+            assert reason in str(notices) and ("for ever" in str(notices)) == bool(reason), query
+        plan = own.execute("EXPLAIN CREATE MATERIALIZED VIEW v AS SELECT id, count(*) FROM t GROUP BY id").fetchall()
+        assert "for ever, because no column of its groups" in str(plan)

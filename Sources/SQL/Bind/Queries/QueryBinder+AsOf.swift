@@ -69,10 +69,21 @@ extension QueryBinder {
         let marked: Source = isOuter ? Self.marked(second) : second
         var scope: Scope = try Self.combine(first.scope, marked.scope)
         var (left, right): (Side, Side) = (Side(first, from: 0), Side(marked, from: first.scope.columns.count))
-        let (conditions, common) = try self.conditions(syntax, first.scope, marked.scope, scope)
+        let (given, common) = try self.conditions(syntax, first.scope, marked.scope, scope)
+        let conditions: [Expression] = given.map { condition in
+            guard Comparison(condition, left, right) == nil, case let bounds = TimeBound.all(in: condition),
+                bounds.count == 1, bounds[0].isExact
+            else { return condition }
+            return bounds[0].comparison(over: scope.columns.map(\.type), alone: max(bounds[0].earlier, bounds[0].later))
+        }
         var (keys, rest): ([Comparison], [Expression]) = ([], [])
         var time: Comparison? = try syntax.time.map { (moment) throws(Failure) in
-            try version(at: moment, first.scope, second.plan, from: right.own.lowerBound, at: location)
+            guard let keyed, keyed.table.eventTime == nil else {
+                return try version(at: moment, first.scope, second.plan, from: right.own.lowerBound, at: location)
+            }
+            let since: Int = right.own.lowerBound + second.scope.columns.count - 2
+            return Comparison(
+                ">=", try lookupTime(moment, of: first, in: keyed.table), .column(since, type: .timestamp))
         }
         // In USING, the last column is the time.
         for (place, condition) in conditions.enumerated() {
@@ -129,16 +140,17 @@ extension QueryBinder {
                     hint: "\(Self.asOfHint) WHERE can then check the row that was found.")
             }
         }
-        let join: OperatorKind.AsOf = OperatorKind.AsOf(
+        var join: OperatorKind.AsOf = OperatorKind.AsOf(
             leftKeys: keys.map { left.column($0.left) }, rightKeys: keys.map { right.column($0.right) },
             leftTime: left.column(time.left), rightTime: right.column(time.right), comparison: comparison,
             isOuter: isOuter, waits: syntax.time != nil)
+        if let keyed, keyed.table.eventTime == nil { join.isLookup = true }
         let shown: [Int] = Array(left.own) + right.own.map { $0 - left.own.count + left.columns.count }
         let pairs: Plan = .selecting(.asOf(left.rows, right.rows, join), shown)
         for column in right.own where isOuter {
             (scope.columns[column].isNullable, scope.columns[column].isOptional) = (true, true)
         }
-        let plan: Plan = isOuter ? Self.emptying(right.own, of: pairs, unless: rest) : .filtered(pairs, rest)
+        let plan: Plan = isOuter ? pairs.emptying(right.own, unless: rest) : .filtered(pairs, rest)
         // The two times differ, so a common column is the left one.
         return try merged(plan, scope, common, .left)
     }
@@ -168,7 +180,9 @@ extension QueryBinder {
         guard let column: Int = versions.eventTimes.min(by: { $0.offset < $1.offset })?.column else {
             throw Failure(
                 .wrongObjectType, "FOR SYSTEM_TIME AS OF needs a table with an event_time", at: location,
-                hint: "Name the table itself, and create it WITH (event_time = '…'). Or use ASOF JOIN.")
+                hint:
+                    "Name the table itself, and create it WITH (event_time = '…') or with a primary key. Or use ASOF JOIN."
+            )
         }
         let type: DataType = versions.types[column]
         let bound: Bound = try ExpressionBinder(scope: left, clause: "FOR SYSTEM_TIME AS OF").bind(moment)
@@ -179,19 +193,6 @@ extension QueryBinder {
                 at: moment.location, hint: "Cast it to the type of the table's event_time.")
         }
         return Comparison(">=", time, .column(shift + column, type: type))
-    }
-
-    /// The rows, with NULL in some columns where the conditions do not hold.
-    private static func emptying(_ columns: Range<Int>, of rows: Plan, unless conditions: [Expression]) -> Plan {
-        guard let test: Expression = Plan.conjunction(conditions) else { return rows }
-        return .project(
-            rows,
-            rows.columns.enumerated().map { place, value in
-                guard columns.contains(place) else { return value }
-                return .branches(
-                    [Expression.Branch(condition: test, value: value)], otherwise: .literal(.null, type: value.type),
-                    type: value.type)
-            })
     }
 }
 

@@ -10,6 +10,7 @@ extension QueryBinder {
         /// Of the table.
         var key: [Int]
         var names: [String]
+        var table: TableSchema
 
         /// The column of the primary key that a value is, perhaps in another type.
         func keyColumn(_ value: Expression) -> Int? {
@@ -29,16 +30,16 @@ extension QueryBinder {
         }
     }
 
-    /// nil unless the rows are all those of a table with a key and an event time.
+    /// nil unless the rows are all those of a table with a key. Without an event time, its versions go by append time.
     func versions(of written: Source, at location: Int) throws(Failure) -> Versions? {
         var plan: Plan = Self.shown(written)
         var values: [Expression] = plan.columns
         while case .project(let input, let inner) = plan {
             (plan, values) = (input, values.map { $0.substituting(inner) })
         }
-        guard case .leaf(var leaf) = plan, leaf.isPlacedByKey, let schema: TableSchema = catalog[leaf.id]?.schema,
-            let time: TableSchema.EventTime = schema.eventTime
+        guard case .leaf(var leaf) = plan, leaf.isPlacedByKey, let schema: TableSchema = catalog[leaf.id]?.schema
         else { return nil }
+        let time: TableSchema.EventTime? = schema.eventTime
         guard mode == .maintained else {
             throw .unsupported(
                 "FOR SYSTEM_TIME AS OF over a table with a primary key, outside a materialized view,", at: location,
@@ -53,7 +54,7 @@ extension QueryBinder {
             if case .source = node.kind { leaf.node = node.id }
             if case .upsert(_, let column) = node.kind { newestBy = column }
         }
-        let (width, type): (Int, DataType) = (leaf.types.count, leaf.types[time.column])
+        let (width, type): (Int, DataType) = (leaf.types.count, time.map { leaf.types[$0.column] } ?? .timestamp)
         leaf.versions = OperatorKind.Versions(
             key: schema.primaryKey, newestBy: newestBy, time: time, width: schema.columns.count)
         leaf.names += ["valid_from", "is_valid"]
@@ -62,15 +63,15 @@ extension QueryBinder {
         // A key's records are in one partition, so their offsets give their order.
         leaf.arrival = [schema.columns.count + 1] + schema.primaryKey
         (leaf.key, leaf.isPlacedByKey, leaf.isAppendOnly) = ([], false, true)
-        leaf.eventTimes = [
-            EventTimeColumn(column: width, offset: EventTimeProof.offset(lateness: time.lateness), sources: [leaf.id])
-        ]
+        leaf.eventTimes = (time.map { [$0] } ?? []).map {
+            EventTimeColumn(column: width, offset: EventTimeProof.offset(lateness: $0.lateness), sources: [leaf.id])
+        }
         var scope: Scope = written.scope
         for place in scope.columns.indices { scope.columns[place].isKey = false }
         let added: [Expression] = [.column(width, type: type), .column(width + 1, type: .boolean)]
         scope.columns += added.map { Scope.Column(name: "", type: $0.type, isNullable: false, isHidden: true) }
         return Versions(
             source: (.project(.leaf(leaf), values + added), scope), values: values, key: schema.primaryKey,
-            names: leaf.names)
+            names: leaf.names, table: schema)
     }
 }

@@ -51,7 +51,6 @@ struct StoredPlan {
         var options = try ViewOptions(create)
         let lowering = Lowering(mode: .maintained, owner: "", catalog: catalog)
         lowering.nextID = first
-        lowering.closesWindows = options.closesWindows
         lowering.recursionLimit = options.recursionLimit
         let plan: Plan = try Planning(.maintained, catalog).optimise(ArrivalOrder(mode: .maintained).apply(rows))
         let result: Lowered = try options.windows(

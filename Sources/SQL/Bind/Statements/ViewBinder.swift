@@ -24,7 +24,6 @@ enum ViewBinder {
         let lowering = Lowering(
             mode: .maintained, owner: id, catalog: catalog, unshared: catalog.sharing == .withState ? unshared : nil)
         var options = try ViewOptions(create)
-        lowering.closesWindows = options.closesWindows
         lowering.recursionLimit = options.recursionLimit
         let planning = Planning(.maintained, create.isMaterialized ? catalog : Catalog())
         var result: Lowered
@@ -81,12 +80,13 @@ enum ViewBinder {
         let notices: [String] =
             [deployment.watermarkNotice(catalog)].compactMap(\.self)
             + lowering.costs.map { "\"\(name)\" gets slower as its tables grow: \($0)" }
-            + lowering.keepings.sorted().map { "a join of \"\(name)\" keeps rows for ever, because \($0)" }
+            + lowering.noticesOfEndlessState(in: name)
         deployment.notice = notices.isEmpty ? nil : notices.joined(separator: "; ")
         if options.isBackground { deployment.isBackground = true }
         guard catalog.sharing == .withState else { return (deployment, lowering) }
         // State that neither the operator nor the log can give again is of no use to new readers.
-        let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog.state).lost
+        let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog.state).lost.union(
+            lowering.sharedBeforeLookups.subtracting(unshared))
         if !lost.isEmpty { return try bind(create, statement, catalog: catalog, unshared: unshared.union(lost)) }
         deployment.relation.sharesState = true
         func lacksRecords(_ planned: Deployment) -> Bool {

@@ -49,8 +49,6 @@ struct ViewOptions {
     /// When the windows close, if an answer of a recorded function can change them even later.
     private var closings: [EventTimeColumn]?
 
-    var closesWindows: Bool { keep != nil || emitsOnClose != nil }
-
     private static func invalid(_ option: OptionSyntax, _ hint: String) -> Failure {
         Failure(
             .invalidParameterValue, "invalid value for option \"\(option.name)\": \"\(option.value)\"",
@@ -65,7 +63,6 @@ struct ViewOptions {
             fixed != plan
         else { return rows }
         let trial = Lowering(mode: .maintained, owner: lowering.owner, catalog: lowering.catalog)
-        trial.closesWindows = true
         guard try trial.lower(plan).eventTimes.isEmpty else { return rows }
         let times: [EventTimeColumn] = try trial.closings(
             of: try trial.lower(fixed), for: emitsOnClose == nil ? "keep" : "EMIT ON WINDOW CLOSE", at: location)

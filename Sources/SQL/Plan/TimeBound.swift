@@ -7,41 +7,72 @@ struct TimeBound {
     let later: Int
     /// In microseconds.
     let distance: Int64
+    /// Whether it is `<`.
+    let isStrict: Bool
+    /// Whether the condition says no more than its bounds do.
+    let isExact: Bool
 
     /// Those that hold wherever a comparison is true, however it is spelled.
     static func all(in comparison: Expression) -> [TimeBound] {
-        guard case .call(let key, let operands, _) = comparison, operands.count == 2 else { return [] }
-        return switch key.functionName {
-        case "<", "<=": all(operands[0], atMost: operands[1])
-        case ">", ">=": all(operands[1], atMost: operands[0])
-        default: []
-        }
-    }
-
-    private static func all(_ less: Expression, atMost more: Expression) -> [TimeBound] {
-        var value: Expression = less
-        var signs: [Int64] = [-1]
-        if case .call(let key, let operands, _) = less, key.functionName == "abs" {
-            value = operands[0]
-            signs = [-1, 1]
-        }
+        guard let (less, more, isStrict) = comparison.inequality else { return [] }
+        let (value, signs): (Expression, [Int64]) = less.underAbs.map { ($0, [-1, 1]) } ?? (less, [-1])
         guard let first = TimeSum(value), let second = TimeSum(more) else { return [] }
-        return signs.compactMap { sign in
+        let bounds: [TimeBound] = signs.compactMap { sign in
             // It is not negative.
             let rest: TimeSum = second.adding(first, times: sign)
             guard rest.factors.count == 2, let later: Int = rest.factors.first(where: { $0.value == 1 })?.key,
                 let earlier: Int = rest.factors.first(where: { $0.value == -1 })?.key, rest.high.magnitude < 1 << 56
             else { return nil }
-            return TimeBound(earlier: earlier, later: later, distance: Int64(rest.high))
+            return TimeBound(
+                earlier: earlier, later: later, distance: Int64(rest.high), isStrict: isStrict,
+                isExact: rest.low == rest.high)
         }
+        return bounds.count == signs.count ? bounds : []
+    }
+
+    /// As a comparison over these columns, with one of its two alone on its side.
+    func comparison(over types: [DataType], alone: Int) -> Expression {
+        let type: DataType = types[alone]
+        let other: Int = alone == earlier ? later : earlier
+        let moved: Expression = Expression.column(other, type: types[other]).moved(
+            by: alone == earlier ? distance : -distance, as: type)
+        let sides: [Expression] = [.column(alone, type: type), moved]
+        return .call(
+            "\(isStrict ? "<" : "<=")(\(type.name),\(type.name))", alone == earlier ? sides : sides.reversed(),
+            type: .boolean)
+    }
+}
+
+extension Expression {
+    /// The sides of `<`, `<=`, `>` or `>=`.
+    var inequality: (less: Expression, more: Expression, isStrict: Bool)? {
+        guard case .call(let key, let operands, _) = self, operands.count == 2,
+            ["<", "<=", ">", ">="].contains(key.functionName)
+        else { return nil }
+        let less: Int = key.hasPrefix("<") ? 0 : 1
+        return (operands[less], operands[1 - less], !key.functionName.hasSuffix("="))
+    }
+
+    /// The operand of `abs`.
+    var underAbs: Expression? {
+        if case .call(let key, let operands, _) = self, key.functionName == "abs" { operands[0] } else { nil }
+    }
+
+    /// A time so many microseconds later, in either type of timestamps. No time zone plays a part.
+    func moved(by length: Int64, as target: DataType) -> Expression {
+        let time: Expression =
+            type == target ? self : .call("\(Cast.functionName(to: target))(\(type.name))", [self], type: target)
+        guard length != 0 else { return time }
+        let distance: Expression = .literal(.interval(Interval(microseconds: length)), type: .interval)
+        return .call("+(\(target.name),interval)", [time, distance], type: target)
     }
 }
 
 /// A time, an interval or a number of seconds, as a sum of columns and a number of microseconds from `low` to `high`.
-private struct TimeSum {
-    var factors: [Int: Int64] = [:]
-    var low: Int128 = 0
-    var high: Int128 = 0
+struct TimeSum {
+    private(set) var factors: [Int: Int64] = [:]
+    private(set) var low: Int128 = 0
+    private(set) var high: Int128 = 0
 
     private static let day = Int128(Timestamp.microsecondsPerDay)
 
@@ -57,8 +88,8 @@ private struct TimeSum {
             high = fixed + max(months[0], months[1])
         case .literal(let value, let type) where type.isNumeric && !value.isNull:
             guard let seconds = Double(TextFormat.string(value)), abs(seconds) < 1e9 else { return nil }
-            low = Int128(seconds * 1e6) - 1
-            high = low + 2
+            low = Int128((seconds * 1e6).rounded(.down))
+            high = Int128((seconds * 1e6).rounded(.up))
         case .call(let key, let operands, _):
             guard let own: TimeSum = Self.call(key, operands) else { return nil }
             self = own
@@ -74,10 +105,18 @@ private struct TimeSum {
         case ("+", 2), ("-", 2):
             let sum: TimeSum? = TimeSum(operands[0])?.adding(last, times: name == "+" ? 1 : -1)
             // The clocks may change in between.
-            return sum?.widened(by: Int128(zoned?.zone.spread ?? 0))
+            let isFixed: Bool = operands.contains {
+                if case .interval(let length) = $0.literalValue {
+                    length.months == 0 && length.days == 0
+                } else {
+                    false
+                }
+            }
+            return sum?.widened(by: isFixed ? 0 : Int128(zoned?.zone.spread ?? 0))
         case ("extract", 2), ("date_part", 2):
             guard case .text(let unit)? = operands[0].literalValue, unit.lowercased() == "epoch" else { return nil }
-            return last
+            // A double rounds the seconds since 1970.
+            return name == "extract" ? last : last.widened(by: 1)
         case ("cast_timestamp", 1), ("cast_timestamptz", 1): return zoned.map { last.moved(by: $0.zone) } ?? last
         case ("timezone", 2):
             guard case .text(let place)? = operands[0].literalValue, place.contains("/") || place == "UTC" else {

@@ -1,0 +1,42 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// What the main lane does for joins by append time. See docs/decisions/0112-lookups.md.
+struct Lookups: Sendable {
+    /// The topics of the tables that views look up. Each epoch reads them to their ends.
+    private(set) var topics: Set<String> = []
+    private var version: Int64?
+    /// The topics that the last epoch has not read to their ends.
+    private var behind: Set<String> = []
+    /// See ``RelationID/appendTimes``.
+    private var passed: Int64 = .min
+
+    /// A record is visible at most so many microseconds after its append time. Kafka ends transactions by then.
+    private static let delayMax: Int64 = 15 * 60_000_000
+    private static let step: Int64 = 60_000_000
+
+    mutating func follow(_ fold: ControlState) {
+        guard exchange(&version, with: fold.version) != fold.version else { return }
+        topics = Set(fold.topics(of: Array(fold.nodes.lookedUpTables)).map(\.frontierName))
+    }
+
+    /// Whether the last epoch has events without the rows that they look up. It began before the view was there.
+    var isHeadIncomplete: Bool { !behind.isDisjoint(with: topics) }
+
+    /// An epoch may be cut short so that it splits no transaction. If that takes rows from a lookup, it takes all input.
+    func completed(_ frontier: Frontier, ends: [TopicPartition: Int64]) -> Frontier {
+        let lacksRows: Bool =
+            !topics.isEmpty && ends.contains { topics.contains($0.key.topic) && frontier[$0.key] < $0.value }
+        return lacksRows ? frontier.merging(Frontier(ends)) : frontier
+    }
+
+    mutating func begin(_ plan: inout StepPlan, at frontier: Frontier, ends: [TopicPartition: Int64], now: Instant) {
+        behind.removeAll(keepingCapacity: true)
+        for (partition, end) in ends where frontier[partition] < end { behind.insert(partition.topic) }
+        guard !topics.isEmpty else { return }
+        if behind.isEmpty { passed = (now.microseconds - Self.delayMax) / Self.step * Self.step }
+        plan.watermarks[.appendTimes] = passed
+    }
+}

@@ -1,0 +1,101 @@
+internal import Dataflow
+
+/// Finds the steps of a finished plan that keep a stream with event time for ever, and says why.
+extension Lowering {
+    /// What reaches a node of the rows of a table with an event time.
+    private enum Stream {
+        case timed
+        /// With the step that has lost the event time.
+        case lost(String)
+    }
+
+    /// It adds the reasons to EXPLAIN. State that is no more than the view's own rows gets no notice.
+    func noticesOfEndlessState(in view: String) -> [String] {
+        var streams: [OperatorID: Stream] = [:]
+        var notices: [String] = []
+        for id in nodes.flatMap(\.inputs) where !isNew(id) && claims[id]?.eventTimes.isEmpty == false {
+            streams[id] = .timed
+        }
+        for node in nodes {
+            let stream: Stream? = node.inputs.lazy.compactMap { streams[$0] }.first
+            streams[node.id] = claims[node.id]?.eventTimes.isEmpty == false ? .timed : stream
+            guard let stream, let (step, own) = keeper(node, inputsAreTimed: node.inputs.map { streams[$0] != nil })
+            else {
+                if case .temporal = node.kind { streams[node.id] = nil }
+                continue
+            }
+            if case .timed = stream, claims[node.id]?.eventTimes.isEmpty != false { streams[node.id] = .lost(step) }
+            guard var reason: String = own else { continue }
+            if case .lost(let place) = stream { reason = "\(place) before it can change old rows" }
+            explain(node.id, keepsBecause: reason)
+            let isGroups: Bool =
+                switch node.kind {
+                case .aggregate, .topN: true
+                default: false
+                }
+            guard !isGroups || feedsWindows(node.id) else {
+                // Groups are no stream any more.
+                streams[node.id] = nil
+                continue
+            }
+            let notice: String = "\(step) of \"\(view)\" keeps rows for ever, because \(reason)"
+            if !notices.contains(notice) { notices.append(notice) }
+        }
+        return notices
+    }
+
+    /// What a notice calls a step with state, and why that state does not end. nil for a step without.
+    private func keeper(_ node: GraphNode, inputsAreTimed: [Bool]) -> (step: String, reason: String?)? {
+        let noWindow: String = "is an event time or a window"
+        switch node.kind {
+        case .aggregate(let own):
+            return ("an aggregate", own.expiry ?? own.resultExpiry == nil ? "no column of its groups \(noWindow)" : nil)
+        case .topN(let own): return ("a ranking", own.expiry == nil ? "no column of its PARTITION BY \(noWindow)" : nil)
+        case .over(let own):
+            let reason: String =
+                own.reach == nil ? "its frame reaches back without a limit" : "it is not ordered by the event time"
+            return ("a window function", own.anyExpiry == nil ? reason : nil)
+        case .session(let own): return ("a session", own.expiry == nil ? "its time is not the event time" : nil)
+        case .asOf(let own):
+            let isEnded: Bool =
+                (own.waits || own.leftExpiry != nil || !inputsAreTimed[0])
+                && (own.rightExpiry != nil || !inputsAreTimed[1])
+            let reason: String =
+                own.comparison.looksBack ? "only one of the times that it compares is an event time" : "it looks ahead"
+            return ("a join as of a time", isEnded ? nil : reason)
+        case .join(let own):
+            let isEnded: Bool =
+                (own.leftExpiry != nil || own.constant == .right || !inputsAreTimed[0])
+                && (own.rightExpiry != nil || own.constant == .left || !inputsAreTimed[1])
+            return (
+                "a join",
+                isEnded ? nil : keepings[node.id] ?? Self.whyJoinsKeep(isOfStreams: !inputsAreTimed.contains(false))
+            )
+        case .index: return ("a join", Self.whyJoinsKeep(isOfStreams: false))
+        default: return nil
+        }
+    }
+
+    private static func whyJoinsKeep(isOfStreams: Bool) -> String {
+        isOfStreams
+            ? "its condition does not limit the distance between the event times"
+            : "a change of the other side changes old rows. FOR SYSTEM_TIME AS OF joins each row only once"
+    }
+
+    /// Whether windows of time follow, so that the user expects the view's state to end.
+    private func feedsWindows(_ id: OperatorID) -> Bool {
+        var behind: Set<OperatorID> = [id]
+        for node in nodes where node.inputs.contains(where: behind.contains) {
+            behind.insert(node.id)
+            switch node.kind {
+            case .gate, .session: return true
+            case .aggregate(let own) where own.expiry != nil: return true
+            case .expand(let own) where own.functions.contains { $0.key.hasPrefix("hop_") }: return true
+            case .project(let values):
+                for case .call(let key, _, _) in values where key.hasPrefix("tumble_") { return true }
+            default: break
+            }
+        }
+        return false
+    }
+}
