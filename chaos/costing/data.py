@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-COLUMNS = "k int, g int, x int, v int, n numeric(12,2), d float8, s text, tags int[], at timestamptz, ends timestamptz, note text"
+COLUMNS = "k int, g int, x int, v int, n numeric(12,2), d float8, s text, tags int[], at timestamptz NOT NULL, ends timestamptz, note text"
 # `t` and `u` have a key. `e` only grows, and has an event time.
 TABLES = f"""
 CREATE TABLE t (id int PRIMARY KEY, {COLUMNS});
@@ -22,6 +22,11 @@ def row(number: int, **other: object) -> Row:
     return {"id": number, "k": number % 3, "g": number // 4, "x": 10 * number, "v": mixed % 100, "n": mixed / 100, "d": mixed / 7,
             "s": f"https://example.com/{number:09}", "tags": [number, number + 2], "at": str(START + timedelta(seconds=number)),
             "ends": None if number % 2 else str(START.replace(year=2100) + timedelta(seconds=number)), "note": "", **other}
+
+
+def slow_row(number: int) -> Row:
+    """A row for each half hour. In the first 5,000, the clocks change in Europe, America and Australia."""
+    return row(number, at=str(START + timedelta(minutes=30 * number)))
 
 
 @dataclass

@@ -2,6 +2,7 @@
 
 import random
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 
 ALL = "id, k, g, x, v, n, d, s, tags, at, ends, note"
@@ -101,13 +102,19 @@ class View:
         return [table for table in "tue" if re.search(rf"\b{table}\b", self.sql)]
 
 
-def view(seed: int) -> View:
-    pick = random.Random(seed).choice
+def filler(words: dict[str, list[str]], pick: Callable[[list[str]], str]) -> Callable[[str], str]:
+    """Replaces each name in braces, always by the same choice."""
     chosen: dict[str, str] = {}
 
     def filled(text: str) -> str:
-        return re.sub(r"\{(\w+)\}", lambda name: chosen.get(name[1]) or chosen.setdefault(name[1], filled(pick(WORDS[name[1]]) or " ")), text)
+        return re.sub(r"\{(\w+)\}", lambda name: chosen.get(name[1]) or chosen.setdefault(name[1], filled(pick(words[name[1]]) or " ")), text)
 
+    return filled
+
+
+def view(seed: int) -> View:
+    pick = random.Random(seed).choice
+    filled = filler(WORDS, pick)
     shape = pick(SHAPES + ENDING)
     inner = " ".join(filled(shape).split())
     around = pick(AROUND)

@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 
 from testbed.costs import cpu
@@ -15,7 +16,7 @@ PUSH_ROWS = 20_000
 
 
 class Site:
-    def __init__(self, folder: Path, size: int, is_on_disk: bool) -> None:
+    def __init__(self, folder: Path, size: int, is_on_disk: bool, row: Callable[[int], data.Row] = data.row) -> None:
         folder.mkdir(parents=True)
         (folder / "tables.sql").write_text(data.TABLES, encoding="utf-8")
         self.size, self.turn = size, 0
@@ -24,7 +25,7 @@ class Site:
         self.counts_rows = "work_rows_total" in self.metrics()
         for table in "tue":
             for first in range(0, size, PUSH_ROWS):
-                self.push(table, [data.row(number) for number in range(first, min(first + PUSH_ROWS, size))])
+                self.push(table, [row(number) for number in range(first, min(first + PUSH_ROWS, size))])
 
     def close(self) -> None:
         self.node.kill()
@@ -86,8 +87,8 @@ class Site:
         self.node.sql("DROP MATERIALIZED VIEW shape")
         return found | {SNAPSHOT: sum(found.values())}
 
-    def rows(self) -> Counter[bytes]:
-        status, _, answer = self.node.request("POST", "/sql", b"TABLE shape", {"Content-Type": "application/sql"}, 600)
+    def rows(self, view: str = "shape") -> Counter[bytes]:
+        status, _, answer = self.node.request("POST", "/sql", f"TABLE {view}".encode(), {"Content-Type": "application/sql"}, 600)
         if status != 200:
             raise Refused(status, answer)
         return Counter(answer.splitlines())

@@ -1,0 +1,49 @@
+"""Compares the spellings of a view: their rows, their work and their state."""
+
+from collections import Counter
+from dataclasses import dataclass
+
+from . import data
+from .site import Site
+from .spellings import Spellings
+
+ROWS = 5_000
+# What a spelling may cost: so many times the best one, and this much besides.
+FACTOR, SLACK = 3, 500
+
+
+@dataclass
+class Outcome:
+    rows: Counter[bytes]
+    costs: dict[str, float]
+    has_notice: bool
+
+
+def outcome(site: Site, zone: str, query: str) -> Outcome:
+    create = f"CREATE MATERIALIZED VIEW v AS {query}"
+    plan = str(site.node.sql(f"SET timezone = '{zone}'; EXPLAIN {create}"))
+    before = site.work()
+    site.node.sql(f"SET timezone = '{zone}'; {create}", timeout=600)
+    rows = site.rows("v")
+    built = site.work()
+    for row in (data.slow_row(site.size), {"id": site.size, "_deleted": True}):
+        site.push("t", [row])
+        site.push("u", [row])
+    for _ in range(2):
+        site.push("e", [data.slow_row(site.size - 1) | {"id": -1}])
+    costs = {"building it": built - before, "changes": site.work() - built, "state": site.state()}
+    site.drop()
+    return Outcome(rows, costs, "costly:" in plan or "for ever" in plan)
+
+
+def faults(site: Site, view: Spellings, counts: Counter[str]) -> list[str]:
+    outcomes = {query: outcome(site, view.zone, query) for query in view.queries}
+    first = outcomes[view.queries[0]]
+    found = [f"other rows than the first: {query}" for query, own in outcomes.items() if own.rows != first.rows]
+    for query, own in outcomes.items():
+        best = {name: min(other.costs[name] for other in outcomes.values()) for name in own.costs}
+        dear = [f"{name} {cost:,.0f}, not {best[name]:,.0f}" for name, cost in own.costs.items() if cost > FACTOR * best[name] + SLACK]
+        counts["cost as the best" if not dear else "got the notice" if own.has_notice else "are costly without a notice"] += 1
+        if dear and not own.has_notice:
+            found.append(f"{'; '.join(dear)}: {query}")
+    return found
