@@ -229,7 +229,7 @@ final class CapturedTables {
     func take(into batch: inout TaskBatch) throws(ConnectorError) {
         let placed: RecordSpool = RecordSpool()
         for table in all where table.rows.size > 0 || !table.committed.isEmpty {
-            if table.mayOverflow, Misfit.first(in: table.rows, for: table.fed.schema) != nil {
+            if table.mayOverflow, try hasMisfit(table) {
                 _ = table.rows.take()
                 table.committed = []
                 table.state?.binding.overflows = true
@@ -248,6 +248,15 @@ final class CapturedTables {
             try add(records, pieces, of: table, to: &batch, placed)
         }
         committedBytes = 0
+    }
+
+    private func hasMisfit(_ table: CapturedTable) throws(ConnectorError) -> Bool {
+        for piece in table.committed {
+            let records: RecordSet
+            do { records = try piece.unpacked() } catch { throw ConnectorError(error.message) }
+            if Misfit.first(among: records, hasKey: table.rows.hasKey, for: table.fed.schema) != nil { return true }
+        }
+        return Misfit.first(in: table.rows, for: table.fed.schema) != nil
     }
 
     /// Adds records, and then those that wait on disk. It numbers them if the table needs that.

@@ -17,12 +17,16 @@ struct Misfit: Sendable, Equatable, Codable {
 
     /// Rows that are too large do not count, because no type would take them.
     static func first(in rows: RowEncoder, for schema: TableSchema) -> Misfit? {
+        first(among: rows.records(from: (0, 0)), hasKey: rows.hasKey, for: schema)
+    }
+
+    static func first(among records: RecordSet, hasKey: Bool, for schema: TableSchema) -> Misfit? {
         // Numbered rows get their keys later.
         let decoder: SourceDecoder =
-            rows.hasKey
+            hasKey
             ? SourceDecoder(timeless: schema)
             : SourceDecoder(ofJSON: schema.columns.filter { $0.name != TableSchema.numberColumn })
-        guard let dead: Delta = decoder.decode(rows.records(from: (0, 0)))?.dead else { return nil }
+        guard let dead: Delta = decoder.decode(records)?.dead else { return nil }
         for row in 0..<dead.count {
             let reason: String = TextFormat.string(dead.columns[4].datum(at: row))
             let message: String = TextFormat.string(dead.columns[5].datum(at: row))

@@ -142,6 +142,8 @@ struct TableBinding: Sendable, Equatable, Codable {
             }
             guard let was else {
                 if before[key] == nil { found.fed.insert(own.name) } else { found.altered.insert(own.name) }
+                // Its column had gone, so nothing says that this one has the same type.
+                if before[key] != nil { retyped = (retyped ?? []).union([own.name]) }
                 continue
             }
             if was.schema().typeName != column.schema().typeName { retyped = (retyped ?? []).union([own.name]) }

@@ -382,3 +382,15 @@ def test_a_source_computes_its_generated_columns(bare: Bare, db: Database) -> No
     db("UPDATE t SET amount = id WHERE id < 9", "DELETE FROM t WHERE id = 3")
     until("the rows", lambda: rows(bare, "SELECT id, twice FROM t ORDER BY id") == db("SELECT id, amount * 2 FROM t ORDER BY id"))
     assert not blocked(step(bare, "plan", text)[1]) and not alert(bare, "t")
+
+
+@ONLY_POSTGRES
+def test_a_new_table_does_not_hide_that_a_waiting_column_has_another_type(bare: Bare, db: Database) -> None:
+    applied(bare, SOURCE.format("(id int PRIMARY KEY, state varchar(9))") + "CREATE MATERIALIZED VIEW v AS SELECT max(state) FROM t")
+    copied(bare, "t")
+    db("ALTER TABLE t DROP state, ADD state int")
+    until("an alert", lambda: "integer" in alert(bare, "t"))
+    db("""CREATE TABLE shadow (LIKE t INCLUDING ALL); ALTER TABLE shadow ALTER state TYPE bigint; INSERT INTO shadow TABLE t;
+          DROP TABLE t; ALTER TABLE shadow RENAME TO t""")
+    until("an alert about the new table", lambda: "bigint" in alert(bare, "t"))
+    assert rows(bare, "TABLE v") == [("paid",)]

@@ -120,7 +120,7 @@ struct SchemaWatch: Job {
         var record: Release = pending
         record.state = .discarded
         record.failure = nil
-        record.note = "it was accepted or undone: " + (pending.note?.split(separator: ". ").first ?? "")
+        record.note = "this change no longer waits: " + (pending.note?.split(separator: ". ").first ?? "")
         try await releaser.change([.release(record)], after: version)
         return .now
     }
