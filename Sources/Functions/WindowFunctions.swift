@@ -14,48 +14,62 @@ enum WindowFunctions {
             [.init("window_start", type), .init("window_end", type)],
             "The windows of the third argument's size that contain the time; they begin at multiples of the second since 1970-01-01 00:00 (UTC)."
         ) { arguments, count, validity, errors in
-            let (starts, ends) = (ColumnBuilder(type: type), ColumnBuilder(type: type))
-            var inputs = KeptList<Int32>()
-            for row in 0..<count where validity?.isValid(row) ?? true {
-                let time = arguments[0].withValues(as: Int64.self) { $0[row] }
-                let (slide, size) = (
-                    arguments[1].withValues(as: Interval.self) { $0[row] },
-                    arguments[2].withValues(as: Interval.self) { $0[row] }
-                )
-                guard let step = microseconds(slide), let length = microseconds(size), length / step < Int64(hopsMax)
-                else {
-                    errors.append(
-                        RowError(
-                            row: row, code: .invalidParameterValue,
-                            message:
+            var windows = Windows()
+            arguments[0].withValues(as: Int64.self) { times in
+                arguments[1].withValues(as: Interval.self) { slides in
+                    arguments[2].withValues(as: Interval.self) { sizes in
+                        for row in 0..<count where validity?.isValid(row) ?? true {
+                            if windows.add(row, times[row], slides[row], sizes[row], cumulates: cumulates) { continue }
+                            let message: String =
                                 "a window's slide and size must be positive and without months, and a row in at most \(hopsMax) windows"
-                        ))
-                    continue
-                }
-                guard Calendar.isFinite(time) else { continue }
-                let last = TimeFields.floorToMultiple(time, step)
-                if cumulates {
-                    let first: Int64 = TimeFields.floorToMultiple(time, length)
-                    guard !first.addingReportingOverflow(length).overflow else { continue }
-                    for end in stride(from: last + step, through: first + length, by: Int(step)) {
-                        inputs.append(Int32(row))
-                        starts.append(first)
-                        ends.append(end)
+                            errors.append(RowError(row: row, code: .invalidParameterValue, message: message))
+                        }
                     }
-                    continue
-                }
-                // The first window that has not ended at that time.
-                var start = last - (length - 1 - (time - last)) / step * step
-                if time - last >= length { start = last + step }
-                while start <= last {
-                    inputs.append(Int32(row))
-                    starts.append(start)
-                    ends.append(start + length)
-                    start += step
                 }
             }
-            let columns: [Column] = Column.list(2, rows: inputs.count) { ($0 == 0 ? starts : ends).finish() }
-            return TableFunction.Rows(inputs: inputs, columns: columns)
+            let rows: Int = windows.inputs.count
+            let columns: [Column] = Column.list(2, rows: rows) { place in
+                Column(type: type, count: rows) { (out: UnsafeMutableBufferPointer<Int64>) in
+                    (place == 0 ? windows.starts : windows.ends).withElements { _ = out.update(fromContentsOf: $0) }
+                }
+            }
+            return TableFunction.Rows(inputs: windows.inputs, columns: columns)
+        }
+    }
+
+    private struct Windows {
+        var inputs = KeptList<Int32>()
+        var starts = KeptList<Int64>()
+        var ends = KeptList<Int64>()
+
+        /// Adds the windows of a row. False if there can be none of this slide and size.
+        mutating func add(_ row: Int, _ time: Int64, _ slide: Interval, _ size: Interval, cumulates: Bool) -> Bool {
+            guard let step: Int64 = microseconds(slide), let length: Int64 = microseconds(size),
+                Int128(length) < Int128(step) * Int128(hopsMax)
+            else { return false }
+            guard Calendar.isFinite(time) else { return true }
+            let last: Int64 = TimeFields.floorToMultiple(time, step)
+            guard !last.addingReportingOverflow(max(length, step)).overflow else { return true }
+            if cumulates {
+                let first: Int64 = TimeFields.floorToMultiple(time, length)
+                for end in stride(from: last + step, through: first + length, by: Int(step)) { put(row, first, end) }
+                return true
+            }
+            // The first window that has not ended at that time.
+            var start: Int64 = last + step
+            while time - (start - step) < length { start -= step }
+            while start <= last {
+                put(row, start, start + length)
+                start += step
+            }
+            return true
+        }
+
+        @inline(__always)
+        private mutating func put(_ row: Int, _ start: Int64, _ end: Int64) {
+            inputs.append(Int32(truncatingIfNeeded: row))
+            starts.append(start)
+            ends.append(end)
         }
     }
 

@@ -251,14 +251,17 @@ final class AggregateOperator: Operator {
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: slots.count * 2) { memory in
             let rows = UnsafeMutableBufferPointer(rebasing: memory[0..<slots.count])
             let kept = UnsafeMutableBufferPointer(rebasing: memory[slots.count...])
+            var validity: Validity? = filter?.validity
+            for place in 0..<checked { validity = Validity.and(validity, columns[place].validity) }
             var count = 0
-            for row in 0..<slots.count {
-                if hasNulls, (0..<checked).contains(where: { columns[$0].isNull(row) }) { continue }
-                if let filter, filter.isNull(row) || filter.withValues(as: UInt8.self, { $0[row] }) == 0 { continue }
-                rows[count] = Int32(row)
-                kept[count] = slots[row]
-                count += 1
+            func pick(_ passes: UnsafeBufferPointer<UInt8>?) {
+                for row in 0..<slots.count {
+                    rows[count] = Int32(truncatingIfNeeded: row)
+                    kept[count] = slots[row]
+                    count &+= (validity?.isValid(row) ?? true) && (passes?[row] ?? 1) != 0 ? 1 : 0
+                }
             }
+            if let filter { filter.withValues(as: UInt8.self) { pick($0) } } else { pick(nil) }
             guard count > 0 else { return }
             let picked = UnsafeBufferPointer(rebasing: rows[0..<count])
             let keptSlots = UnsafeBufferPointer(rebasing: kept[0..<count])

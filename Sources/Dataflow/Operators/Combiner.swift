@@ -25,7 +25,7 @@ package final class Combiner {
         self.spec = spec
         self.types = types
         func columns(_ roles: OperatorKind.Combine.Role...) -> [Int] {
-            spec.roles.indices.filter { roles.contains(spec.roles[$0]) }
+            spec.roles.indices.filter { roles.contains(spec.role(of: $0)) }
         }
         kept = columns(.kept)
         flagged = columns(.presence, .sum, .least, .greatest)
@@ -71,6 +71,7 @@ package final class Combiner {
     }
 
     private func combine(_ delta: Delta) -> [Delta] {
+        guard sums.allSatisfy({ Self.isIntegers(delta.columns[$0]) }) else { return [delta] }
         let slots = self.slots(delta)
         let slotCount = Int(slots.max() ?? -1) + 1
         let weights = delta.weights?.withValues(as: Int64.self) { Array($0) }
@@ -207,12 +208,32 @@ package final class Combiner {
         }
     }
 
+    /// Numerics are summed as integers, if all have one scale and few digits.
+    private static func isIntegers(_ column: Column) -> Bool {
+        guard column.type == .numeric else { return true }
+        return column.withValues(as: Decimal.self) { values in
+            var scale: Int32?
+            for row in 0..<column.count where !column.isNull(row) {
+                let value: Decimal = values[row]
+                guard value.isNarrow, value.scale == scale ?? value.scale, Int64(exactly: value.mantissa) != nil
+                else { return false }
+                scale = value.scale
+            }
+            return true
+        }
+    }
+
     /// The values as 64-bit integers, with 0 for NULL.
     private static func integers(_ column: Column) -> [Int64] {
         func values<Value: FixedWidthValue & FixedWidthInteger>(_: Value.Type) -> [Int64] {
             column.withValues(as: Value.self) { values in
                 guard column.validity != nil else { return values.map { Int64($0) } }
                 return (0..<column.count).map { column.isNull($0) ? 0 : Int64(values[$0]) }
+            }
+        }
+        if column.type == .numeric {
+            return column.withValues(as: Decimal.self) { values in
+                (0..<column.count).map { column.isNull($0) ? 0 : Int64(truncatingIfNeeded: values[$0].mantissa) }
             }
         }
         switch column.type.storage {
@@ -229,6 +250,17 @@ package final class Combiner {
             Column(type: column.type, count: values.count, validity: column.validity) {
                 (out: UnsafeMutableBufferPointer<Value>) in
                 for row in values.indices { out[row] = Value(truncatingIfNeeded: values[row]) }
+            }
+        }
+        if column.type == .numeric {
+            return column.withValues(as: Decimal.self) { scaled in
+                Column(type: .numeric, count: values.count, validity: column.validity) {
+                    (out: UnsafeMutableBufferPointer<Decimal>) in
+                    for row in values.indices {
+                        out[row] = Decimal(
+                            mantissa: Int128(values[row]), scale: column.isNull(row) ? 0 : scaled[row].scale)
+                    }
+                }
             }
         }
         switch column.type.storage {

@@ -133,6 +133,8 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
     package struct Combine: Hashable, Sendable, Codable {
         /// The role of each column.
         package var roles: [Role]
+        /// Numeric columns of which only sums matter. Their role is `kept`, which is what older nodes go by.
+        private var numerics: [Int]?
 
         package enum Role: String, Hashable, Sendable, Codable {
             /// Only rows with the same value may be combined.
@@ -148,7 +150,13 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
             case least, greatest
         }
 
-        package init(roles: [Role]) { self.roles = roles }
+        package init(roles: [Role], types: [DataType] = []) {
+            let summed: [Int] = types.indices.filter { types[$0] == .numeric && roles[$0] == .sum }
+            self.roles = roles.indices.map { summed.contains($0) ? .kept : roles[$0] }
+            numerics = summed.isEmpty ? nil : summed
+        }
+
+        package func role(of column: Int) -> Role { numerics?.contains(column) == true ? .sum : roles[column] }
     }
 
     /// The rows of each partition numbered up to `limit`, in order. Ties are broken by all columns, from left to right,

@@ -2,25 +2,26 @@
 /// integers, and min and max of append-only input. Even if half of all rows have one key, the worker of that key then
 /// gets only a few rows per batch.
 ///
-/// Other aggregates need every row. Sums of numerics and doubles are rounded once, with the digits that all values
-/// have.
+/// Other aggregates need every row. Sums of doubles are rounded once. Those of numerics can be combined, but that pays
+/// only before rows are copied to their windows.
 package enum RowCombining {
     /// nil if a call needs every row.
     package static func combine(
-        _ types: [DataType], isAppendOnly: Bool, _ groupBy: [Int], _ calls: [AggregateCall]
+        _ types: [DataType], isAppendOnly: Bool, _ groupBy: [Int], _ calls: [AggregateCall], withNumerics: Bool = false
     ) -> OperatorKind.Combine? {
         var roles = [OperatorKind.Combine.Role](repeating: .ignored, count: types.count)
         for call in calls {
             guard !call.isDistinct, call.arguments.count <= 1, call.orderBy?.isEmpty ?? true else { return nil }
             if let filter = call.filter { roles[filter] = .kept }
             guard let argument = call.arguments.first else { continue }
-            guard let role = role(of: call, types[argument], isAppendOnly: isAppendOnly),
+            guard withNumerics || types[argument] != .numeric || call.function == .count,
+                let role = role(of: call, types[argument], isAppendOnly: isAppendOnly),
                 let both = merged(roles[argument], role)
             else { return nil }
             roles[argument] = both
         }
         for column in groupBy { roles[column] = .kept }
-        return OperatorKind.Combine(roles: roles)
+        return OperatorKind.Combine(roles: roles, types: types)
     }
 
     private static func role(
@@ -28,7 +29,8 @@ package enum RowCombining {
     ) -> OperatorKind.Combine.Role? {
         switch (call.function, type) {
         case (.count, _): .presence
-        case (.sum, .smallint), (.sum, .integer), (.sum, .bigint), (.avg, .smallint), (.avg, .integer), (.avg, .bigint):
+        case (.sum, .smallint), (.sum, .integer), (.sum, .bigint), (.avg, .smallint), (.avg, .integer), (.avg, .bigint),
+            (.sum, .numeric), (.avg, .numeric):
             .sum
         case (.min, .smallint), (.min, .integer), (.min, .bigint), (.min, .date), (.min, .time), (.min, .timestamp),
             (.min, .timestamptz):

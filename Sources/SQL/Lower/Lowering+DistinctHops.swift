@@ -46,12 +46,14 @@ private struct DistinctHops {
     /// The rows have `keys` group columns, a value and a time. Gives the groups, a window's bounds, and its count.
     func counts(of rows: Plan, keys: Int) -> Plan {
         let groups: [Int] = Array(0..<keys)
-        let halves: Plan = hop(rows, rows.columns[keys + 1], slide: size, size: 2 * size)
+        let when: Expression = rows.columns[keys + 1]
+        let placed: Plan = .project(
+            rows, rows.columns + [call("tumble_pane", when, slide), call("tumble_pane", when, size)])
+        let halves: Plan = hop(placed, when, slide: size, size: 2 * size)
         var own: [Expression] = halves.columns
-        let isFirst: Expression = compare("<", own[keys + 1], later(own[keys + 2], by: size))
-        let pane: Expression = call("tumble_pane", own[keys + 1], slide)
+        let isFirst: Expression = compare("=", own[keys + 3], own[keys + 4])
         let edges: Plan = .aggregate(
-            .project(halves, own[...keys] + [own[keys + 2], pane, isFirst, .not(isFirst)]),
+            .project(halves, own[...keys] + [own[keys + 4], own[keys + 2], isFirst, .not(isFirst)]),
             groupBy: Array(0...keys + 1),
             calls: [
                 AggregateCall(function: .max, argument: keys + 2, filter: keys + 3, type: time.type),

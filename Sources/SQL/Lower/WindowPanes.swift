@@ -51,16 +51,17 @@ enum WindowPanes {
         let types = inputTypes + expand.functions[0].types
         guard
             let above = RowCombining.combine(
-                parts.columns.map { types[$0] }, isAppendOnly: isAppendOnly, groupBy, calls)
+                parts.columns.map { types[$0] }, isAppendOnly: isAppendOnly, groupBy, calls, withNumerics: true)
         else { return nil }
         var roles = [OperatorKind.Combine.Role](repeating: .ignored, count: inputTypes.count)
-        for (column, role) in zip(parts.columns, above.roles) where column < inputTypes.count {
-            guard let both = RowCombining.merged(roles[column], role) else { return nil }
+        for (place, column) in parts.columns.enumerated() where column < inputTypes.count {
+            guard let both = RowCombining.merged(roles[column], above.role(of: place)) else { return nil }
             roles[column] = both
         }
         guard roles[time] == .ignored else { return nil }
         roles[time] = .kept
-        return OperatorKind.Expand.Panes(time: time, step: step, combine: OperatorKind.Combine(roles: roles))
+        return OperatorKind.Expand.Panes(
+            time: time, step: step, combine: OperatorKind.Combine(roles: roles, types: inputTypes))
     }
 }
 

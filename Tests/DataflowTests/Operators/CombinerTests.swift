@@ -81,4 +81,32 @@ import Testing
             #expect(count < delta.count - delta.count * share / 200, "\(delta.count) rows became \(count)")
         }
     }
+
+    @Test(arguments: [false, true]) func numericsAreSummedIfTheyHaveOneScale(isMixed: Bool) throws {
+        let types: [DataType] = [.integer, .numeric]
+        let (keys, values) = (ColumnBuilder(type: .integer), ColumnBuilder(type: .numeric))
+        for row in 0..<1000 {
+            keys.append(.integer(7))
+            let scale: Int32 = isMixed && row == 500 ? 3 : 2
+            values.append(row % 10 == 9 ? .null : .numeric(Decimal(mantissa: Int128(row), scale: scale)))
+        }
+        let delta = Delta(columns: [keys.finish(), values.finish()], count: 1000)
+        let combiner = Combiner(OperatorKind.Combine(roles: [.kept, .sum], types: types), types: types)
+        let encoded = KeyEncoder(types: [.integer], equality: .sql).encode([delta.columns[0]], count: 1000)
+        let combined = try #require(withExtendedLifetime(encoded) { combiner.combined(delta, hashes: encoded.hashes) })
+        func totals(_ deltas: [Delta]) -> [Int32: [Int128]] {
+            var totals: [Int32: [Int128]] = [:]
+            for delta in deltas {
+                for row in 0..<delta.count {
+                    var value = Decimal(mantissa: 0, scale: -1)
+                    if case .numeric(let own) = delta.columns[1].datum(at: row) { value = own }
+                    totals[value.scale, default: [0, 0]][0] += Int128(delta.weight(at: row))
+                    totals[value.scale, default: [0, 0]][1] += value.mantissa * Int128(delta.weight(at: row))
+                }
+            }
+            return totals
+        }
+        #expect(totals(combined) == totals([delta]))
+        #expect(combined.map(\.count) == [isMixed ? 1000 : 3])
+    }
 }
