@@ -15,6 +15,8 @@ final class TemporalOperator: Operator {
     /// nil for a filter by the clock.
     private var gate: OperatorKind.Gate.Kind?
     private var tally: WatermarkTally = WatermarkTally()
+    /// The epoch's rows before a gate that waits. In a backlog, its barrier lets most of them pass.
+    private var held: [Delta] = []
 
     init(_ spec: OperatorKind.Temporal, types: [DataType]) {
         self.spec = spec
@@ -40,6 +42,12 @@ final class TemporalOperator: Operator {
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         guard port == 0 else { return tally.add(delta) }
+        if gate == .waits, delta.count >= Self.heldRowsMin { held.append(delta) } else { take(delta, emit) }
+    }
+
+    private static let heldRowsMin: Int = 64
+
+    private func take(_ delta: Delta, _ emit: (Delta) -> Void) {
         let (starts, ends) = spans(delta)
         var seen: [Int32] = []
         var later: [Int32] = []
@@ -122,7 +130,11 @@ final class TemporalOperator: Operator {
 
     override func flush(_ emit: (Delta) -> Void) {
         now = max(now, tally.take())
-        guard gate == .closes else { return passDue(emit) }
+        guard gate == .closes else {
+            passDue(emit)
+            for delta in exchange(&held, with: []) { take(delta, emit) }
+            return
+        }
         var due: [Delta] = []
         passDue { due.append($0) }
         let isMixed: Bool = due.contains { delta in (0..<delta.count).contains { delta.weight(at: $0) < 0 } }
