@@ -74,7 +74,27 @@ package enum DecimalText {
     /// Reads PostgreSQL's input for numeric: sign, digits, point and exponent, or the name of a special value. nil if
     /// the text is not a number or exceeds the range. A wide number is in ``DecimalScratch``.
     package static func parse(_ text: UnsafeBufferPointer<UInt8>) -> Decimal? {
-        parseNarrow(text) ?? WideDecimalText.parse(text)
+        parseShort(text) ?? parseNarrow(text) ?? WideDecimalText.parse(text)
+    }
+
+    /// Most numbers have few digits and no exponent. 64 bits are enough for them.
+    @inline(__always)
+    package static func parseShort(_ text: UnsafeBufferPointer<UInt8>) -> Decimal? {
+        guard text.count <= 18, let first: UInt8 = text.first else { return nil }
+        let start: Int = first == UInt8(ascii: "-") ? 1 : 0
+        var (mantissa, point): (Int64, Int) = (0, -1)
+        for position in start..<text.count {
+            let digit: UInt8 = text[position] &- UInt8(ascii: "0")
+            if digit <= 9 {
+                mantissa = mantissa &* 10 &+ Int64(digit)
+            } else {
+                guard text[position] == UInt8(ascii: "."), point < 0 else { return nil }
+                point = position
+            }
+        }
+        guard text.count > start + (point < 0 ? 0 : 1) else { return nil }
+        return Decimal(
+            mantissa: Int128(start == 1 ? -mantissa : mantissa), scale: Int32(point < 0 ? 0 : text.count - point - 1))
     }
 
     private static func parseNarrow(_ text: UnsafeBufferPointer<UInt8>) -> Decimal? {

@@ -239,7 +239,13 @@ package enum TextFormat {
     }
 
     private static func double(_ text: UnsafeBufferPointer<UInt8>) -> Double? {
-        number(text) { strtod($0, $1) }
+        // One division of two exact doubles is rounded right. Zero may have a sign.
+        if let short: Decimal = DecimalText.parseShort(text), case let digits = Int64(short.mantissa), digits != 0,
+            digits.magnitude <= 1 << 53
+        {
+            return Double(digits) / Double(Int64(Decimal.powers[Int(short.scale)]))
+        }
+        return number(text) { strtod($0, $1) }
     }
 
     private static func real(_ text: UnsafeBufferPointer<UInt8>) -> Float? {
