@@ -10,7 +10,7 @@ struct ForeignColumns {
     private(set) var isForeign: Bool = false
     private let text: ForeignText
 
-    private static let types: [String: String] = [
+    static let types: [String: String] = [
         "string": "text", "double": "double precision", "bytes": "bytea", "varbinary": "bytea", "tinyint": "smallint",
         "timestamp_ltz": "timestamptz", "datetime": "timestamp", "row": "jsonb", "struct": "jsonb", "map": "jsonb",
         "multiset": "jsonb",

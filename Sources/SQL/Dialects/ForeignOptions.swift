@@ -17,7 +17,7 @@ struct ForeignOptions {
         "postgresql": "postgres",
         "mysql": "mysql", "mysql-cdc": "mysql", "mariadb": "mysql", "filesystem": "file", "blackhole": "blackhole",
         "print": "blackhole", "elasticsearch": "elasticsearch", "elasticsearch-7": "elasticsearch",
-        "clickhouse": "clickhouse",
+        "clickhouse": "clickhouse", "mqtt": "mqtt", "iceberg": "iceberg",
     ]
     /// Ours, with their names elsewhere.
     private static let names: [String: [String: [String]]] = [
@@ -30,6 +30,13 @@ struct ForeignOptions {
             "schema_registry": [
                 "schema.registry", "avro-confluent.url", "value.avro-confluent.url", "debezium-avro-confluent.url",
             ],
+        ],
+        "mqtt": ["user": ["username"], "password": ["password"]],
+        "iceberg": [
+            "catalog": ["catalog.uri", "uri"], "warehouse": ["warehouse.path", "warehouse"],
+            "table": ["table.name", "catalog-table"], "endpoint": ["s3.endpoint"], "region": ["s3.region"],
+            "access_key_id": ["s3.access.key", "s3.access-key-id"],
+            "secret_access_key": ["s3.secret.key", "s3.secret-access-key"],
         ],
         "postgres": database, "mysql": database, "file": ["path": ["path"]],
         "elasticsearch": [
@@ -87,14 +94,17 @@ struct ForeignOptions {
         for (own, others) in Self.names[connector] ?? [:] {
             guard let value: String = others.compactMap({ rest.removeValue(forKey: $0) }).first else { continue }
             let stored: String? = value.hasPrefix(Self.secretPrefix) ? String(value.dropFirst()) : nil
+            let isSecret: Bool = own.hasSuffix("password") || own.hasPrefix("secret")
             values[own] =
-                own.hasSuffix("password") ? Self.secret(stored ?? owner) : stored.map { "the value of \($0)" } ?? value
+                isSecret ? Self.secret(stored ?? owner) : stored.map { "the value of \($0)" } ?? value
         }
         if let schema: String = take("schema.name", "schema-name"), let table: String = values["table"] {
             values["table"] = "\(schema).\(table)"
         }
         if connector == "kafka" { readKafka(isKsql: isKsql) }
-        if connector == "kafka" || connector == "file" { readFormat() }
+        if connector == "mqtt" { readMQTT() }
+        if connector == "iceberg" { readIceberg() }
+        if ["kafka", "file", "mqtt"].contains(connector) { readFormat() }
         _ = take("envelope", "format")
         guard !rest.isEmpty else { return }
         notes.append(
@@ -148,6 +158,27 @@ struct ForeignOptions {
         else { return }
         _ = take("scan.startup.mode")
         values["start"] = start
+    }
+
+    /// From `ssl://host:8883`.
+    private mutating func readMQTT() {
+        values[isSink ? "topic" : "topics"] = take("topic")
+        guard case let parts = (take("url") ?? "").split(separator: "/"), parts.count > 1 else { return }
+        let server: [Substring] = parts[1].split(separator: "@").last?.split(separator: ":") ?? []
+        for (key, value) in zip(["host", "port"], server) { values[key] = String(value) }
+        if ["ssl:", "mqtts:"].contains(parts[0]) { values["tls"] = "true" }
+    }
+
+    /// Without a REST catalog, a table is named by its folder.
+    private mutating func readIceberg() {
+        guard let table: String = values["table"] else { return }
+        let names: [String] = [take("database.name", "catalog-database"), table].compactMap(\.self)
+        values["table"] = names.joined(separator: ".")
+        guard values["catalog"]?.hasPrefix("http") != true, let root: String = values.removeValue(forKey: "warehouse")
+        else { return }
+        (values["table"], values["catalog"]) = (nil, nil)
+        let folder: String = ([root.replacing("s3a://", with: "s3://")] + names).joined(separator: "/")
+        values[folder.hasPrefix("s3://") ? "path" : "folder"] = folder.replacing("file://", with: "")
     }
 
     private mutating func readFormat() {

@@ -2,12 +2,9 @@ internal import Dataflow
 
 /// The windows and clauses of other products' queries.
 extension ForeignText {
-    /// nil if it has none.
-    var queryAdvice: String? {
-        let all: [String] =
-            [viewAdvice, tableWindowAdvice, groupWindowAdvice, ksqlWindowAdvice].compactMap(\.self)
+    var queryAdvice: [String] {
+        [viewAdvice, tableWindowAdvice, groupWindowAdvice, ksqlWindowAdvice].compactMap(\.self)
             + Self.clauses.filter { after($0.words, in: tokens) != nil }.map(\.advice)
-        return all.isEmpty ? nil : all.joined(separator: " ")
     }
 
     private static let clauses: [(words: String, advice: String)] = [
@@ -22,6 +19,8 @@ extension ForeignText {
             "For AS OF PROCTIME(), write FOR SYSTEM_TIME AS OF e._append_time, where e is the table of the events."
         ),
         ("in cluster", "Leave IN CLUSTER out: all nodes share all work."),
+        ("( appendonly", "Leave appendonly out: a table without a primary key only grows."),
+        ("lateral table (", "For LATERAL TABLE(f(x)), write LATERAL f(x)."),
         ("grace period", "For GRACE PERIOD, give the table the option lateness."),
     ]
 

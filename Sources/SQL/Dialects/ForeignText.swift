@@ -20,11 +20,15 @@ struct ForeignText {
     /// How to write a statement here that has failed in another product's words. nil if it has none of them.
     static func advice(on failure: Failure, in statement: [UInt8]) -> String? {
         let codes: [SQLState] = [
-            .syntaxError, .undefinedObject, .undefinedFunction, .invalidParameterValue, .featureNotSupported,
+            .syntaxError, .undefinedObject, .undefinedFunction, .undefinedColumn, .invalidParameterValue,
+            .featureNotSupported,
         ]
         guard codes.contains(failure.code), statement.count < 1 << 16 else { return nil }
         let text = ForeignText(statement)
-        return text.queryAdvice ?? ForeignDefinition(text)?.advice
+        let definition: String? = ForeignDefinition(text)?.advice
+        if let definition, text.after("select", in: text.tokens) == nil { return definition }
+        let all: [String] = text.queryAdvice + text.spellingAdvice(on: failure, hasBackticks: text.bytes != statement)
+        return all.isEmpty ? definition : all.joined(separator: " ")
     }
 
     func text(_ part: Tokens) -> String { SQLText.text(of: part, in: bytes) }

@@ -29,6 +29,13 @@ DEFINITIONS = {
        table = 'fares', user = 'ada')""",
     "CREATE SOURCE city WITH (connector = 'mysql-cdc', hostname = '127.0.0.1', port = '1', username = 'ada', password = 'hunter2', database.name = 'city')":
     "CREATE CONNECTION city WITH (connector = 'mysql', database = 'city', host = '127.0.0.1', password = 'env:DATAPRISM_SECRET_CITY', port = '1', user = 'ada')",
+    """CREATE TABLE doors (id int, twice bigint AS id * 2) WITH (connector = 'mqtt', url = 'ssl://127.0.0.1:1', topic = 'doors/+') FORMAT PLAIN ENCODE JSON""":
+    """CREATE SOURCE doors (id int, twice bigint GENERATED ALWAYS AS (id * 2) STORED)
+       WITH (connector = 'mqtt', host = '127.0.0.1', port = '1', tls = 'true', topics = 'doors/+')""",
+    """CREATE SINK lake FROM v WITH (connector = 'iceberg', type = 'upsert', catalog.uri = 'http://127.0.0.1:1', database.name = 'city', table.name = 'fares',
+       s3.access.key = 'id', s3.secret.key = 'hunter2')""":
+    """CREATE SINK lake FROM v WITH (connector = 'iceberg', access_key_id = 'id', catalog = 'http://127.0.0.1:1',
+       secret_access_key = 'env:DATAPRISM_SECRET_LAKE', table = 'city.fares')""",
     "CREATE TABLE stops (id int PRIMARY KEY) FROM city TABLE 'city.stops'":
     "CREATE SOURCE stops (id int PRIMARY KEY) WITH (connection = 'city', table = 'city.stops')",
 }
@@ -63,6 +70,12 @@ def test_the_error_has_our_statement(own: psycopg.Connection) -> None:
         assert f"FROM {ours}" in hint(own, theirs)
         own.execute(f"SELECT t.id, window_end FROM {ours.replace('its_time_column', 't.at')}")
     assert "This leaves out: sink.parallelism." in hint(own, "CREATE TABLE n (id INT) WITH ('connector' = 'blackhole', 'sink.parallelism' = '2')")
+
+
+def test_the_error_has_our_spelling(own: psycopg.Connection) -> None:
+    for theirs, ours in {"`id`": 'with "', "CAST(id AS STRING)": "write text", "at - INTERVAL '5' MINUTES": "INTERVAL '5 minutes'",
+                         "IFNULL(id, 0)": "coalesce", "TIMESTAMPDIFF(DAY, at, at)": "extract", "regexp_match('a', 'a')[1]": "(f(x))[1]"}.items():
+        assert ours in hint(own, f"SELECT {theirs} FROM t")
 
 
 def test_our_own_mistakes_keep_their_hints(own: psycopg.Connection) -> None:
