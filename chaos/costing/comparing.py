@@ -10,13 +10,16 @@ from .spellings import Spellings
 ROWS = 5_000
 # What a spelling may cost: so many times the best one, and this much besides.
 FACTOR, SLACK = 3, 500
+# Indexes are built at first, and the state is compacted now and then. So the cheapest of so many tries counts.
+TRIES = 3
 
 
 @dataclass
 class Outcome:
     rows: Counter[bytes]
     costs: dict[str, float]
-    has_notice: bool
+    # The costs that a notice warns of.
+    announced: set[str]
 
 
 def outcome(site: Site, zone: str, query: str) -> Outcome:
@@ -26,14 +29,18 @@ def outcome(site: Site, zone: str, query: str) -> Outcome:
     site.node.sql(f"SET timezone = '{zone}'; {create}", timeout=600)
     rows = site.rows("v")
     built = site.work()
+    costs = {"building it": built - before, "changes": min(changes(site) for _ in range(TRIES)), "state": site.state()}
+    site.drop()
+    return Outcome(rows, costs, set(costs) if "costly:" in plan else {"state"} if "for ever" in plan else set())
+
+
+def changes(site: Site) -> float:
+    before = site.work()
     for row in (data.slow_row(site.size), {"id": site.size, "_deleted": True}):
         site.push("t", [row])
         site.push("u", [row])
-    for _ in range(2):
-        site.push("e", [data.slow_row(site.size - 1) | {"id": -1}])
-    costs = {"building it": built - before, "changes": site.work() - built, "state": site.state()}
-    site.drop()
-    return Outcome(rows, costs, "costly:" in plan or "for ever" in plan)
+    site.push("e", [data.slow_row(site.size - 1) | {"id": -1}])
+    return site.work() - before
 
 
 def faults(site: Site, view: Spellings, counts: Counter[str]) -> list[str]:
@@ -42,8 +49,7 @@ def faults(site: Site, view: Spellings, counts: Counter[str]) -> list[str]:
     found = [f"other rows than the first: {query}" for query, own in outcomes.items() if own.rows != first.rows]
     for query, own in outcomes.items():
         best = {name: min(other.costs[name] for other in outcomes.values()) for name in own.costs}
-        dear = [f"{name} {cost:,.0f}, not {best[name]:,.0f}" for name, cost in own.costs.items() if cost > FACTOR * best[name] + SLACK]
-        counts["cost as the best" if not dear else "got the notice" if own.has_notice else "are costly without a notice"] += 1
-        if dear and not own.has_notice:
-            found.append(f"{'; '.join(dear)}: {query}")
+        dear = {name for name, cost in own.costs.items() if cost > FACTOR * best[name] + SLACK}
+        counts["cost as the best" if not dear else "got the notice" if dear <= own.announced else "are costly without a notice"] += 1
+        found += [f"{name} {own.costs[name]:,.0f}, not {best[name]:,.0f}: {query}" for name in sorted(dear - own.announced)]
     return found

@@ -25,7 +25,7 @@ WORDS: dict[str, list[str]] = {
 LIMITS = [
     ["b.at BETWEEN a.at AND a.at + {span}", "b.at >= a.at AND b.at - a.at <= {span}", "a.at <= b.at AND b.at - {span} <= a.at",
      "extract(epoch FROM b.at - a.at) BETWEEN 0 AND {hours} * 3600", "tstzrange(a.at, a.at + {span}, '[]') @> b.at",
-     "b.at AT TIME ZONE 'UTC' BETWEEN a.at AT TIME ZONE 'UTC' AND a.at AT TIME ZONE 'UTC' + {span}",
+     "b.at AT TIME ZONE 'UTC' BETWEEN (a.at AT TIME ZONE 'UTC') AND a.at AT TIME ZONE 'UTC' + {span}",
      "NOT (b.at < a.at OR b.at > a.at + {span})"],
     ["b.at > a.at - {span} AND b.at < a.at + {span}", "abs(extract(epoch FROM a.at - b.at)) < {hours} * 3600",
      "a.at - b.at < {span} AND b.at - a.at < {span}", "abs(date_part('epoch', a.at) - date_part('epoch', b.at)) < {hours} * 3600",
@@ -52,7 +52,7 @@ FAMILIES = [
      for limit in ("at > LAST - {span}", "LAST - at < {span}", "at + {span} > LAST", "extract(epoch FROM LAST - at) < {hours} * 3600")],
     [f"SELECT id FROM {{a}} a WHERE {limit}"
      for limit in ("ends > now() - {span}", "now() - ends < {span}", "extract(epoch FROM ends) > extract(epoch FROM now()) - {hours} * 3600",
-                   "coalesce(ends, now() - INTERVAL '2 days') > now() - {span}", "ends IS NOT NULL AND tstzrange(at, ends + {span}) @> now()")],
+                   "coalesce(ends, '-infinity') > now() - {span}", "ends IS NOT NULL AND tstzrange(at, ends + {span}) @> now()")],
     ["SELECT window_start AS start, k, {call} FROM tumble({e}, at, INTERVAL '1 {unit}') GROUP BY 1, 2",
      "SELECT date_bin('1 {unit}', at, '2000-01-01 00:00Z') AS start, k, {call} FROM {e} e GROUP BY 1, 2",
      "SELECT date_trunc('{unit}', at AT TIME ZONE 'UTC') AT TIME ZONE 'UTC' AS start, k, {call} FROM {e} e GROUP BY 1, 2",

@@ -17,10 +17,12 @@ enum EventTimeProof {
         let zoned: (zone: TimeZone, key: String)? = ZonedFunctions.split(whole)
         let name: String = (zoned?.key ?? whole).functionName
         switch operands.first?.literalValue {
-        case .text(let unit) where name == "date_trunc" && operands.count == 2:
+        case .text(let unit) where name == "date_trunc":
             guard let size: Int64 = units[unit.lowercased()].map({ $0 * 1_000_000 }) else { return nil }
             // A change of the clocks makes a day longer. It leaves hours alone, unless it is by a part of one.
-            let spread = Int64(zoned?.zone.spread ?? 0)
+            let zone: TimeZone? = operands.count == 3 ? operands[2].namedZone : zoned?.zone
+            guard operands.count == 2 || zone != nil else { return nil }
+            let spread = Int64(zone?.spread ?? 0)
             return size <= 60_000_000 || spread % size == 0 ? size : size + spread
         case .interval(let step) where name == "date_bin" && step.months == 0 && operands[2].isConstant:
             return step.span > 0 && step.span < 1 << 61 ? Int64(step.span) : nil

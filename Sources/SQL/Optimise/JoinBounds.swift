@@ -19,12 +19,28 @@ enum JoinBounds {
     private static func forms(of condition: Expression, over pairs: Plan, width: Int) -> [Expression] {
         func readsBothSides(_ part: Expression) -> Bool { Set(part.columnsUsed.map { $0 < width }).count == 2 }
         guard readsBothSides(condition), !condition.readsClock, !condition.isVolatile else { return [condition] }
+        if case .not(let inner) = condition, let parts: [Expression] = opposites(of: inner) {
+            return parts.flatMap { forms(of: $0, over: pairs, width: width) }
+        }
         if case let ends = ends(ofRangeIn: condition, over: pairs), !ends.isEmpty { return ends + [condition] }
         guard condition.children.contains(where: readsBothSides) else { return [condition] }
         let bounds: [TimeBound] = TimeBound.all(in: condition)
         guard !bounds.isEmpty else { return numbers(condition, readsBothSides) ?? [condition] }
         let types: [DataType] = pairs.types
         return bounds.map { $0.comparison(over: types, alone: $0.earlier) } + (bounds[0].isExact ? [] : [condition])
+    }
+
+    /// The comparisons that all hold if an inequality, or each of several, is false.
+    private static func opposites(of condition: Expression) -> [Expression]? {
+        if case .or(let parts) = condition {
+            let all: [[Expression]] = parts.compactMap(opposites)
+            return all.count == parts.count ? all.flatMap(\.self) : nil
+        }
+        guard let (less, more, isStrict) = condition.inequality, less.type == more.type,
+            // An earlier part may guard against an error.
+            !condition.mayFail || TimeSum(less) != nil && TimeSum(more) != nil
+        else { return nil }
+        return [.call("\(isStrict ? "<=" : "<")(\(more.type.name),\(less.type.name))", [more, less], type: .boolean)]
     }
 
     /// For `a - b < c` and `abs(a - b) < c` with exact numbers, in a type in which they cannot overflow.

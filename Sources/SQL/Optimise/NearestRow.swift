@@ -9,7 +9,8 @@ enum NearestRow {
         let plan: Plan = plan.with(inputs: plan.inputs.map(apply))
         switch plan {
         case .topN(let input, let partitionBy, let orderBy, 1, let emitsRowNumber):
-            guard let (pairs, outputs) = nearest(in: input, for: partitionBy, by: orderBy) else { return plan }
+            let order: [SortKey] = orderBy.filter { !partitionBy.contains($0.column) }
+            guard let (pairs, outputs) = nearest(in: input, for: partitionBy, by: order) else { return plan }
             return .project(pairs, outputs + (emitsRowNumber ? [.literal(.bigint(1), type: .bigint)] : []))
         case .aggregate(let input, let groupBy, let calls) where calls.count == 1 && !groupBy.isEmpty:
             let call: AggregateCall = calls[0]

@@ -15,8 +15,9 @@ struct TimeBound {
     /// Those that hold wherever a comparison is true, however it is spelled.
     static func all(in comparison: Expression) -> [TimeBound] {
         guard let (less, more, isStrict) = comparison.inequality else { return [] }
-        let (value, signs): (Expression, [Int64]) = less.underAbs.map { ($0, [-1, 1]) } ?? (less, [-1])
-        guard let first = TimeSum(value), let second = TimeSum(more) else { return [] }
+        let (seconds, unit): (Expression, Int64) = less.inUnits ?? (less, 1)
+        let (value, signs): (Expression, [Int64]) = seconds.underAbs.map { ($0, [-1, 1]) } ?? (seconds, [-1])
+        guard let first = TimeSum(value), let second: TimeSum = TimeSum(more)?.times(unit) else { return [] }
         let bounds: [TimeBound] = signs.compactMap { sign in
             // It is not negative.
             let rest: TimeSum = second.adding(first, times: sign)
@@ -51,6 +52,23 @@ extension Expression {
         else { return nil }
         let less: Int = key.hasPrefix("<") ? 0 : 1
         return (operands[less], operands[1 - less], !key.functionName.hasSuffix("="))
+    }
+
+    /// The parts of `seconds / 3600`.
+    fileprivate var inUnits: (seconds: Expression, unit: Int64)? {
+        guard case .call(let key, let operands, let type) = self, key.functionName == "/",
+            [.numeric, .double].contains(type),
+            let value: Datum = operands[1].literalValue, !value.isNull,
+            let unit = Double(TextFormat.string(value)).flatMap(Int64.init(exactly:)),
+            (1...1 << 30).contains(unit)
+        else { return nil }
+        return (operands[0], unit)
+    }
+
+    /// The zone that a literal names. Abbreviations and offsets are read by other rules.
+    var namedZone: TimeZone? {
+        guard case .text(let place)? = literalValue, place.contains("/") || place == "UTC" else { return nil }
+        return TimeZones.setting(place)
     }
 
     /// The operand of `abs`.
@@ -118,11 +136,7 @@ struct TimeSum {
             // A double rounds the seconds since 1970.
             return name == "extract" ? last : last.widened(by: 1)
         case ("cast_timestamp", 1), ("cast_timestamptz", 1): return zoned.map { last.moved(by: $0.zone) } ?? last
-        case ("timezone", 2):
-            guard case .text(let place)? = operands[0].literalValue, place.contains("/") || place == "UTC" else {
-                return nil
-            }
-            return TimeZones.setting(place).map(last.moved)
+        case ("timezone", 2): return operands[0].namedZone.map(last.moved)
         default: return nil
         }
     }
@@ -135,6 +149,14 @@ struct TimeSum {
         sum.low += sign > 0 ? other.low : -other.high
         sum.high += sign > 0 ? other.high : -other.low
         return sum
+    }
+
+    /// For the other side of a division, which rounds. nil unless it is a constant.
+    fileprivate func times(_ unit: Int64) -> TimeSum? {
+        guard unit != 1 else { return self }
+        var sum: TimeSum = self
+        (sum.low, sum.high) = (low * Int128(unit), high * Int128(unit))
+        return factors.isEmpty ? sum.widened(by: 1_000) : nil
     }
 
     /// Between a zone's local time and UTC, in either direction.
