@@ -8,6 +8,7 @@ from . import (
     archive,
     buses,
     cases,
+    chain,
     clients,
     databases,
     flat,
@@ -31,7 +32,7 @@ from . import (
 from .common import Session
 from .job import Job
 
-OVER_FILES = {"shop": shop, "site": site, "payments": payments, "patterns": patterns, "flat": flat, "tpch": tpch, "others": others}
+OVER_FILES = {"shop": shop, "site": site, "payments": payments, "chain": chain, "patterns": patterns, "flat": flat, "tpch": tpch, "others": others}
 SERVED = {"live": live, "cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
           "databases": databases, "processors": processors, "functions": functions, "python": python, "archive": archive}
 GROUPS = [*OVER_FILES, *SERVED]

@@ -38,7 +38,13 @@ SELECT a.country AS origin, b.country AS destination, count(*) AS pairs FROM pay
 ON a.card = b.card AND b.paid_at > a.paid_at AND b.paid_at <= a.paid_at + INTERVAL '10' MINUTE
 WHERE a.country <> b.country GROUP BY a.country, b.country"""
 CARDS = """
-SELECT window_start, country, count(DISTINCT card) AS cards, count(*) AS payments FROM {} GROUP BY window_start, window_end, country"""
+SELECT window_start, country, count(DISTINCT card) AS cards, count(*) AS payments
+FROM {} GROUP BY window_start, window_end, country"""
+SPENDING = CARDS.replace("AS payments", "AS payments, sum(amount) AS total")
+HOPS = (
+    "hop(payments, paid_at, INTERVAL '1 minute', INTERVAL '10 minutes')",
+    "(SELECT *, date_trunc('minute', paid_at) - to_minutes(back) AS window_start, 0 AS window_end FROM payments, range(10) r (back))",
+    "HOP(TABLE payments, DESCRIPTOR(paid_at), INTERVAL '1' MINUTE, INTERVAL '10' MINUTE)")
 VISITS = """
 SELECT payments, count(*) AS visits FROM (SELECT count(*) AS payments FROM {} GROUP BY card, window_start, window_end) v
 GROUP BY payments"""
@@ -48,10 +54,8 @@ VIEWS = {
     "fraud": [FRAUD] * 3,
     "moves": [MOVES] * 3,
     "pairs": [PAIRS] * 3,
-    "cards": [*map(CARDS.format, (
-        "hop(payments, paid_at, INTERVAL '1 minute', INTERVAL '10 minutes')",
-        "(SELECT *, date_trunc('minute', paid_at) - to_minutes(back) AS window_start, 0 AS window_end FROM payments, range(10) r (back))",
-        "HOP(TABLE payments, DESCRIPTOR(paid_at), INTERVAL '1' MINUTE, INTERVAL '10' MINUTE)"))],
+    "cards": [*map(CARDS.format, HOPS)],
+    "spending": [*map(SPENDING.format, HOPS)],
     "visits": [*map(VISITS.format, (
         "session(payments PARTITION BY card, paid_at, INTERVAL '10 minutes')",
         """(SELECT card, count(*) FILTER (is_first) OVER (PARTITION BY card ORDER BY paid_at) AS window_start, 0 AS window_end FROM (
