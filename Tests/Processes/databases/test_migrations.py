@@ -394,3 +394,14 @@ def test_a_new_table_does_not_hide_that_a_waiting_column_has_another_type(bare: 
           DROP TABLE t; ALTER TABLE shadow RENAME TO t""")
     until("an alert about the new table", lambda: "bigint" in alert(bare, "t"))
     assert rows(bare, "TABLE v") == [("paid",)]
+
+
+def test_a_new_column_in_the_place_of_a_dropped_one_is_no_rename(bare: Bare, db: Database) -> None:
+    text = SOURCE.format("(id int PRIMARY KEY, {} int)")
+    applied(bare, text.format("amount"))
+    copied(bare, "t")
+    db("ALTER TABLE t ADD size int", "UPDATE t SET size = id", "ALTER TABLE t DROP amount")
+    until("an alert", lambda: alert(bare, "t"))
+    assert not any(name.startswith("rename:") for name in blocked(step(bare, "plan", text.format("size"), consent="true")[1]))
+    applied(bare, text.format("size"))
+    same(bare, db, "SELECT id, size FROM t ORDER BY id")

@@ -51,6 +51,12 @@ extension Releaser {
         var plain: ReleaseDraft = given
         for source in sources {
             plain.refill(source.findings.changes, of: source.table, services.connectors.descriptions)
+            // A database tells its renames. So a new column in the place of a dropped one is none.
+            guard source.table.schema.map(services.connectors.tellsChanges) == true,
+                source.findings.changes.contains(where: { $0.kind == .added })
+            else { continue }
+            plain.droppedColumns[source.table.id] = source.findings.changes.filter { $0.kind == .dropped }.map(
+                \.column.name)
         }
         var failure: SessionError?
         for adds in [false, true] where sources.contains(where: { $0.isOpen && !$0.findings.changes.isEmpty }) {
