@@ -18,6 +18,9 @@ package struct Platform: Sendable {
     /// The relations that statements can name, and the version to expect when changing them.
     package func catalog() async -> (Catalog, version: Int64) { await coordinator.catalog() }
 
+    /// The rights that this node has read last. Each change gives another object.
+    package var lastPolicy: Policy? { coordinator.lastPolicy }
+
     /// The relations that queries can name.
     package func catalogForQueries() async -> Catalog { Catalog(await coordinator.currentCatalog()) }
 

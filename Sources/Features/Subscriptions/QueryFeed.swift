@@ -6,26 +6,30 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// Runs a query again when what it reads has changed, and tells the difference. Its token is an epoch.
+/// Runs a query again when what it reads has changed, and tells the difference.
 ///
-/// Each run has the client's present rights and the present versions of the views.
+/// Each run has the client's present rights and the present versions of the views. So a token has an epoch and a checksum of
+/// the client's rows: it resumes only if the query still gives these rows for that epoch.
 final class QueryFeed: Feed {
     private struct State {
         var rows: [Delta] = []
         /// The query leaves the node at least as much time as it takes.
         var restsUntil: ContinuousClock.Instant = .now
         var waiting: ChangeBatches?
+        /// That of the last run.
+        var policy: Policy?
     }
 
     private let text: String
     private let columns: [ColumnSchema]
     private let session: SQLSession
+    private let platform: Platform
     private let budget: Int
     /// They only tell that something has changed.
     private let inputs: [Subscription]
     private let bell = Doorbell()
     private let state = Mutex(State())
-    /// Without a change, it runs again after so long: the clock or the client's rights may give other rows.
+    /// Without a change, it runs again after so long: the clock, a system table or a policy's sub-query may give other rows.
     private let patience: Duration
 
     init(
@@ -35,6 +39,7 @@ final class QueryFeed: Feed {
         self.text = text
         columns = plan.columns
         budget = options.budget
+        platform = context.platform
         patience = .seconds(plan.readsClock ? 1 : 10)
         session = context.sessions.open(settings, for: context.caller.client)
         var quiet = Subscription.Options()
@@ -46,17 +51,24 @@ final class QueryFeed: Feed {
         self.inputs = inputs
         for input in inputs { input.listen { [bell] in bell.ring() } }
         if case .after(let token) = options.start {
-            guard let epoch: Int64 = Int64(token), epoch > 0 else {
+            guard case let parts = token.split(separator: "-"), parts.count == 2, let epoch = Int64(parts[0]), epoch > 0
+            else {
                 throw SessionError(
                     .statement, .invalidParameterValue, "\"\(token.prefix(60))\" is not a token of this query")
             }
             var past: SessionSettings = settings
             past.asOf = .epoch(Epoch(epoch))
             let rows: [Delta] = try await answer(in: context.sessions.open(past, for: context.caller.client)).rows
+            guard checksum(of: rows) == parts[1] else {
+                throw SessionError(
+                    .statement, .snapshotTooOld, "the query no longer gives the rows that this token was for",
+                    hint: "Its views or your rights have changed. Subscribe without a token to begin with all rows.")
+            }
             state.withLock { $0.rows = rows }
         }
         let (changes, epoch): ([Delta], Epoch) = try await run()
-        state.withLock { $0.waiting = batches(options.start == .nothing ? [] : changes, epoch) }
+        let first: ChangeBatches = batches(options.start == .nothing ? [] : changes, epoch)
+        state.withLock { $0.waiting = first }
     }
 
     var hasNews: Bool { state.withLock { $0.waiting != nil } }
@@ -65,7 +77,7 @@ final class QueryFeed: Feed {
         if let own: ChangeBatches = state.withLock({ $0.waiting.take() }) { return own }
         let began: ContinuousClock.Instant = .now
         while try !hasChanged(), ContinuousClock.now < began + patience, !Task.isCancelled {
-            await bell.wait(atMost: began + patience - .now)
+            await bell.wait(atMost: .seconds(1))
         }
         if case let rest = state.withLock({ $0.restsUntil }) - .now, rest > .zero {
             await Doorbell().wait(atMost: rest)
@@ -75,21 +87,44 @@ final class QueryFeed: Feed {
     }
 
     private func batches(_ changes: [Delta], _ epoch: Epoch) -> ChangeBatches {
-        ChangeBatches(changes, of: columns, epoch: epoch, token: epoch.description)
+        ChangeBatches(changes, of: columns, epoch: epoch, token: "\(epoch)-\(checksum(of: state.withLock { $0.rows }))")
+    }
+
+    /// It does not depend on the order of the rows.
+    private func checksum(of rows: [Delta]) -> String {
+        let encoder = KeyEncoder(types: columns.map(\.type), equality: .exact)
+        var sum: UInt64 = 0
+        for batch in rows {
+            let keys: EncodedKeys = encoder.encode(batch.columns, count: batch.count)
+            withExtendedLifetime(keys) {
+                for row in 0..<batch.count {
+                    sum &+= keys.hashes[row] &* UInt64(truncatingIfNeeded: batch.weight(at: row))
+                }
+            }
+        }
+        return String(sum, radix: 16)
     }
 
     private func hasChanged() throws(SessionError) -> Bool {
-        var hasChanged: Bool = false
-        for input in inputs {
-            while let changes: ViewChanges = try input.take() {
-                if changes.rows.contains(where: { $0.count > 0 }) { hasChanged = true }
+        var hasChanged: Bool = state.withLock { $0.policy !== platform.lastPolicy }
+        do throws(SessionError) {
+            for input in inputs {
+                while let changes: ViewChanges = try input.take() {
+                    if changes.rows.contains(where: { $0.count > 0 }) { hasChanged = true }
+                }
             }
+        } catch {
+            var own: SessionError = error
+            // An input's token is not the client's.
+            if own.hint != nil { own.hint = "Subscribe again." }
+            throw own
         }
         return hasChanged
     }
 
     private func run() async throws(SessionError) -> (changes: [Delta], epoch: Epoch) {
         let began: ContinuousClock.Instant = .now
+        state.withLock { $0.policy = platform.lastPolicy }
         let (rows, epoch): ([Delta], Epoch) = try await answer(in: session)
         let former: [Delta] = state.withLock { exchange(&$0.rows, with: rows) }
         let changes: [Delta] = former.changes(to: rows, columns)

@@ -41,8 +41,8 @@ struct Subscribe: RowStatement {
                     ViewFeed(try await Subscription(to: view, options, for: context.caller.client, context.sessions))
                 })
         case .query(let query, let text):
-            guard case .query(let plan, let read) = try binder.query(query), plan.readsSystem != true, plan.locks == nil
-            else { throw .unsupported("SUBSCRIBE to a query of system tables, or with FOR UPDATE,", at: nil) }
+            guard case .query(let plan, let read) = try binder.query(query), plan.locks == nil
+            else { throw .unsupported("SUBSCRIBE to a query with FOR UPDATE", at: nil) }
             let relations: [Relation] = try read.map { id throws(Failure) in
                 guard let relation: Relation = binder.catalog[id] else {
                     throw .unsupported("SUBSCRIBE to dead letters", at: nil)
@@ -51,7 +51,7 @@ struct Subscribe: RowStatement {
             }
             let settings = Mutex(SessionSettings())
             var action: Action = Self.action(plan.columns, needs: []) { context in
-                if context.rights?.mayDoAll != false, relations.count == 1,
+                if context.rights?.mayDoAll != false, relations.count == 1, plan.readsSystem != true,
                     let each = RowByRow(plan, over: relations[0])
                 {
                     return ViewFeed(

@@ -196,3 +196,21 @@ def test_the_past_brings_no_membership_back(admin, db):
     db.execute("SET as_of = '-1 millisecond'")
     with pytest.raises(Denied):
         db.execute("TABLE orders")
+
+
+def test_a_query_resumes_only_with_the_rows_of_its_token(admin, db):
+    guard(admin, "tenant = 'a'")
+    declare = "BEGIN; DECLARE c CURSOR FOR SUBSCRIBE (SELECT id, current_user FROM orders) AFTER '{}'"
+    db.execute(declare.format(""), prepare=False)
+    ids, token = changes(db)
+    assert ids == [1]
+    admin.sql("ALTER POLICY own ON orders USING (tenant = 'b')")
+    ids, later = changes(db)
+    assert ids == [-1, 2]
+    db.execute("COMMIT")
+    admin.sql("INSERT INTO orders (id, tenant) VALUES (4, 'b')")
+    db.execute(declare.format(later), prepare=False)
+    assert changes(db)[0] == [4]
+    db.execute("COMMIT")
+    with pytest.raises(psycopg.Error, match="no longer gives the rows"):
+        db.execute(declare.format(token) + "; FETCH 1 c", prepare=False)
