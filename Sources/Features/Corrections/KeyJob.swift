@@ -75,6 +75,14 @@ struct KeyJob: StoredJob {
 
     // MARK: Copying
 
+    /// What follows the target of an `INSERT`. The copy computes its generated columns.
+    private static func rows(of table: Relation) -> String {
+        let list: String = (table.schema?.columns ?? table.columns).filter { $0.generated == nil }.map {
+            SQLText.typed($0.name)
+        }.joined(separator: ", ")
+        return "(\(list)) OVERRIDING SYSTEM VALUE SELECT \(list) FROM \(SQLText.typed(table))"
+    }
+
     private func copyRows(after spoilt: [String], _ session: SQLSession, _ context: Action.Context) async throws
         -> KeyJob
     {
@@ -91,7 +99,7 @@ struct KeyJob: StoredJob {
         try await noteOrigin(context.services)
         let own: String = SQLText.typed(old)
         let written: [StatementResult] = try await session.execute(
-            "INSERT INTO \(copy.name) OVERRIDING SYSTEM VALUE SELECT * FROM \(own)")
+            "INSERT INTO \(copy.name) \(Self.rows(of: old))")
         guard case .inserted(let count)? = written.first?.effect else { preconditionFailure("an INSERT inserts") }
         let end: Frontier = try await context.services.end(of: table)
         try await context.services.catchUp(beforeAmending: table)
@@ -193,8 +201,8 @@ struct KeyJob: StoredJob {
             let row: String = "ROW(\(table.columns.map { SQLText.typed($0.name) }.joined(separator: ", ")))::text"
             try await session.execute(
                 """
-                SET duplicate_keys = error; INSERT INTO \(SQLText.typed(keyed)) OVERRIDING SYSTEM VALUE \
-                SELECT * FROM \(SQLText.typed(former)) WHERE (\(ranges)) AND \(row) NOT IN (SELECT \(row) FROM \(SQLText.typed(keyed)))
+                SET duplicate_keys = error; INSERT INTO \(SQLText.typed(keyed)) \
+                \(Self.rows(of: former)) WHERE (\(ranges)) AND \(row) NOT IN (SELECT \(row) FROM \(SQLText.typed(keyed)))
                 """)
         } catch {
             guard error.isFinal else { throw error }

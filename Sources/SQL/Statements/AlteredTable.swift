@@ -268,7 +268,16 @@ struct AlteredTable {
         draft.dropped = dropped
         draft.notes += skipped + [binder.catalog.notice(ofCascadeTo: dropped)].compactMap(\.self)
         if changesValues { draft.rereads = [id] }
+        if !draft.checks.isEmpty { draft.notes += noticesOfOldVersions }
         return .action(draft)
+    }
+
+    /// The checks see only today's rows.
+    private var noticesOfOldVersions: [String] {
+        guard binder.catalog.state.nodes.contains(where: { $0.kind == .records(table: table.id) }) else { return [] }
+        return [
+            "a view joins old versions of \"\(table.name)\". If one does not fit the new columns, it goes to \"\(table.name).dead\", and the view no longer finds it"
+        ]
     }
 
     /// SQL for a column's value in an old row. nil for a new column.

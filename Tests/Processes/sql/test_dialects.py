@@ -73,7 +73,7 @@ def test_the_error_has_our_statement(own: psycopg.Connection) -> None:
 
 
 def test_the_error_has_our_spelling(own: psycopg.Connection) -> None:
-    for theirs, ours in {"`id`": 'with "', "CAST(id AS STRING)": "write text", "at - INTERVAL '5' MINUTES": "INTERVAL '5 minutes'",
+    for theirs, ours in {"`id`": 'with "', "CAST(id AS STRING)": "write text", "(at - INTERVAL '5' MINUTES)": "INTERVAL '5 minutes'",
                          "IFNULL(id, 0)": "coalesce", "TIMESTAMPDIFF(DAY, at, at)": "extract", "regexp_match('a', 'a')[1]": "(f(x))[1]"}.items():
         assert ours in hint(own, f"SELECT {theirs} FROM t")
 

@@ -101,3 +101,9 @@ def test_files_have_no_field_for_them(bare: Bare, folder: Path, storage: str) ->
         WITH (connector = 'file', path = '{folder}/*.csv', format = 'csv', storage = '{storage}');
         CREATE MATERIALIZED VIEW totals AS SELECT total FROM f""")
     until("all rows", lambda: [row["total"] for row in bare.sql("TABLE totals ORDER BY 1")] == [12, 34, 65])
+
+
+def test_a_table_with_them_gets_a_key(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE j (id int, next int GENERATED ALWAYS AS (v + 1) STORED, v int); INSERT INTO j (id, v) VALUES (1, 5)")
+    bare.sql("ALTER TABLE j ADD PRIMARY KEY (id)")
+    assert bare.sql("TABLE j") == [{"id": 1, "next": 6, "v": 5}]

@@ -1,6 +1,7 @@
 """A join by append time gives each event the row that its table had then, live and in each replay."""
 
 import random
+import time
 
 import psycopg
 import pytest
@@ -58,3 +59,29 @@ def test_no_other_time_is_final(bare: Bare, moment: str) -> None:
         own.execute(TABLES)
         with pytest.raises(psycopg.Error, match="AS OF e._append_time"):
             own.execute(f"CREATE MATERIALIZED VIEW v AS {PRICED.format('').replace('s._append_time', moment)}")
+
+
+def test_a_log_in_kafka_needs_a_distance(broker: object, bare: Bare) -> None:
+    with connect(bare.start()) as own:
+        own.execute(TABLES)
+        with pytest.raises(psycopg.Error, match="needs a distance"):
+            own.execute(f"CREATE MATERIALIZED VIEW v AS {PRICED.format('')}")
+        query = PRICED.format("LEFT").replace("s._append_time", "s._append_time - INTERVAL '1 second'")
+        own.execute(f"CREATE MATERIALIZED VIEW live AS {query}")
+        for price in range(3):
+            bare.append("prices", [{"item": 1, "price": price}])
+            time.sleep(1.1)
+            token = bare.append("sales", [{"id": price, "item": 1, "at": "2026-01-01"}])["token"]
+        bare.sql("SELECT 1 FROM live LIMIT 1", after=token)
+        own.execute(f"CREATE MATERIALIZED VIEW later AS {query}")
+        for view in ("live", "later"):
+            assert own.execute(f"SELECT id, price FROM {view} ORDER BY 1").fetchall() == [(0, 0), (1, 1), (2, 2)]
+
+
+def test_a_conversion_warns_of_old_versions(bare: Bare) -> None:
+    with connect(bare.start()) as own:
+        own.execute(f"{TABLES}; CREATE MATERIALIZED VIEW v AS {PRICED.format('')}")
+        notices = []
+        own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        own.execute("ALTER TABLE prices ALTER price TYPE smallint")
+        assert any("old versions" in notice for notice in notices)

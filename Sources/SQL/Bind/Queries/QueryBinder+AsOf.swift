@@ -179,7 +179,8 @@ extension QueryBinder {
         // Of a window's bounds, this is its end.
         guard let column: Int = versions.eventTimes.min(by: { $0.offset < $1.offset })?.column else {
             throw Failure(
-                .wrongObjectType, "FOR SYSTEM_TIME AS OF needs a table with an event_time", at: location,
+                .wrongObjectType, "FOR SYSTEM_TIME AS OF needs a table with an event_time or a primary key",
+                at: location,
                 hint:
                     "Name the table itself, and create it WITH (event_time = '…') or with a primary key. Or use ASOF JOIN."
             )

@@ -19,8 +19,17 @@ extension TableBinder {
             }
             let binder = ExpressionBinder(scope: scope, clause: "column generation expressions")
             binder.assignedType = columns[place].modifier
-            let value: Expression = try ExpressionBinder.assigned(
-                try binder.bind(syntax, for: columns[place].type), to: columns[place], at: syntax.location)
+            let value: Expression
+            do throws(Failure) {
+                value = try ExpressionBinder.assigned(
+                    try binder.bind(syntax, for: columns[place].type), to: columns[place], at: syntax.location)
+            } catch {
+                var failure: Failure = error
+                if error.code == .undefinedFunction, error.message.hasPrefix("function") {
+                    failure.detail = "A generated column can call only built-in functions."
+                }
+                throw failure
+            }
             guard !value.isVolatile, !value.readsClock, !value.callsSystem, !value.hasEffect else {
                 throw Failure(
                     .invalidObjectDefinition, "generation expression is not immutable", at: syntax.location,
