@@ -206,7 +206,9 @@ final class Lane {
         }
         spill(before: plan)
         let hasStages: Bool = plan.hasStages == true || fabric.placement.members.count == 1
-        worker.beginEpoch(watermarks: planned, clock: plan.clock, changed: changed, hasStages: hasStages)
+        // Seeds are old rows. So the state that they must meet does not expire yet.
+        worker.beginEpoch(
+            watermarks: plan.seeds.isEmpty ? planned : [:], clock: plan.clock, changed: changed, hasStages: hasStages)
         for seed in plan.seeds { apply(seed) }
         correct()
         let current: Running = ended.take()?.restarted(with: plan) ?? Running(plan)
