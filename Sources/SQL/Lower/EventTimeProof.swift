@@ -30,6 +30,15 @@ enum EventTimeProof {
         }
     }
 
+    /// The operands, if the value is always one of them.
+    private static func choices(of expression: Expression) -> [Expression]? {
+        switch expression {
+        case .coalesce(let operands, _): operands
+        case .branches(let branches, let otherwise, _): branches.map(\.value) + [otherwise]
+        default: nil
+        }
+    }
+
     /// The proof for an expression over `input`. Ignore the column number in the result.
     ///
     /// - The start *s* of a window of size *n*: its last time is *s* + *n* − 1 µs.
@@ -38,6 +47,10 @@ enum EventTimeProof {
         if let column = expression.columnIndex {
             guard let proof = input.eventTime(column) else { return nil }
             return (proof, input.windowBounds.contains(column))
+        }
+        if let choices: [Expression] = choices(of: expression) {
+            let proofs: [EventTimeColumn] = choices.compactMap { derive($0, from: input)?.proof }
+            return proofs.count == choices.count ? (proofs.reduce(proofs[0]) { $0.joined(with: $1) }, false) : nil
         }
         guard case .call(let key, let operands, let type) = expression, ClockTypes.all.contains(type),
             let place: Int = operands.firstIndex(where: { ClockTypes.all.contains($0.type) }),

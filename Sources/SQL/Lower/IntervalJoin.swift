@@ -44,9 +44,9 @@ enum IntervalJoin {
             left.eventTime($0) != nil && right.eventTime($1) != nil
         }
         guard !comparisons.isEmpty, !isByWindow, !endsBoth(join.condition) else { return nil }
-        return endsBoth(Plan.conjunction(comparisons))
+        return endsBoth(Plan.conjunction(comparisons.filter { !TimeBound.all(in: $0).isEmpty }))
             ? "a condition that may fail comes before the limits on its times. Write those first"
-            : "its condition does not keep the times within a constant distance, in both directions"
+            : "its condition has no plain limit on the times in both directions, such as b.at BETWEEN a.at AND a.at + INTERVAL '1 hour'"
     }
 
     /// The proof for the pairs, by the time of one side. They change with that side's rows, and until their expiry.

@@ -13,10 +13,9 @@ extension Lowering {
     func noticesOfEndlessState(in view: String) -> [String] {
         var streams: [OperatorID: Stream] = [:]
         var notices: [String] = []
-        for id in nodes.flatMap(\.inputs) where !isNew(id) && claims[id]?.eventTimes.isEmpty == false {
-            streams[id] = .timed
-        }
-        for node in nodes {
+        let steps: [GraphNode] = ownSteps
+        for id in steps.flatMap(\.inputs) where claims[id]?.eventTimes.isEmpty == false { streams[id] = .timed }
+        for node in steps {
             let stream: Stream? = node.inputs.lazy.compactMap { streams[$0] }.first
             streams[node.id] = claims[node.id]?.eventTimes.isEmpty == false ? .timed : stream
             guard let stream, let (step, own) = keeper(node, inputsAreTimed: node.inputs.map { streams[$0] != nil })
@@ -30,10 +29,11 @@ extension Lowering {
             explain(node.id, keepsBecause: reason)
             let isGroups: Bool =
                 switch node.kind {
-                case .aggregate, .topN: true
+                case .aggregate(let own): !own.calls.contains(where: \.isDistinct)
+                case .topN: true
                 default: false
                 }
-            guard !isGroups || feedsWindows(node.id) else {
+            guard !isGroups || isMoreThanShown(node.id, in: steps) else {
                 // Groups are no stream any more.
                 streams[node.id] = nil
                 continue
@@ -42,6 +42,20 @@ extension Lowering {
             if !notices.contains(notice) { notices.append(notice) }
         }
         return notices
+    }
+
+    /// The view's operators in their order, also those that it shares.
+    private var ownSteps: [GraphNode] {
+        var open: [OperatorID] = root.map { [$0] } ?? []
+        var found: [OperatorID: GraphNode] = [:]
+        while let id: OperatorID = open.popLast() {
+            guard found[id] == nil, let node: GraphNode = self[id],
+                isNew(id) || catalog[node.owner].map({ $0.schema == nil && $0.node != id }) == true
+            else { continue }
+            found[id] = node
+            open += node.inputs
+        }
+        return found.values.sorted { $0.id.rawValue < $1.id.rawValue }
     }
 
     /// What a notice calls a step with state, and why that state does not end. nil for a step without.
@@ -53,7 +67,9 @@ extension Lowering {
         case .topN(let own): return ("a ranking", own.expiry == nil ? "no column of its PARTITION BY \(noWindow)" : nil)
         case .over(let own):
             let reason: String =
-                own.reach == nil ? "its frame reaches back without a limit" : "it is not ordered by the event time"
+                own.reach == nil
+                ? "its frame reaches back without a limit in rows or in a fixed time, in ascending order"
+                : "it is not ordered by the event time"
             return ("a window function", own.anyExpiry == nil ? reason : nil)
         case .session(let own): return ("a session", own.expiry == nil ? "its time is not the event time" : nil)
         case .asOf(let own):
@@ -82,14 +98,15 @@ extension Lowering {
             : "a change of the other side changes old rows. FOR SYSTEM_TIME AS OF joins each row only once"
     }
 
-    /// Whether windows of time follow, so that the user expects the view's state to end.
-    private func feedsWindows(_ id: OperatorID) -> Bool {
+    /// Whether windows of time or other groups follow, so that the view does not show how large this state is.
+    private func isMoreThanShown(_ id: OperatorID, in steps: [GraphNode]) -> Bool {
         var behind: Set<OperatorID> = [id]
-        for node in nodes where node.inputs.contains(where: behind.contains) {
+        let isPartial: Bool = claims[id]?.keys.isEmpty != false
+        for node in steps where node.inputs.contains(where: behind.contains) {
             behind.insert(node.id)
             switch node.kind {
             case .gate, .session: return true
-            case .aggregate(let own) where own.expiry != nil: return true
+            case .aggregate(let own) where own.expiry != nil || !isPartial: return true
             case .expand(let own) where own.functions.contains { $0.key.hasPrefix("hop_") }: return true
             case .project(let values):
                 for case .call(let key, _, _) in values where key.hasPrefix("tumble_") { return true }

@@ -136,7 +136,7 @@ extension Lowering {
                 .invalidTableDefinition, "\(clause) needs a column that tells when a row's window is closed",
                 at: location,
                 hint:
-                    "The table needs an event_time and no primary key. Select window_end of a tumble, hop or session over that column, its date_bin or its date_trunc."
+                    "The table needs an event_time and no primary key. Select window_end of a tumble, hop or session over that column, its date_bin or its date_trunc. No step before it may change old rows, as lead, a plain join or GROUP BY without a window do."
             )
         }
         return bounds.isEmpty ? input.eventTimes : bounds

@@ -13,7 +13,8 @@ LIMITS = [
     "b.at BETWEEN a.at AND a.at + INTERVAL '1 day'",
     "b.at >= a.at - INTERVAL '1 day' AND INTERVAL '3 hours' + a.at > b.at",
     "b.at >= a.at AND b.at - a.at <= INTERVAL '1 day' AND b.id < a.id * 2",
-    "abs(extract(epoch FROM a.at - b.at)) <= 7200",
+    "abs(extract(epoch FROM a.at - b.at)) / 3600 <= 2",
+    "NOT (b.at < a.at OR b.at - a.at > INTERVAL '2 hours')",
     "extract(epoch FROM b.at) - extract(epoch FROM a.at) BETWEEN -3600 AND 3600.5",
     "b.at::timestamp BETWEEN a.at::timestamp - INTERVAL '2 hours' AND a.at AT TIME ZONE 'Europe/London'",
     "b.at > a.at + INTERVAL '1 month' - INTERVAL '31 days' AND b.at < a.at + INTERVAL '1 month' - INTERVAL '30 days'",
@@ -22,6 +23,7 @@ NEAR = LIMITS[0]
 BOUNDED = [
     *(f"SELECT {side}.at, b.id AS n FROM a JOIN b ON b.k = a.k AND {limit}" for limit in LIMITS for side in "ab"),
     f"SELECT a.at, b.id AS n FROM a LEFT JOIN b ON b.k = a.k AND {NEAR}",
+    f"SELECT greatest(a.at, b.at) AS at, b.id AS n FROM a JOIN b ON b.k = a.k AND {NEAR}",
     f"SELECT at, id AS n FROM a WHERE NOT EXISTS (SELECT FROM b WHERE b.k = a.k AND b.id % 9 = 0 AND {NEAR})",
     f"SELECT c.at, a.id AS n FROM a JOIN b ON b.k = a.k AND {NEAR} JOIN a c ON c.k = b.k AND c.at BETWEEN b.at AND b.at + INTERVAL '2 hours'",
     "SELECT at, id - lag(id) OVER (PARTITION BY k ORDER BY at, id) AS n FROM a",
@@ -102,6 +104,10 @@ def test_create_says_which_step_keeps_a_stream_for_ever(bare: Bare) -> None:
         hours = "WITH s AS ({}) SELECT window_start, count(*) FROM tumble(s, at, INTERVAL '1 hour') GROUP BY 1".format
         for number, (query, reason) in enumerate({
             "SELECT k, count(*) FROM t GROUP BY k": "",
+            "SELECT k, count(DISTINCT id) FROM t GROUP BY k": "an aggregate",
+            # It shares all steps with the one before.
+            "SELECT k, count(DISTINCT id) AS ids FROM t GROUP BY k": "an aggregate",
+            "SELECT count(*) FROM t": "",
             hours("SELECT DISTINCT id, at FROM t"): "",
             hours("SELECT DISTINCT ON (id) at FROM t ORDER BY id, at"): "a ranking of",
             hours("SELECT at FROM t JOIN d USING (k)"): "FOR SYSTEM_TIME AS OF",
@@ -112,3 +118,18 @@ def test_create_says_which_step_keeps_a_stream_for_ever(bare: Bare) -> None:
             assert reason in str(notices) and ("for ever" in str(notices)) == bool(reason), query
         plan = own.execute("EXPLAIN CREATE MATERIALIZED VIEW v AS SELECT id, count(*) FROM t GROUP BY id").fetchall()
         assert "for ever, because no column of its groups" in str(plan)
+
+
+@pytest.mark.parametrize("workers", ["1", "2"])
+def test_a_new_join_of_a_view_and_a_table_finds_old_pairs(bare: Bare, workers: str) -> None:
+    bare.extra = ["--workers", workers]
+    with connect(bare.start()) as own:
+        own.execute("CREATE TABLE t (id int, at timestamp) WITH (event_time = 'at', partitions = 1); CREATE MATERIALIZED VIEW copy AS TABLE t")
+        for day in range(1, 6):
+            own.execute(f"INSERT INTO t VALUES ({day}, '2026-01-0{day}')")
+        near = "t.id = c.id AND t.at BETWEEN c.at AND c.at + INTERVAL '1 hour'"
+        own.execute(f"CREATE MATERIALIZED VIEW pairs AS SELECT t.id FROM copy c JOIN t ON {near}")
+        own.execute(f"CREATE MATERIALIZED VIEW alone AS SELECT id FROM copy c WHERE NOT EXISTS (SELECT FROM t WHERE {near})")
+        for statement in ("SELECT 1", "REPLAY pairs", "REPLAY alone"):
+            own.execute(statement)
+            assert own.execute("SELECT (SELECT count(*) FROM pairs), (SELECT count(*) FROM alone)").fetchall() == [(5, 0)]
