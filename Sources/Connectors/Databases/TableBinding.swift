@@ -120,6 +120,11 @@ struct TableBinding: Sendable, Equatable, Codable {
                 names?[own.name] = name
                 known = new[name]
             }
+            // The column that had taken its name has gone. That does not bring the abandoned one back.
+            if key == own.name, marked.replaced.contains(key), new[key] == nil {
+                known = nil
+                names?[key] = ""
+            }
             if marked.retyped.contains(key) { retyped = (retyped ?? []).union([own.name]) }
             let serves: Bool = place < schema.use?.servingCount ?? .max
             let isAbandoned: Bool = before[key] != nil && (!serves || left.contains(key))

@@ -405,3 +405,12 @@ def test_a_new_column_in_the_place_of_a_dropped_one_is_no_rename(bare: Bare, db:
     assert not any(name.startswith("rename:") for name in blocked(step(bare, "plan", text.format("size"), consent="true")[1]))
     applied(bare, text.format("size"))
     same(bare, db, "SELECT id, size FROM t ORDER BY id")
+
+
+def test_an_abandoned_column_does_not_come_back_when_its_successor_goes(bare: Bare, db: Database) -> None:
+    applied(bare, SOURCE.format("(id int PRIMARY KEY, amount int)") + "CREATE MATERIALIZED VIEW v AS SELECT sum(amount) FROM t", consent="true")
+    copied(bare, "t")
+    db("ALTER TABLE t ADD new int", "ALTER TABLE t RENAME COLUMN amount TO former", "ALTER TABLE t RENAME COLUMN new TO amount", "UPDATE t SET amount = 1")
+    until("an alert", lambda: "another column" in alert(bare, "t"))
+    db("ALTER TABLE t DROP amount", "UPDATE t SET former = 0")
+    until("an alert about the drop", lambda: 'no column "amount"' in alert(bare, "t") and "last good rows" in alert(bare, "t"))
