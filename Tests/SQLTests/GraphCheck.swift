@@ -122,7 +122,7 @@ struct GraphCheck {
             expectColumns(join.rightKeys + [join.rightTime] + join.tieBy.map(\.column), of: inputs[1])
         case .records: expect(input + [.bigint])
         case .versions(let versions):
-            expect(input.dropLast() + [input[versions.time.column], .boolean])
+            expect(input.dropLast() + [versions.time.map { input[$0.column] } ?? .timestamp, .boolean])
             expectColumns(versions.key, of: input)
         case .watermark(let tables): expect(tables.map { _ in .bigint })
         case .gate(let gate):

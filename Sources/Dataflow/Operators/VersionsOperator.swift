@@ -157,7 +157,7 @@ final class VersionsOperator: Operator {
         let columns: [Column] = rows.types.indices.map { column in
             (column < spec.width ? values : records).withUnsafeBufferPointer { rows.gather(column: column, $0) }
         }
-        let times: Column = Column(type: rows.types[timeColumn], count: values.count) {
+        let times = Column(type: rows.types[timeColumn], count: values.count) {
             (out: UnsafeMutableBufferPointer<Int64>) in for row in since.indices { out[row] = since[row] }
         }
         let flags: Column = Column(type: .boolean, count: values.count) { (out: UnsafeMutableBufferPointer<UInt8>) in

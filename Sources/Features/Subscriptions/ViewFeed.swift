@@ -43,7 +43,8 @@ struct RowByRow: Sendable {
 
     /// nil for any other query.
     init?(_ plan: QueryPlan, over relation: Relation) {
-        let (scan, rest): (GraphNode, ArraySlice<GraphNode>) = (plan.graph.nodes[0], plan.graph.nodes.dropFirst())
+        let scan: GraphNode = plan.graph.nodes[0]
+        let rest: ArraySlice<GraphNode> = plan.graph.nodes.dropFirst()
         guard plan.limit == nil, plan.offset == 0, plan.recursions == nil, !plan.readsClock,
             rest.allSatisfy({ $0.kind.isRowByRow && !$0.kind.expressions.contains { $0.isVolatile || $0.callsSystem } })
         else { return nil }

@@ -59,13 +59,18 @@ package struct FormatInput: Sendable {
     package let isKeyedByMessage: Bool
 
     package init(_ table: TableSchema, layout: InputLayout) {
-        (self.table, self.layout, given, isKeyedByMessage) = (table.received, layout, [], false)
+        self.table = table.received
+        self.layout = layout
+        given = []
+        isKeyedByMessage = false
         keepable = Self.keepable(in: table)
     }
 
     /// - Parameter keyColumn: the name of the given column that has the message's key.
     package init(messagesOf table: TableSchema, given: [ColumnSchema] = [], keyColumn: String? = nil) {
-        (self.table, layout, self.given) = (table.received, nil, given)
+        self.table = table.received
+        layout = nil
+        self.given = given
         keepable = Self.keepable(in: table)
         isKeyedByMessage = table.primaryKey.count == 1 && table.columns[table.primaryKey[0]].name == keyColumn
     }

@@ -62,7 +62,8 @@ extension Lowering {
         switch node.kind {
         case .source(let table): return catalog[table]?.schema?.options["storage"] == "virtual" ? nil : 0
         case .project(let values):
-            var (value, before): (Expression, Int64) = (values[column], 0)
+            var value: Expression = values[column]
+            var before: Int64 = 0
             while case .call(_, let operands, _) = value, let length: Int64 = operands.last.flatMap(TimeRange.span) {
                 value = operands[0]
                 before += length

@@ -52,9 +52,8 @@ enum BandJoin {
                 type: pair.type)
         }
         let (leftWidth, rightWidth) = (left.types.count, right.types.count)
-        let (first, last) = (
-            window(right.columns[pair.right], moved: low), window(right.columns[pair.right], moved: high)
-        )
+        let first: Expression = window(right.columns[pair.right], moved: low)
+        let last: Expression = window(right.columns[pair.right], moved: high)
         let differs = Expression.call(
             "<>(\(pair.type.name),\(pair.type.name))", [first, last], type: .boolean)
         let windows = Plan.unionAll([

@@ -17,7 +17,7 @@ struct TimeBound {
         guard let (less, more, isStrict) = comparison.inequality else { return [] }
         let (seconds, unit): (Expression, Int64) = less.inUnits ?? (less, 1)
         let (value, signs): (Expression, [Int64]) = seconds.underAbs.map { ($0, [-1, 1]) } ?? (seconds, [-1])
-        guard let first = TimeSum(value), let second: TimeSum = TimeSum(more)?.times(unit) else { return [] }
+        guard let first = TimeSum(value), let second = TimeSum(more)?.times(unit) else { return [] }
         let bounds: [TimeBound] = signs.compactMap { sign in
             // It is not negative.
             let rest: TimeSum = second.adding(first, times: sign)
@@ -155,7 +155,8 @@ struct TimeSum {
     fileprivate func times(_ unit: Int64) -> TimeSum? {
         guard unit != 1 else { return self }
         var sum: TimeSum = self
-        (sum.low, sum.high) = (low * Int128(unit), high * Int128(unit))
+        sum.low *= Int128(unit)
+        sum.high *= Int128(unit)
         return factors.isEmpty ? sum.widened(by: 1_000) : nil
     }
 

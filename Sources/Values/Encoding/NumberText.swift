@@ -82,7 +82,8 @@ package enum DecimalText {
     package static func parseShort(_ text: UnsafeBufferPointer<UInt8>) -> Decimal? {
         guard text.count <= 18, let first: UInt8 = text.first else { return nil }
         let start: Int = first == UInt8(ascii: "-") ? 1 : 0
-        var (mantissa, point): (Int64, Int) = (0, -1)
+        var mantissa: Int64 = 0
+        var point: Int = -1
         for position in start..<text.count {
             let digit: UInt8 = text[position] &- UInt8(ascii: "0")
             if digit <= 9 {

@@ -84,7 +84,8 @@ import Testing
 
     @Test(arguments: [false, true]) func numericsAreSummedIfTheyHaveOneScale(isMixed: Bool) throws {
         let types: [DataType] = [.integer, .numeric]
-        let (keys, values) = (ColumnBuilder(type: .integer), ColumnBuilder(type: .numeric))
+        let keys = ColumnBuilder(type: .integer)
+        let values = ColumnBuilder(type: .numeric)
         for row in 0..<1000 {
             keys.append(.integer(7))
             let scale: Int32 = isMixed && row == 500 ? 3 : 2

@@ -1,3 +1,5 @@
+internal import CXXHash
+
 /// `MATCH_RECOGNIZE`. A key's state is its rows from the first one at which a match may still begin.
 ///
 /// The searches of all keys of a call go side by side, so that each condition is computed over whole columns.
@@ -16,7 +18,7 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
     private let ends: Bool
     private var searches: [PatternSearch] = []
     /// The open attempts, by the hash of their key's state. They follow from that state, so no snapshot has them.
-    private var paused: [Int: PatternSearch.Progress] = [:]
+    private var paused: [UInt64: PatternSearch.Progress] = [:]
     private var pausedBytes: Int = 0
 
     /// With more, they are forgotten, and searched again.
@@ -72,10 +74,8 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
         return made
     }
 
-    private static func hash(_ states: Column, _ key: Int) -> Int {
-        var hasher = Hasher()
-        states.withRaw(key) { hasher.combine(bytes: $0) }
-        return hasher.finalize()
+    private static func hash(_ states: Column, _ key: Int) -> UInt64 {
+        states.withRaw(key) { xxh3_inline($0.baseAddress, $0.count) }
     }
 
     private func pause(_ rows: PatternRows, in states: Column) {

@@ -24,7 +24,9 @@ struct Following {
         let own: String = table.schema?.otherSide ?? ""
         var told: Set<String> = []
         parts +=
-            effects.map(\.text).filter { !$0.hasPrefix(own + " has ") && told.insert($0).inserted }.prefix(5).map { "Then " + $0 }
+            effects.map(\.text).filter { !$0.hasPrefix(own + " has ") && told.insert($0).inserted }.prefix(5).map {
+                "Then " + $0
+            }
             + Set(obstacles).sorted().prefix(2)
         if !effects.isEmpty {
             let ids: String = Set(effects.map(\.id)).sorted().joined(separator: ",")

@@ -140,7 +140,7 @@ extension QueryBinder {
                     hint: "\(Self.asOfHint) WHERE can then check the row that was found.")
             }
         }
-        var join: OperatorKind.AsOf = OperatorKind.AsOf(
+        var join = OperatorKind.AsOf(
             leftKeys: keys.map { left.column($0.left) }, rightKeys: keys.map { right.column($0.right) },
             leftTime: left.column(time.left), rightTime: right.column(time.right), comparison: comparison,
             isOuter: isOuter, waits: syntax.time != nil)

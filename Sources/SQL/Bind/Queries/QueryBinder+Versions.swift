@@ -54,7 +54,8 @@ extension QueryBinder {
             if case .source = node.kind { leaf.node = node.id }
             if case .upsert(_, let column) = node.kind { newestBy = column }
         }
-        let (width, type): (Int, DataType) = (leaf.types.count, time.map { leaf.types[$0.column] } ?? .timestamp)
+        let width: Int = leaf.types.count
+        let type: DataType = time.map { leaf.types[$0.column] } ?? .timestamp
         leaf.versions = OperatorKind.Versions(
             key: schema.primaryKey, newestBy: newestBy, time: time, width: schema.columns.count)
         leaf.names += ["valid_from", "is_valid"]
