@@ -15,6 +15,7 @@ struct ChangeCostTests {
         "SELECT id FROM t a WHERE NOT EXISTS (SELECT FROM t b WHERE a.k = b.k AND b.x > a.x)",
         "SELECT id FROM t WHERE x > (SELECT avg(x) FROM t)",
         "SELECT id FROM t WHERE x BETWEEN (SELECT avg(x) FROM t) AND (SELECT max(x) FROM t)",
+        "SELECT a.id FROM t a JOIN t b ON a.k = b.k AND abs(a.x - b.x) < 3",
         "SELECT id FROM t WHERE x >= ALL (SELECT x FROM t)",
         "SELECT id FROM t a WHERE EXISTS (SELECT FROM t b WHERE a.k = b.k AND 'the same beginning ' || lpad(b.x::text, 6, '0') BETWEEN 'the same beginning ' || lpad((a.x + 1)::text, 6, '0') AND 'the same beginning ' || lpad((a.x + 4)::text, 6, '0'))",
         "SELECT count(*) AS n FROM t WHERE x <= (SELECT max(x) - 50 FROM t)",
@@ -39,7 +40,7 @@ struct ChangeCostTests {
         "SELECT id, x - avg(x) OVER () AS above FROM t",
         "SELECT id, ntile(4) OVER (PARTITION BY k ORDER BY x) FROM t",
         "SELECT a.id FROM t a JOIN t b ON a.x % 7 + b.x % 5 = a.k * b.k",
-        "SELECT a.id FROM t a JOIN t b ON a.k = b.k AND abs(a.x - b.x) < 3",
+        "SELECT a.id FROM t a JOIN t b ON a.k = b.k AND (a.x - b.x) * (a.x - b.x) < 9",
     ])
     func whatIsCostlyByNatureGetsANotice(_ statement: String) throws {
         #expect(try notice(statement)?.hasPrefix("\"v\" gets slower as its tables grow") == true)

@@ -123,7 +123,7 @@ import Testing
     @Test func theHintHasTheFormsThatCameFurthest() {
         #expect(error("CREATE WATCH w OF")?.hint == "\(Watch.form) or \(WatchOff.form)")
         #expect(error("CREATE WATCH w OFF x")?.hint == WatchOff.form)
-        #expect(error("CREATE TABLE x (a int,)")?.hint == nil)
+        #expect(error("CREATE TABLE x (a int b c)")?.hint == nil)
     }
 
     private static let strays = #"( ) , . = - * $1 'x' '' "" "Q" " ' /* 1 1a 99999999999999999999 ä if not public null"#

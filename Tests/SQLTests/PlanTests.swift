@@ -560,7 +560,8 @@ struct PlanTests {
     func golden(wanted: Case) throws {
         var pipeline = Pipeline()
         try pipeline.run(Self.setup)
-        let plan = try pipeline.explain(wanted.sql)
+        // test_event_time.py checks these reasons.
+        let plan = try pipeline.explain(wanted.sql).replacing(/; for ever, because [^(\n]*[^(\s]/, with: "")
         #expect(plan == wanted.plan, "\(plan)")
     }
 
