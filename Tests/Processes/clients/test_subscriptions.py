@@ -317,7 +317,7 @@ def test_cursors_and_copy(db, bare):
 
     db.execute("RESET statement_timeout; CREATE VIEW plain AS SELECT 1 AS one")
     for text, code in {"SUBSCRIBE TO totals": "42P01", "SUBSCRIBE TO sales": "42809", "SUBSCRIBE TO plain": "42809",
-                       "SUBSCRIBE TO (SELECT * FROM pg_class)": "0A000", "SUBSCRIBE TO items AFTER 'x'": "22023", "SUBSCRIBE": "42601",
+                       "SUBSCRIBE TO (SELECT * FROM sales)": "42809", "SUBSCRIBE TO items AFTER 'x'": "22023", "SUBSCRIBE": "42601",
                        "SUBSCRIBE TO items WITH (rows = 7)": "22023", "SET as_of = 1; SUBSCRIBE TO items": "25006"}.items():
         with pytest.raises(psycopg.Error) as caught:
             db.execute(text)
