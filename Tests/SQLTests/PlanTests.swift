@@ -560,7 +560,6 @@ struct PlanTests {
     func golden(wanted: Case) throws {
         var pipeline = Pipeline()
         try pipeline.run(Self.setup)
-        // test_event_time.py checks these reasons.
         let plan = try pipeline.explain(wanted.sql).replacing(/; for ever, because [^(\n]*[^(\s]/, with: "")
         #expect(plan == wanted.plan, "\(plan)")
     }
