@@ -148,7 +148,7 @@ struct TableBinding: Sendable, Equatable, Codable {
             guard let was else {
                 if before[key] == nil { found.fed.insert(own.name) } else { found.altered.insert(own.name) }
                 // Its column had gone, so nothing says that this one has the same type.
-                if before[key] != nil { retyped = (retyped ?? []).union([own.name]) }
+                if before[key] != nil, !isAbandoned { retyped = (retyped ?? []).union([own.name]) }
                 continue
             }
             if was.schema().typeName != column.schema().typeName { retyped = (retyped ?? []).union([own.name]) }
