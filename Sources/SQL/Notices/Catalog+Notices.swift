@@ -44,7 +44,14 @@ extension Catalog {
     /// A release is switched or rolled back as a whole, so it needs both versions of all that it changes.
     private func notice(ofDropping ids: Set<RelationID>, _ schemas: Set<String>) -> String? {
         var notices: [String] = releases.kept.filter(\.awaitsUser).compactMap { release in
-            let needed: [RelationID?] = release.members.filter { $0.change != .follows }.flatMap { member in
+            let changed: [Release.Member] = release.members.filter { $0.change != .follows }
+            // As after ALTER TABLE and DROP TABLE: nothing is left to roll back.
+            if release.state == .switched, release.terms == nil,
+                changed.allSatisfy({ $0.new?.id.map(ids.contains) == true })
+            {
+                return nil
+            }
+            let needed: [RelationID?] = changed.flatMap { member in
                 // A release knows its sinks only by name.
                 [
                     member.old?.id, member.new?.id,

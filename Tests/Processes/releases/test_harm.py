@@ -125,6 +125,12 @@ def test_a_drop_says_which_release_it_breaks(bare: Bare, first: str, drop: str) 
     until("its end", lambda: "dropped meanwhile" in str(bare.sql("SHOW RELEASES")))
 
 
+def test_a_drop_names_no_release_that_has_changed_only_what_it_drops(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE t (id int)")
+    bare.sql("ALTER TABLE t ADD name text")
+    assert notices_of(bare, "DROP TABLE t") == []
+
+
 @pytest.mark.parametrize("drop", ["TABLE t", "SCHEMA s"])
 def test_a_drop_says_what_a_staged_sink_or_table_needs(bare: Bare, drop: str) -> None:
     bare.start().sql("CREATE SCHEMA s; CREATE TABLE t (id int)")
