@@ -437,5 +437,20 @@ def types(story: Story) -> None:
     story.do("query", story.queries[0])
 
 
+def long_names(story: Story) -> None:
+    """The names that the release derives for constraints and indexes are too long to be typed."""
+    table, value = "t" * 60, "v" * 60
+    story.open("CREATE TABLE notes (note text);")
+    story.create(f"CREATE TABLE {table} (id int PRIMARY KEY, {value} int UNIQUE CHECK ({value} > 0))")
+    story.do("execute", f"CREATE INDEX ON {table} ({value}, id)")
+    story.do("change", f"INSERT INTO {table} VALUES (1, 1)")
+    story.queries = [f"TABLE {table}"]
+    story.freeze()
+    for wrong in (0, 1):
+        story.do("refused", f"INSERT INTO {table} VALUES (2, {wrong})")
+    story.ask()
+
+
 NEWER_STORIES: dict[str, Callable[[Story], None]] = {
-    "archive": archive, "iceberg": iceberg, "recorded": recorded, "project": project, "policies": policies, "types": types}
+    "archive": archive, "iceberg": iceberg, "recorded": recorded, "project": project, "policies": policies, "types": types,
+    "long_names": long_names}

@@ -1,11 +1,13 @@
 """Names of the greatest length work like short ones, though the node derives longer names from them."""
 
+import shutil
 import subprocess
 
 import psycopg
 import pytest
 from outputs import OFTEN, posted
 
+from testbed.node import ROOT
 from testbed.postgres_client import address
 from testbed.real_postgres import PROGRAMS
 from testbed.stand_ins import Server
@@ -68,6 +70,22 @@ def test_definitions_load_again_and_their_derived_names_can_be_typed(bare, db, w
     db.execute(f"ALTER TABLE {TABLE} DROP CONSTRAINT {check}")
     assert db.execute(f"INSERT INTO {TABLE} ({VALUE}) VALUES (-1) RETURNING *").fetchall() == [(50, -1)]
     assert db.execute(f"SELECT nextval('{TABLE}_{KEY}_seq')").fetchone()[0] > 50
+
+
+def test_a_dump_loads_although_an_earlier_release_has_stored_longer_names(bare, folder):
+    def psql(text):
+        return subprocess.check_output([PROGRAMS / "psql", "-XqAtv", "ON_ERROR_STOP=1", address(bare)], input=text, text=True, timeout=PATIENCE_SECONDS)
+
+    shutil.unpack_archive(f"{ROOT}/Tests/Compatibility/8cac008/long_names.tar.xz", folder)
+    bare.start()
+    table = "t" * 60
+    names = f"""SELECT conname FROM pg_constraint WHERE conrelid = '{table}'::regclass
+                UNION SELECT indexname FROM pg_indexes WHERE tablename = '{table}' ORDER BY 1"""
+    before = psql(names).split()
+    assert len(before) == 4
+    text = subprocess.check_output([PROGRAMS / "pg_dump", "--no-owner", "-t", table, address(bare)], text=True, timeout=PATIENCE_SECONDS)
+    psql(f"DROP TABLE {table};\n{text}")
+    assert (psql(names).split(), psql(f"TABLE {table}")) == (before, "1|1\n")
 
 
 def test_a_sink_is_paused_moved_and_resumed(bare, db):
