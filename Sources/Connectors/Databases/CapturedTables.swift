@@ -390,7 +390,7 @@ final class CapturedTables {
         }
         table.warnings = try binding.warnings(for: schema) + [found.caveat, stream.caveat()].compactMap { $0 }
         table.warnings += (follows ? [] : added).prefix(3).map {
-            "\(found.fullName) has a new column. To read it, run ALTER TABLE \(schema.name) ADD COLUMN \"\($0.name)\" \($0.schema().typeName)"
+            "\(found.fullName) has a new column. To read it, run ALTER TABLE \(schema.currentName) ADD COLUMN \"\($0.name)\" \($0.schema().typeName)"
         }
         if binding == old?.binding, inclusion == old?.inclusion, table.since != .max { return }
 

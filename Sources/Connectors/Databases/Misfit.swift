@@ -38,6 +38,6 @@ struct Misfit: Sendable, Equatable, Codable {
 
     func text(for schema: TableSchema) -> String {
         "rows of \(schema.remoteName) do not fit the source (\(message)), so it keeps its old rows, which may be out of date. "
-            + "Alter the source's column to fit, or run ALTER SOURCE \(schema.name) RESET to keep only the rows that fit"
+            + "Alter the source's column to fit, or run ALTER SOURCE \(schema.currentName) RESET to keep only the rows that fit"
     }
 }

@@ -263,7 +263,7 @@ struct TableBinding: Sendable, Equatable, Codable {
         let told: [String] = changes(of: schema).map(\.column.name)
         var narrow: [String] = widened(of: schema).filter { !told.contains($0.name) }.map {
             "\"\($0.name)\" is wider in \(table.fullName), so values may be rounded or become dead letters: "
-                + "run ALTER TABLE \(schema.name) ALTER COLUMN \"\($0.name)\" TYPE \($0.typeName)"
+                + "run ALTER TABLE \(schema.currentName) ALTER COLUMN \"\($0.name)\" TYPE \($0.typeName)"
         }
         narrow += fields(of: schema).filter(\.roundsKey).map {
             "\"\($0.own.name)\" is wider in \(table.fullName), so keys may be rounded or refused: create the source anew"

@@ -58,6 +58,8 @@ package struct SourceUse: Hashable, Sendable, Codable {
     /// Whether a new version reads all records again, and so finds values that it has not asked for.
     package var keepsRecords: Bool = false
     package var accepted: [String] = []
+    /// The table's name, if it was renamed.
+    package var newName: String?
 
     package init(servingCount: Int) { self.servingCount = servingCount }
 }

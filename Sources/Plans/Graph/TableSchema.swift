@@ -130,6 +130,8 @@ package struct TableSchema: Hashable, Sendable, Codable {
     package var lineage: Lineage?
     /// Set only for its source. The catalog never stores it.
     package var use: SourceUse?
+    /// The name for the statements that its source suggests.
+    package var currentName: String { use?.newName ?? name }
 
     package enum Format: String, Hashable, Sendable, Codable {
         /// Each record is one JSON object.

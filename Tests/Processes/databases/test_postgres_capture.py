@@ -78,6 +78,21 @@ def test_a_release_waits_for_the_columns_that_it_adds(bare: Bare, pg: Database) 
     databases.check_releases(bare, pg)
 
 
+def test_a_hint_has_the_name_that_the_source_has_now(bare: Bare) -> None:
+    with database("postgres") as pg:
+        pg("CREATE TABLE t (id int PRIMARY KEY)")
+        bare.start().sql(f"""CREATE CONNECTION shop WITH (connector = 'postgres', {conformance.listed(pg.options())});
+            CREATE SOURCE t (id int PRIMARY KEY) WITH (connection = 'shop', table = 't')""")
+        copied(bare, "t")
+        bare.sql("ALTER TABLE t RENAME TO u")
+        for column in ("size", "weight"):
+            pg(f"ALTER TABLE t ADD COLUMN {column} int")
+            says(bare, "u", f'run ALTER TABLE u ADD COLUMN "{column}"')
+            bare.sql(f"ALTER TABLE u ADD COLUMN {column} int")
+            pg("INSERT INTO t (id) SELECT count(*) FROM t")
+            same(bare, pg, "SELECT * FROM t", "SELECT * FROM u")
+
+
 @pytest.mark.seconds(20)
 def test_new_columns_leave_the_pipeline_file_and_sinks_as_they_are(folder: Path) -> None:
     with database("postgres") as pg:

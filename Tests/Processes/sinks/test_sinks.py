@@ -325,6 +325,30 @@ def test_sinks_of_dead_letters_follow_new_versions(bare, folder, key):
     agree()
 
 
+@pytest.mark.parametrize("key", ["", "PRIMARY KEY"])
+def test_a_renamed_table_keeps_its_dead_letters_in_new_versions(bare, key):
+    target = Server(lambda _: (200, ""))
+    bare.start().sql(f"CREATE TABLE t (id int {key})")
+    bare.sql(f"CREATE SINK out FROM t.dead WITH (connector = 'http', url = '{target.url}', {OFTEN})")
+    changes = ["ALTER TABLE t RENAME TO u", "ALTER TABLE u ADD more int", "ROLLBACK RELEASE", "ALTER TABLE u ADD other int",
+               "CREATE SCHEMA s; ALTER TABLE u SET SCHEMA s", "ALTER TABLE s.u DROP other", "FINISH RELEASE"]
+    for number, change in enumerate(changes):
+        bare.sql(change)
+        bare.append("t", [{"id": f"bad {number}"}])
+        until("the letter", lambda number=number: any(f"bad {number}".encode() in request.body for request in target.requests))
+    assert sum(request.body.count(b'"source"') for request in target.requests) == len(changes)
+    assert bare.sql("SELECT DISTINCT source FROM s.u.dead") == [{"source": "t"}]
+    assert bare.sql("DISMISS DEAD LETTERS OF s.u") == [{"result": f"DISMISS {len(changes)}"}]
+
+
+def test_a_table_with_the_former_name_of_another_has_dead_letters_of_its_own(bare):
+    bare.start().sql("CREATE TABLE t (id int); ALTER TABLE t RENAME TO u")
+    bare.sql("CREATE TABLE t (id text) WITH (topic = 't')")
+    bare.sql("SELECT FROM u", after=bare.append("t", [{"id": "one"}])["token"])
+    assert bare.sql("DISMISS DEAD LETTERS OF t") == [{"result": "DISMISS 0"}]
+    assert bare.sql("DISMISS DEAD LETTERS OF u") == [{"result": "DISMISS 1"}]
+
+
 def test_spreadsheets_get_no_formulas(node, folder):
     formulas = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", '="a,b"', "\uff1d1"]
     texts = [*formulas, "Ada", "a;=1", "a-b", "'x"]

@@ -56,8 +56,9 @@ enum TableBinder {
             version = try TableVersion(schema, after: old, was, catalog)
             schema.lineage = try version?.lineage()
         }
+        schema.nameDeadLetters(after: version == nil ? nil : old?.schema, catalog)
         var (deployment, lowering): (Deployment, Lowering) = lower(
-            schema, newestBy: try newestBy(schema, create), statement, catalog)
+            schema, named: name, newestBy: try newestBy(schema, create), statement, catalog)
         deployment.relation.dropsDeadLetters = try dropsDeadLetters(schema, create, catalog) ? true : nil
         if !types.bindings.isEmpty {
             (deployment.relation.dependencies, deployment.relation.bindings) = (types.dependencies, types.bindings)
@@ -357,15 +358,15 @@ enum TableBinder {
 
     // MARK: graph
 
-    private static func lower(_ schema: TableSchema, newestBy: Int?, _ statement: String, _ catalog: Catalog) -> (
-        Deployment, Lowering
-    ) {
+    private static func lower(
+        _ schema: TableSchema, named name: String, newestBy: Int?, _ statement: String, _ catalog: Catalog
+    ) -> (Deployment, Lowering) {
         let all = schema.sourceColumns
         let lowering = Lowering(mode: .maintained, owner: schema.id, catalog: catalog)
         let source = Lowered(
             id: lowering.node(
                 .source(table: schema.id), [], all.map(\.type),
-                "Source \(schema.name): \(schema.connector), topic \(schema.topic)"),
+                "Source \(name): \(schema.connector), topic \(schema.topic)"),
             types: all.map(\.type), names: all.map(\.name), isNullable: all.map(\.isNullable),
             isAppendOnly: schema.primaryKey.isEmpty,
             eventTimes: [], keys: [])
@@ -388,9 +389,21 @@ enum TableBinder {
                 "Upsert by (\(key))\(newest); state kept")
         }
         let relation = Relation(
-            id: schema.id, name: schema.name, kind: .table(schema), columns: schema.columns, node: node,
+            id: schema.id, name: name, kind: .table(schema), columns: schema.columns, node: node,
             key: schema.primaryKey,
             isAppendOnly: schema.primaryKey.isEmpty, eventTimes: times, dependencies: [], statement: statement)
         return (Deployment(relation: relation, graph: Graph(nodes: lowering.nodes)), lowering)
+    }
+}
+
+extension TableSchema {
+    /// Their column `source` tells the tables of a topic apart, whatever these are renamed to.
+    fileprivate mutating func nameDeadLetters(after former: TableSchema?, _ catalog: Catalog) {
+        let own: RelationID = id
+        let isTaken: Bool = catalog.relations(with: .topic(topic)).contains {
+            $0.standby == nil && $0.schema?.name == name
+        }
+        name = former?.name ?? (isTaken ? own.rawValue : name)
+        id = own
     }
 }
