@@ -46,7 +46,7 @@ package struct SessionSettings: Sendable {
 
     /// Stands for a time limit of 0.
     package static let noLimit: Duration = .seconds(100 * 365 * 86_400)
-    package static let release: String = "0.6.0"
+    package static let release: String = "0.7.0"
 
     package init() {}
 

@@ -75,7 +75,7 @@ struct ChangeTests {
         for operations in [[.create(table)], [.drop(["v"])], replacement] {
             let record = ControlRecord.change(.init(after: 3, operations: operations))
             let bytes = try ControlCodec.encode(record)
-            #expect(String(decoding: bytes, as: UTF8.self).contains(#""deploy","version":11"#))
+            #expect(String(decoding: bytes, as: UTF8.self).contains(#""deploy","version":12"#))
             #expect(ControlCodec.decode(bytes) == .record(record))
             let request = DriverRequest.change(ChangeRequest(after: 3, operations: operations))
             #expect(try CBORDecoder().decode(DriverRequest.self, from: CBOREncoder().encode(request)) == request)

@@ -1,4 +1,4 @@
 apiVersion: v2
 name: dataprism
 description: Dataprism nodes with their log in Kafka
-version: 0.6.0
+version: 0.7.0

@@ -12,7 +12,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     }
 
     /// The versions that this build speaks with other nodes: its own, and that of the release before. It reads what all have stored.
-    package static let current = WireVersions(lowest: 11, highest: 12)
+    package static let current = WireVersions(lowest: 12, highest: 13)
 
     /// What a node must speak to write snapshots and to begin from them.
     package static let snapshots = 3
@@ -40,6 +40,9 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// Workers meet at one barrier between two stages, instead of one for each exchange.
     package static let stages: Int = 12
+
+    /// What a node must speak to know the rights, constraints and plans that came with release 0.7.0.
+    package static let safeDefaults: Int = 13
 
     /// The versions that this process writes and reads. Only tests of upgrades change them, to imitate a build of the
     /// next version.
