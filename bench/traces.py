@@ -18,7 +18,7 @@ from testbed.costs import Line, cost, show
 from testbed.node import Node, watched
 
 PIPELINE = """
-CREATE TABLE orders (id bigint, customer bigint, amount numeric(10,2), status text, at timestamp) WITH (event_time = 'at');
+CREATE TABLE orders (id bigint, customer bigint, amount numeric(10,2), status text, at timestamp) WITH (event_time = 'at', lateness = '0 seconds');
 CREATE MATERIALIZED VIEW totals AS SELECT customer, count(*) AS orders, sum(amount) AS amount FROM orders WHERE status = 'paid' GROUP BY 1;
 """
 RECORD = b'{"id":%d,"customer":%d,"amount":%d.50,"status":"paid","at":"2024-01-01 10:00:00"}\n'

@@ -23,7 +23,7 @@ TOTAL = "SELECT count(*) AS n, sum(amount) AS amount FROM"
 PIPELINE = f"""
 CREATE TABLE sales (amount bigint) WITH (retention = '1 second', partitions = 3);
 CREATE TABLE stock (item integer PRIMARY KEY, amount bigint) WITH (retention = '1 second', partitions = 2);
-CREATE TABLE timed (ts timestamp, amount bigint) WITH (event_time = 'ts', partitions = 1);
+CREATE TABLE timed (ts timestamp, amount bigint) WITH (event_time = 'ts', lateness = '0 seconds', partitions = 1);
 CREATE MATERIALIZED VIEW all_sales AS {TOTAL} sales;
 CREATE MATERIALIZED VIEW all_timed AS {TOTAL} timed;
 """

@@ -5,17 +5,17 @@
 -- fast as the clock, so windows close while you watch.
 CREATE SOURCE person WITH (
     connector = 'generator', kind = 'person', topic = 'nexmark', storage = 'virtual',
-    rate = '20000', seed = '42', partitions = '4', events_per_second = '2000', event_time = 'date_time', skew = 'none'
+    rate = '20000', seed = '42', partitions = '4', events_per_second = '2000', event_time = 'date_time', lateness = '0 seconds', skew = 'none'
 );
 
 CREATE SOURCE auction WITH (
     connector = 'generator', kind = 'auction', topic = 'nexmark', storage = 'virtual',
-    rate = '20000', seed = '42', partitions = '4', events_per_second = '2000', event_time = 'date_time', skew = 'none'
+    rate = '20000', seed = '42', partitions = '4', events_per_second = '2000', event_time = 'date_time', lateness = '0 seconds', skew = 'none'
 );
 
 CREATE SOURCE bid WITH (
     connector = 'generator', kind = 'bid', topic = 'nexmark', storage = 'virtual',
-    rate = '20000', seed = '42', partitions = '4', events_per_second = '2000', event_time = 'date_time', skew = 'none'
+    rate = '20000', seed = '42', partitions = '4', events_per_second = '2000', event_time = 'date_time', lateness = '0 seconds', skew = 'none'
 );
 
 -- Bids and money per channel; only channels that matter.

@@ -11,7 +11,7 @@ import Testing
 /// Records that a table refuses are told to whoever sends them: the bug was an answer that looked well.
 @Suite struct RefusalTests {
     private static let tables = """
-        CREATE TABLE trips (id bigint NOT NULL, at timestamp) WITH (connector = 'http', event_time = 'at', partitions = 1);
+        CREATE TABLE trips (id bigint NOT NULL, at timestamp) WITH (connector = 'http', event_time = 'at', lateness = '0 seconds', partitions = 1);
         CREATE MATERIALIZED VIEW all_trips AS SELECT id FROM trips;
         """
 

@@ -18,7 +18,7 @@ struct PlanTests {
     static let setup = """
         CREATE SOURCE bid (auction bigint, bidder bigint, price bigint, channel text, ts timestamp)
             WITH (event_time = 'ts', lateness = '5 seconds');
-        CREATE SOURCE click (bidder bigint, url text, at timestamp) WITH (event_time = 'at');
+        CREATE SOURCE click (bidder bigint, url text, at timestamp) WITH (event_time = 'at', lateness = '0 seconds');
         CREATE TABLE person (id bigint PRIMARY KEY, name text, city text);
         CREATE MATERIALIZED VIEW totals AS SELECT auction, count(*) AS n FROM bid GROUP BY auction;
         CREATE VIEW dear AS SELECT * FROM bid WHERE price > 100;

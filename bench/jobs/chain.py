@@ -15,7 +15,7 @@ RUNS = 3
 TOTALS = "SELECT window_start, trade, count(*) AS payments, sum(amount) AS total FROM {} GROUP BY window_start, window_end, trade"
 PIPELINE = f"""
 CREATE TABLE merchants (id int PRIMARY KEY, trade text, since timestamptz)
-WITH (connector = 'file', path = '{{data}}/*.dim', format = 'json', storage = 'virtual', partitions = 1, event_time = 'since');
+WITH (connector = 'file', path = '{{data}}/*.dim', format = 'json', storage = 'virtual', partitions = 1, event_time = 'since', lateness = '0 seconds');
 
 CREATE TABLE events (
     meta jsonb, card text, merchant int, amount numeric(12,2),

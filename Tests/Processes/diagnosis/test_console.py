@@ -110,7 +110,7 @@ def test_a_source_from_a_connector_and_a_retry_of_late_records(bare, browser, fo
     tab.press("Create the source")
     until("its row", lambda: bare.sql('SELECT name FROM "My People"') == [{"name": "ada"}])
 
-    bare.sql("CREATE TABLE ticks (at timestamp) WITH (event_time = 'at', partitions = 1)")
+    bare.sql("CREATE TABLE ticks (at timestamp) WITH (event_time = 'at', lateness = '0 seconds', partitions = 1)")
     bare.request("POST", "/topics/ticks/records?judged=1", b'{"at": "2020-01-02"}\n{"at": "2020-01-01"}\n')
     tab.open("dead").card("Where they are").get_by_role("link", name="ticks").click()
     tab.press("Retry all")

@@ -151,7 +151,7 @@ OPERATORS = [
 def test_each_operator(bare: Bare) -> None:
     node = shop(bare.start())
     node.sql("""CREATE TABLE spread (id int PRIMARY KEY) WITH (partitions = 4); CREATE VIEW plain AS SELECT id FROM sales;
-        CREATE TABLE rates (id int, customer int PRIMARY KEY, rate int, at timestamp) WITH (event_time = 'at', partitions = 1)""")
+        CREATE TABLE rates (id int, customer int PRIMARY KEY, rate int, at timestamp) WITH (event_time = 'at', lateness = '0 seconds', partitions = 1)""")
     node.append("spread", [{"id": id} for id in (4, 2, 6, 1, 5, 3)])
     for id, time in enumerate(["09:00", "10:10", "12:00"]):
         node.sql(f"INSERT INTO rates VALUES ({id}, 1, {id}, '2024-01-01 {time}')")

@@ -174,7 +174,7 @@ def test_files_of_several_tasks_do_not_make_each_other_late_and_the_last_file_wi
     for day in range(1, 7):
         (folder / f"{day}.csv").write_text("id,at\n" + "".join(f"{row},2020-01-0{7 - day} 00:00:{row:02}\n" for row in range(50)))
     source = f"connector = 'file', path = '{folder}/*.csv', tasks = 3"
-    bare.start().sql(f"CREATE SOURCE events (id bigint, at timestamp) WITH ({source}, event_time = 'at')")
+    bare.start().sql(f"CREATE SOURCE events (id bigint, at timestamp) WITH ({source}, event_time = 'at', lateness = '0 seconds')")
     until("the ends", lambda: [(task["state"], task["records"] > 0) for task in tasks(bare)] == [("finished", True)] * 3)
     until("all rows", lambda: counts(bare) == (300, 50))
     assert "the last one wins" in json.dumps(bare.sql(f"CREATE SOURCE keyed (PRIMARY KEY (id)) WITH ({source})"))

@@ -37,7 +37,7 @@ def test_from_nothing_to_a_running_processor(node: Single, folder: Path) -> None
 def test_a_plugin_for_the_first_kit_still_builds_and_runs(bare: Bare, folder: Path) -> None:
     bare.environment["DATAPRISM_PLUGINS"] = plugins.folder_with(folder, "Frozen")
     bare.start().sql("""
-        CREATE SOURCE numbers (n bigint, ts timestamptz) WITH (connector = 'frozen', last = 4, event_time = 'ts');
+        CREATE SOURCE numbers (n bigint, ts timestamptz) WITH (connector = 'frozen', last = 4, event_time = 'ts', lateness = '0 seconds');
         CREATE MATERIALIZED VIEW sums AS SELECT total FROM running(numbers, ts, n);
         CREATE SINK out FROM sums WITH (connector = 'frozen', last = 0)""")
     until("the sums", lambda: {1, 3, 6} <= {row["total"] for row in bare.sql("TABLE sums")})

@@ -151,7 +151,7 @@ def test_the_fraud_rule_while_nodes_join_and_die(cluster: Cluster, folder: Path)
 
 WORDS = """
 CREATE TABLE words (k int, ts timestamp, word text, n bigint) WITH (event_time = 'ts', lateness = '10 seconds', partitions = 1);
-CREATE TABLE keyed (k int PRIMARY KEY, ts timestamp, word text) WITH (event_time = 'ts');
+CREATE TABLE keyed (k int PRIMARY KEY, ts timestamp, word text) WITH (event_time = 'ts', lateness = '0 seconds');
 CREATE TABLE timeless (k int, ts timestamp, word text);
 CREATE MATERIALIZED VIEW trails AS SELECT * FROM trail(words PARTITION BY k, ts, word);
 CREATE MATERIALIZED VIEW beating AS SELECT k, count(*) AS beats, max(ts) AS last FROM beats((SELECT * FROM words WHERE n IS NOT NULL) PARTITION BY k, ts, n) GROUP BY k;
@@ -207,7 +207,7 @@ def test_order_errors_and_timers(bare: Bare, folder: Path) -> None:
 def test_large_states_are_kept_and_a_key_fails_alone(node: Single, folder: Path) -> None:
     load(node, folder, "Machines").workers = 1
     node.deploy("""
-        CREATE TABLE sizes (k int, ts timestamp, n bigint) WITH (event_time = 'ts', partitions = 1);
+        CREATE TABLE sizes (k int, ts timestamp, n bigint) WITH (event_time = 'ts', lateness = '0 seconds', partitions = 1);
         CREATE MATERIALIZED VIEW kept AS SELECT * FROM hoard(sizes PARTITION BY k, ts, n);""")
     sizes = {1: 3 << 20, 2: 13, 3: 17 << 20, 4: 5}
 
@@ -234,7 +234,7 @@ def test_large_states_are_kept_and_a_key_fails_alone(node: Single, folder: Path)
 
 def test_impure_processors_are_named_and_a_trap_suspends_its_view(bare: Bare, folder: Path) -> None:
     load(bare, folder, "Machines").start().sql("""
-        CREATE TABLE numbers (ts timestamp, n bigint) WITH (event_time = 'ts', partitions = 1);
+        CREATE TABLE numbers (ts timestamp, n bigint) WITH (event_time = 'ts', lateness = '0 seconds', partitions = 1);
         CREATE MATERIALIZED VIEW thrown AS SELECT * FROM dice(numbers, ts, n);
         CREATE MATERIALIZED VIEW brittle AS SELECT * FROM fragile(numbers, ts, n)""")
     token = bare.append("numbers", [{"ts": time(n), "n": n} for n in range(14)])["token"]

@@ -87,7 +87,7 @@ def test_all_kinds_agree_with_sql_after_changes_and_a_kill(bare: Bare) -> None:
 
 def test_a_processor_has_state_and_timers_and_undoes_a_row_that_fails(bare: Bare) -> None:
     query = "SELECT k, extract(epoch FROM ts)::int AS second, levels FROM bursts(r PARTITION BY k, ts, level)"
-    started(bare).sql(f"""CREATE TABLE r (k int, ts timestamptz, level bigint) WITH (event_time = 'ts', partitions = 1);
+    started(bare).sql(f"""CREATE TABLE r (k int, ts timestamptz, level bigint) WITH (event_time = 'ts', lateness = '0 seconds', partitions = 1);
                           CREATE MATERIALIZED VIEW v AS {query}""")
     dice, bursts = random.Random(2), {key: [] for key in range(8)}
     rows = [(dice.randrange(8), second, dice.randrange(-1, 9)) for second in range(600)]

@@ -145,7 +145,7 @@ def test_the_same_rows_in_other_words_lose_no_condition(bare: Bare) -> None:
     def ask(step: str, form: str) -> list[dict]:
         views = [f"CREATE {kind} {kind[0]}{n} AS {form.format(query)}; GRANT SELECT ON {kind[0]}{n} TO PUBLIC"
                  for n, query in enumerate(queries) for kind in ("VIEW", "MATERIALIZED VIEW")]
-        text = ";".join(["CREATE TABLE t (a int, b int, at timestamptz) WITH (event_time = 'at')", *views])
+        text = ";".join(["CREATE TABLE t (a int, b int, at timestamptz) WITH (event_time = 'at', lateness = '0 seconds')", *views])
         status, _, body = bare.request("POST", f"/admin/v1/releases/{step}?file=shop.sql", text.encode())
         assert status == 200, body
         return json.loads(body)["effects"]

@@ -60,7 +60,7 @@ TANGLE = """
 CREATE SCHEMA sales
 CREATE TYPE mood AS ENUM ('good', 'bad')
 CREATE TABLE people (id int PRIMARY KEY, orders int, mood mood, tags text[], day timestamp)
-CREATE TABLE sales.orders (id int, person int REFERENCES people, revenue int, at timestamp) WITH (event_time = 'at')
+CREATE TABLE sales.orders (id int, person int REFERENCES people, revenue int, at timestamp) WITH (event_time = 'at', lateness = '0 seconds')
 CREATE TABLE copied (LIKE people)
 CREATE FUNCTION net(revenue int, rate int) RETURNS int RETURN revenue - rate
 CREATE FUNCTION net(revenue int) RETURNS int LANGUAGE sql AS 'SELECT net(revenue, 1)'

@@ -121,7 +121,7 @@ def test_any_value_of_a_tables_options(bare):
     # Each value is tried alone, and then with others.
     for chosen in [{name: value} for name in values for value in values[name][:9]] + [
             {name: chance.choice(values[name]) for name in chance.sample(sorted(values), 3)} for _ in range(40)]:
-        table, options = f"t{len(tables)}", {"partitions": "1", "event_time": "ts"} | chosen
+        table, options = f"t{len(tables)}", {"partitions": "1", "event_time": "ts", "lateness": "0 seconds"} | chosen
         if not accepts(node, f"""CREATE TABLE {table} (ts timestamp) WITH ({', '.join(f'"{name}" = {literal(value)}' for name, value in options.items())});
                 CREATE MATERIALIZED VIEW {table}v AS SELECT window_start, count(*) FROM tumble({table}, ts, interval '1 day') GROUP BY 1"""):
             continue

@@ -100,7 +100,7 @@ def test_create_says_why_a_join_keeps_its_rows(bare: Bare) -> None:
     with connect(bare.start()) as own:
         notices: list[str] = []
         own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-        own.execute("CREATE TABLE t (id int, k int, at timestamptz) WITH (event_time = 'at')")
+        own.execute("CREATE TABLE t (id int, k int, at timestamptz) WITH (event_time = 'at', lateness = '0 seconds')")
         for number, (limit, reason) in enumerate({NEAR: "", "b.id < a.id": "does not limit", "b.at >= a.at": "in both directions",
                                                   f"b.id < 100 / a.id AND {NEAR}": "Write those first"}.items()):
             notices.clear()
@@ -112,7 +112,7 @@ def test_create_says_which_step_keeps_a_stream_for_ever(bare: Bare) -> None:
     with connect(bare.start()) as own:
         notices: list[str] = []
         own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-        own.execute("CREATE TABLE t (id int, k int, at timestamptz) WITH (event_time = 'at'); CREATE TABLE d (k int PRIMARY KEY, n int)")
+        own.execute("CREATE TABLE t (id int, k int, at timestamptz) WITH (event_time = 'at', lateness = '0 seconds'); CREATE TABLE d (k int PRIMARY KEY, n int)")
         hours = "WITH s AS ({}) SELECT window_start, count(*) FROM tumble(s, at, INTERVAL '1 hour') GROUP BY 1".format
         for number, (query, reason) in enumerate({
             "SELECT k, count(*) FROM t GROUP BY k": "",
@@ -136,7 +136,7 @@ def test_create_says_which_step_keeps_a_stream_for_ever(bare: Bare) -> None:
 def test_a_new_join_of_a_view_and_a_table_finds_old_pairs(bare: Bare, workers: str) -> None:
     bare.extra = ["--workers", workers]
     with connect(bare.start()) as own:
-        own.execute("CREATE TABLE t (id int, at timestamp) WITH (event_time = 'at', partitions = 1); CREATE MATERIALIZED VIEW copy AS TABLE t")
+        own.execute("CREATE TABLE t (id int, at timestamp) WITH (event_time = 'at', lateness = '0 seconds', partitions = 1); CREATE MATERIALIZED VIEW copy AS TABLE t")
         for day in range(1, 6):
             own.execute(f"INSERT INTO t VALUES ({day}, '2026-01-0{day}')")
         near = "t.id = c.id AND t.at BETWEEN c.at AND c.at + INTERVAL '1 hour'"

@@ -348,7 +348,7 @@ def test_show_create_makes_the_same_relations_again(bare, folder):
         return [bare.sql(f"SELECT * FROM {name} ORDER BY 1") for name in names[:-1]] + bare.sql("SELECT * FROM dataprism.columns ORDER BY 1, 2, 3")
 
     bare.start().sql(f"""CREATE SCHEMA s; CREATE SCHEMA "New";
-        CREATE TABLE s.a (id int CONSTRAINT k PRIMARY KEY NOT NULL, "the name" varchar(9) UNIQUE DEFAULT 'a, (b', ts timestamp) WITH (event_time = 'ts');
+        CREATE TABLE s.a (id int CONSTRAINT k PRIMARY KEY NOT NULL, "the name" varchar(9) UNIQUE DEFAULT 'a, (b', ts timestamp) WITH (event_time = 'ts', lateness = '0 seconds');
         CREATE SOURCE b (id int REFERENCES s.a DEFERRABLE NOT NULL, tags int[] DEFAULT ARRAY[1, 2], CONSTRAINT gone CHECK (id > 0));
         INSERT INTO s.a VALUES (1, 'x', '2020-01-01'); INSERT INTO b VALUES (1);
         SET search_path = s, public;

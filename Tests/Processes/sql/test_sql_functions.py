@@ -198,7 +198,7 @@ def test_psql_lists_them(bare: Bare, postgres: str) -> None:
 
 
 PIPELINE = """
-CREATE TABLE sales (region text, amount int, ts timestamp) WITH (event_time = 'ts');
+CREATE TABLE sales (region text, amount int, ts timestamp) WITH (event_time = 'ts', lateness = '0 seconds');
 CREATE FUNCTION net(amount int) RETURNS int LANGUAGE sql AS $$ SELECT amount - {fee} $$;
 CREATE FUNCTION counted(size interval) RETURNS TABLE (start timestamp, total bigint) LANGUAGE sql
 AS $$ SELECT window_start, sum(net(amount)) FROM tumble(sales, ts, size) GROUP BY 1 $$;

@@ -410,8 +410,8 @@ def test_debezium_and_newest_by_make_versions(bare: Bare) -> None:
 
 
 def test_a_few_inserts_close_windows_and_join_rows_with_default_options(db: psycopg.Connection) -> None:
-    db.execute("""CREATE TABLE orders (id int, currency text, ts timestamp) WITH (event_time = 'ts');
-        CREATE TABLE rates (currency text PRIMARY KEY, rate int, ts timestamp) WITH (event_time = 'ts');
+    db.execute("""CREATE TABLE orders (id int, currency text, ts timestamp) WITH (event_time = 'ts', lateness = '0 seconds');
+        CREATE TABLE rates (currency text PRIMARY KEY, rate int, ts timestamp) WITH (event_time = 'ts', lateness = '0 seconds');
         CREATE MATERIALIZED VIEW converted AS SELECT id, rate FROM orders o JOIN rates FOR SYSTEM_TIME AS OF o.ts USING (currency);
         CREATE MATERIALIZED VIEW hours AS SELECT window_end, count(*) FROM tumble(orders, ts, INTERVAL '1 hour') GROUP BY 1 EMIT ON WINDOW CLOSE""")
     for statement in ["INSERT INTO rates VALUES ('EUR', 2, '2020-01-01 09:00')", "INSERT INTO orders VALUES (1, 'EUR', '2020-01-01 09:30')",
@@ -431,7 +431,7 @@ def test_a_few_inserts_close_windows_and_join_rows_with_default_options(db: psyc
 
 def test_what_cannot_be_done_is_refused_and_asof_stays_a_name(bare: Bare) -> None:
     bare.start().sql(f"""CREATE TABLE a (k int, at timestamp, asof int) WITH ({TIMES}); CREATE TABLE b (k int, at timestamp) WITH ({TIMES});
-        CREATE TABLE keyed (k int PRIMARY KEY, at timestamp) WITH (event_time = 'at')""")
+        CREATE TABLE keyed (k int PRIMARY KEY, at timestamp) WITH (event_time = 'at', lateness = '0 seconds')""")
     view = "CREATE MATERIALIZED VIEW v"
     for statement, message in [
         ("SELECT * FROM a ASOF JOIN b ON a.k = b.k", "needs a comparison of the times"),

@@ -15,7 +15,7 @@ from testbed.support import until
 
 pytestmark = pytest.mark.seconds(5)
 START = datetime(2026, 3, 1, tzinfo=UTC)
-TABLE = "CREATE TABLE t (id int, at timestamp) WITH (event_time = 'at', skew = 'none'{});"
+TABLE = "CREATE TABLE t (id int, at timestamp) WITH (event_time = 'at', lateness = '0 seconds', skew = 'none'{});"
 VIEW = "CREATE MATERIALIZED VIEW minutes AS SELECT date_trunc('minute', at) AS minute, count(*) AS n FROM t GROUP BY 1;"
 # Each line of its input is the topic, its number of partitions, a partition and a value.
 PRODUCE = """
