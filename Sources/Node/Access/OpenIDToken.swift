@@ -86,11 +86,16 @@ struct OpenIDToken {
                     "the user has too many \(provider.rolesClaim) for a token; let the provider name only those of this application, or its roles"
             )
         }
-        let roles: [String] =
-            (listed as? [Any])?.compactMap { $0 as? String }
-            ?? (listed as? String)?.split { $0 == " " || $0 == "," }.map(String.init) ?? []
         return OpenIDIdentity(
-            provider: provider.name, user: user, roles: roles, expires: Int64(min(end, Self.secondsMax) * 1e6))
+            provider: provider.name, user: user, roles: Self.roles(in: listed, ofClaim: provider.rolesClaim),
+            expires: Int64(min(end, Self.secondsMax) * 1e6))
+    }
+
+    /// Many providers send a text instead of a list if the user has only one group. A group's name may have spaces and
+    /// commas, so a text is one name. Only OAuth's scopes are a list in a text, and a scope cannot have a space.
+    private static func roles(in value: Any?, ofClaim claim: String) -> [String] {
+        guard let text = value as? String else { return (value as? [Any])?.compactMap { $0 as? String } ?? [] }
+        return ["scope", "scp"].contains(claim) ? text.split(separator: " ").map(String.init) : [text]
     }
 
     /// The claim of this name, or else at this path, such as `realm_access.roles`.

@@ -162,6 +162,25 @@ def trust(node, provider, name="company", user_claim="sub"):
         WITH (issuer = '{provider.url}', audience = 'dataprism', user_claim = '{user_claim}', roles_claim = 'realm.roles')""")
 
 
+def test_the_name_of_a_single_group_is_never_split(closed):
+    key = ec.generate_private_key(ec.SECP256R1())
+    with Provider() as provider:
+        provider.publish("k", key, "ES256")
+        trust(closed, provider)
+        closed.sql('CREATE ROLE "Data Analysts"; CREATE ROLE "sales,north"')
+
+        def roles(**claims):
+            token = provider.token("k", key, "ES256", **claims)
+            return set(until("the log-in", lambda: (found := bearing(closed, token))["status"] == 200 and found)["roles"].split(", ")) - {"public", ""}
+
+        for group, wanted in (("printer admin", set()), ("cn=x,admin", set()), (" admin", set()), ("Data Analysts", {"Data Analysts"}),
+                              ("sales,north", {"sales,north"})):
+            assert roles(realm={"roles": group}) == roles(realm={"roles": [group]}) == wanted, group
+        closed.sql(f"""DROP IDENTITY PROVIDER company;
+            CREATE IDENTITY PROVIDER scoped WITH (issuer = '{provider.url}', audience = 'dataprism', roles_claim = 'scope')""")
+        assert roles(scope="openid reader x,admin") == {"reader"}
+
+
 def test_tokens_of_a_provider_count_only_if_all_is_right(closed):
     strong, weak = (rsa.generate_private_key(65537, bits) for bits in (2048, 1024))
     keys = dict.fromkeys(("RS256", "RS512", "PS256", "PS384"), strong) | {"EdDSA": ed25519.Ed25519PrivateKey.generate()} | {
@@ -180,7 +199,7 @@ def test_tokens_of_a_provider_count_only_if_all_is_right(closed):
         for algorithm, key in keys.items():
             found = until(algorithm, lambda: (found := bearing(closed, provider.token(algorithm, key, algorithm)))["status"] == 200 and found)
             assert "ada" in found["user"] and "reader" in found["roles"]
-        for claims in ({"aud": ["other", "dataprism"]}, {"exp": 1e300}, {"nbf": 1}, {"realm": {"roles": "offline reader"}}):
+        for claims in ({"aud": ["other", "dataprism"]}, {"exp": 1e300}, {"nbf": 1}, {"realm": {"roles": "reader"}}):
             assert "reader" in bearing(closed, usual(**claims))["roles"], claims
         for statement, status in (("SELECT * FROM t", 200), ("DROP TABLE t", 403)):
             assert closed.request("POST", "/sql", statement.encode(), {"Authorization": f"Bearer {usual()}"})[0] == status
