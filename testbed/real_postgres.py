@@ -1,5 +1,6 @@
 """A server of PostgreSQL itself, on loopback: an oracle, and a client through postgres_fdw."""
 
+import fcntl
 import os
 import shutil
 import signal
@@ -49,11 +50,17 @@ def real_postgres(settings: Mapping[str, str] | None = None, programs: Path = PR
             server.kill()
 
 
-def pgvector_programs() -> Path:
-    """For `real_postgres`: conda-forge's PostgreSQL with pgvector. It lies where the server's user can run it."""
-    place = Path(tempfile.gettempdir(), f"dataprism-pgvector-{os.geteuid()}")
-    if not (place / "bin/initdb").exists():
-        if not shutil.which("micromamba"):
-            pytest.skip("pgvector comes from conda-forge: install micromamba")
-        subprocess.run(["micromamba", "create", "-qy", "-p", place, "-c", "conda-forge", "pgvector", "postgresql"], check=True)
+def conda_programs(name: str, *packages: str) -> Path:
+    """For `real_postgres`: a PostgreSQL from conda-forge. It lies where the server's user can run it."""
+    place = Path(tempfile.gettempdir(), f"dataprism-{name}-{os.geteuid()}")
+    with open(f"{place}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (place / "bin/initdb").exists():
+            if not shutil.which("micromamba"):
+                pytest.skip(f"{name} comes from conda-forge: install micromamba")
+            subprocess.run(["micromamba", "create", "-qy", "-p", place, "-c", "conda-forge", *packages], check=True)
     return place / "bin"
+
+
+def pgvector_programs() -> Path:
+    return conda_programs("pgvector", "pgvector", "postgresql")

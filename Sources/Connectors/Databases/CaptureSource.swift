@@ -233,7 +233,12 @@ private final class Capture {
         else { return }
         let ids: [UInt32] = try stream.tablesWithoutIdentity()
         keysSeen = (stream.position.offset, .now + min(max((.now - began) * 20, Self.keyInterval), Self.lookInterval))
-        for table in tables.all where table.remote.map({ ids.contains($0.id) }) == true { try tables.look(at: table) }
+        for id in ids {
+            let fed: [CapturedTable] = tables.all.filter { $0.remote?.id == id }
+            for table in fed { try tables.look(at: table) }
+            // A table that was renamed, or whose changes cannot be captured any more, is not included anew.
+            if fed.allSatisfy({ $0.trouble != nil || $0.remote?.id != id }) { try stream.excludeUpdates(of: id) }
+        }
     }
 
     private func look(at tables: CapturedTables, _ behindSince: Int64?) throws(ConnectorError) {

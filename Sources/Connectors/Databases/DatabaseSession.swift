@@ -202,6 +202,8 @@ protocol ChangeStream: AnyObject {
     func caveat() throws(ConnectorError) -> String?
     /// The ids of the tables whose updates the server refuses until they are included anew.
     func tablesWithoutIdentity() throws(ConnectorError) -> [UInt32]
+    /// Lets the server accept the updates of such a table again, if it cannot be included anew.
+    func excludeUpdates(of id: UInt32) throws(ConnectorError)
     /// Undoes ``include(_:)`` for all other tables.
     func keepOnly(_ tables: [RemoteTable]) throws(ConnectorError)
     /// Removes all that was made on the server.

@@ -62,6 +62,8 @@ struct RemoteTable: Sendable, Equatable, Codable {
     var excludesChildren: Bool = false
     /// Why its changes cannot be captured, and what to do.
     var obstacle: String?
+    /// Why the server would refuse its users' updates if the log had them, and what to do. ``identity`` is empty then.
+    var identityProblem: String?
     /// Which of its changes the log lacks.
     var caveat: String?
 

@@ -301,7 +301,7 @@ struct TableBinding: Sendable, Equatable, Codable {
                 + "longer tells its rows apart: create the source anew, or give its key a unique index there"
         }
         guard captures else { return nil }
-        if let obstacle: String = table.obstacle { return obstacle }
+        if let obstacle: String = table.obstacle ?? table.identityProblem { return obstacle }
         if let field: Field = fields.first(where: { !$0.remote.isLogged }) {
             return "the database's log has no values of the column \"\(field.remote.name)\" of \(table.fullName): "
                 + "leave it out. Compute a generated column in a view"

@@ -137,6 +137,7 @@ final class BinlogStream: ChangeStream {
     func heldBytes() -> Int64? { nil }
     func hasOtherOwner(beyond offset: UInt64?) -> Bool { false }
     func tablesWithoutIdentity() -> [UInt32] { [] }
+    func excludeUpdates(of id: UInt32) {}
     func keepOnly(_ tables: [RemoteTable]) {}
     func remove() {}
 }

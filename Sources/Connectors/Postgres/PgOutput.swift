@@ -130,7 +130,10 @@ final class PgOutput {
         let (now, before): ([RemoteColumn], [RemoteColumn]) = (
             table.remote?.columns.filter(\.isLogged) ?? [], table.state?.sent ?? []
         )
-        let known: [RemoteColumn] = before.map(\.name) == names ? before + now : now + before
+        // PostgreSQL 18 also sends stored generated columns, which no source reads.
+        let generated: [String] = table.remote?.columns.filter { !$0.isLogged }.map(\.name) ?? []
+        let isAsBefore: Bool = [names, names.filter { !generated.contains($0) }].contains(before.map(\.name))
+        let known: [RemoteColumn] = isAsBefore ? before + now : now + before
         var sent: [RemoteColumn] = names.compactMap { name in
             known.first { $0.name == name && $0.id > 0 && now.map(\.id).contains($0.id) }
         }

@@ -35,7 +35,8 @@ extension PostgresSession {
         let found: [[String?]] = try query(
             """
             SELECT c.oid, nspname, relname, relkind, relpersistence, relreplident,
-                (SELECT min(inhrelid)::regclass FROM pg_inherits WHERE inhparent = c.oid), relnatts
+                (SELECT min(inhrelid)::regclass FROM pg_inherits WHERE inhparent = c.oid), relnatts,
+                \(virtualColumnInIdentity)
             FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = \(self.id(ofTable: name))
             """)
         guard let head: [String] = found.first?.map({ $0 ?? "" }), let id: UInt32 = UInt32(head[0]) else { return nil }
@@ -52,6 +53,13 @@ extension PostgresSession {
         table.lastID = Int(head[7])
         // A later partition would have no identity, and the server would refuse to update it.
         if head[3] == "p", !key.isPrimary { table.identity = [] }
+        if !head[8].isEmpty {
+            table.identity = []
+            table.identityProblem =
+                "\(table.fullName) has REPLICA IDENTITY FULL and the virtual generated column \"\(head[8])\", so PostgreSQL would "
+                + "refuse every UPDATE and DELETE of it if these were published. Give the table a primary key and REPLICA "
+                + "IDENTITY DEFAULT, or replace the column by a STORED one, or poll the table with the option cursor"
+        }
         if !["r", "p"].contains(head[3]) || head[4] != "p" {
             table.obstacle = "\(table.fullName) is no table with a log: poll it, with the option cursor"
         } else if key.isDeferred {
@@ -61,7 +69,7 @@ extension PostgresSession {
             table.caveat =
                 "the rows of tables that inherit from \(table.fullName), such as \(head[6]), are left out: "
                 + "give each child a source, and unite them in a view"
-        } else if table.identity.isEmpty {
+        } else if table.identity.isEmpty, table.identityProblem == nil {
             table.caveat =
                 "\(table.fullName) has no key, so only inserted rows come. Updates and deletions are not seen"
                 + (table.excludesChildren
@@ -69,6 +77,29 @@ extension PostgresSession {
                     : "")
         }
         return table
+    }
+
+    /// Whether the server refuses to update a published table unless the publication has all generated columns of the
+    /// table's replica identity.
+    var checksGeneratedColumns: Bool { PQserverVersion(handle) >= 180_000 }
+
+    static let generatedColumnsOption: String = "publish_generated_columns = stored"
+
+    /// What each publication of captured tables needs after its `WITH`.
+    var publicationOptions: String {
+        "publish_via_partition_root" + (checksGeneratedColumns ? ", " + Self.generatedColumnsOption : "")
+    }
+
+    /// An expression for the name of a virtual generated column in the replica identity of the table `c`, or of one of
+    /// its partitions. No publication can have such a column. NULL if there is none.
+    var virtualColumnInIdentity: String {
+        guard checksGeneratedColumns else { return "NULL::text" }
+        return """
+            (SELECT min(attname) FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v' AND EXISTS (
+                WITH RECURSIVE tree AS (SELECT c.oid AS id UNION ALL
+                    SELECT inhrelid FROM tree JOIN pg_inherits ON inhparent = id WHERE c.relkind = 'p')
+                SELECT FROM tree JOIN pg_class part ON part.oid = id WHERE part.relkind = 'r' AND part.relreplident = 'f'))
+            """
     }
 
     private func columns(of id: UInt32) throws(ConnectorError) -> [RemoteColumn] {
@@ -228,7 +259,8 @@ extension PostgresSession {
                 "the user may not create publications: run GRANT CREATE ON DATABASE \(quoted(access.database)) TO \(user), "
                     + "or name one in the option publication")
         }
-        guard let table else { return missing }
+        // Publishing a table with such a problem would harm the database's users, so no advice says how.
+        guard let table, table.identityProblem == nil else { return missing }
         if let publication { return missing + (try lacks(table, in: publication).map { [$0] } ?? []) }
         let owner: [String] = try row(
             "SELECT pg_has_role(relowner, 'USAGE'), relowner::regrole, rolsuper "
@@ -237,7 +269,7 @@ extension PostgresSession {
         // A member of a superuser's role can do everything.
         let mending: String =
             owner[2] == "t"
-            ? "\(before(publishing: table))run CREATE PUBLICATION dataprism FOR TABLE \(name(of: table)) WITH (publish_via_partition_root), and name it"
+            ? "\(before(publishing: table))run CREATE PUBLICATION dataprism FOR TABLE \(name(of: table)) WITH (\(publicationOptions)), and name it"
             : "run GRANT \(owner[1]) TO \(user), or name a publication"
         return missing + ["only the owner may publish \(table.fullName): \(mending) in the option publication"]
     }
@@ -260,7 +292,7 @@ extension PostgresSession {
         let (own, full): (String, String) = (quoted(publication), name(of: table))
         guard let found else {
             return
-                "there is no publication \(own): \(before(publishing: table))run CREATE PUBLICATION \(own) FOR TABLE \(full) WITH (publish_via_partition_root)"
+                "there is no publication \(own): \(before(publishing: table))run CREATE PUBLICATION \(own) FOR TABLE \(full) WITH (\(publicationOptions))"
         }
         guard found[0] == "t" else {
             return
@@ -270,8 +302,11 @@ extension PostgresSession {
         guard found[1] == nil else {
             return "\(own) leaves out some rows of \(table.fullName): publish it without WHERE, and filter in a view"
         }
+        let forGenerated: String =
+            checksGeneratedColumns && !table.columns.allSatisfy(\.isLogged)
+            ? "run ALTER PUBLICATION \(own) SET (\(Self.generatedColumnsOption)), then " : ""
         return
-            "\(own) lacks \(table.fullName): \(before(publishing: table))run ALTER PUBLICATION \(own) ADD TABLE \(full)"
+            "\(own) lacks \(table.fullName): \(before(publishing: table))\(forGenerated)run ALTER PUBLICATION \(own) ADD TABLE \(full)"
             + (table.excludesChildren ? "" : ", and ALTER PUBLICATION \(own) SET (publish_via_partition_root)")
     }
 

@@ -103,8 +103,9 @@ final class PostgresStream: ChangeStream {
             """
             PREPARE without_identity AS SELECT c.oid
             FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
-            WHERE pubname = '\(own)' AND relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid
-                AND indisvalid AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)
+            WHERE pubname = '\(own)' AND (\(session.virtualColumnInIdentity) IS NOT NULL
+                OR relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisvalid
+                    AND indimmediate AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END))
             """)
         // The server looks them up as of each change, so they must be older than the slot.
         var isNew: Bool = false
@@ -113,8 +114,9 @@ final class PostgresStream: ChangeStream {
             if !isNew { try await dropSlot() }
             isNew = true
             try session.query(
-                "CREATE PUBLICATION \(name) WITH (publish = '\(changes), truncate', publish_via_partition_root)")
+                "CREATE PUBLICATION \(name) WITH (publish = '\(changes), truncate', \(session.publicationOptions))")
         }
+        if publication == nil { try publishGeneratedColumns() }
         let sender: PostgresSession = try PostgresSession(
             session.access, hosts: await session.access.hosts(), replicates: true)
         try await release()
@@ -133,6 +135,20 @@ final class PostgresStream: ChangeStream {
                 + "(proto_version '1', publication_names \(pluginNames))")
         (self.sender, heard) = (sender, .now)
         return loss
+    }
+
+    /// Mends a publication that an earlier release, or an earlier version of the server, has made. PostgreSQL 18 refuses
+    /// to update a table if its replica identity has a generated column that the publication leaves out.
+    ///
+    /// The publication has the same changes as before, so no table needs a new copy. Its comment tells ``inclusion`` that.
+    private func publishGeneratedColumns() throws(ConnectorError) {
+        let version: String = "SELECT xmin FROM pg_publication WHERE pubname = '\(own)'"
+        guard session.checksGeneratedColumns,
+            let before: String = try session.query("\(version) AND pubgencols <> 's'").first?[0]
+        else { return }
+        let after: String = try session.row(
+            "BEGIN; ALTER PUBLICATION \(own) SET (\(PostgresSession.generatedColumnsOption)); \(version)", count: 1)[0]
+        try session.query("COMMENT ON PUBLICATION \(own) IS 'Version \(after) continues version \(before)'; COMMIT")
     }
 
     /// A standby has the identity and the offsets of its primary.
@@ -178,8 +194,12 @@ final class PostgresStream: ChangeStream {
         let schemas: String =
             PQserverVersion(session.handle) < 150_000
             ? "NULL" : "SELECT s.oid FROM pg_publication_namespace s WHERE pnpubid = p.oid AND pnnspid = c.relnamespace"
+        let version: String = """
+            coalesce(substring(obj_description(p.oid, 'pg_publication')
+                FROM '^Version ' || p.xmin::text || ' continues version ([0-9]+)$'), p.xmin::text)
+            """
         return """
-            (SELECT string_agg(concat_ws(' ', p.oid, p.xmin, (\(schemas)), coalesce(r.oid, c.relfilenode)), ',' ORDER BY p.oid)
+            (SELECT string_agg(concat_ws(' ', p.oid, \(version), (\(schemas)), coalesce(r.oid, c.relfilenode)), ',' ORDER BY p.oid)
             FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid AND prrelid = c.oid
             WHERE pubname IN (\(listedNames)) AND (r.oid IS NOT NULL OR \(publication != nil)))
             """
@@ -227,11 +247,25 @@ final class PostgresStream: ChangeStream {
     private func publish(_ table: RemoteTable) throws(ConnectorError) {
         let wanted: String = table.identity.isEmpty ? inserts : own
         let present: [String] = try members(where: "prrelid = \(table.id)").map(\.publication)
-        guard present != [wanted] else { return }
+        if present != [wanted] { try move(session.name(of: table), from: present, to: wanted) }
+    }
+
+    private func move(_ table: String, from present: [String], to wanted: String) throws(ConnectorError) {
         let changes: [String] =
-            present.map { "ALTER PUBLICATION \($0) DROP TABLE ONLY \(session.name(of: table))" }
-            + ["ALTER PUBLICATION \(wanted) ADD TABLE ONLY \(session.name(of: table))"]
+            present.map { "ALTER PUBLICATION \($0) DROP TABLE ONLY \(table)" }
+            + ["ALTER PUBLICATION \(wanted) ADD TABLE ONLY \(table)"]
         try session.query(changes.joined(separator: "; "))
+    }
+
+    func excludeUpdates(of id: UInt32) throws(ConnectorError) {
+        for member in try members(where: "prrelid = \(id) AND pubname = '\(own)'") {
+            do throws(ConnectorError) {
+                try move(member.name, from: [own], to: inserts)
+            } catch {
+                // The table is locked, so the next look tries again.
+                guard session.code == .lockNotAvailable else { throw error }
+            }
+        }
     }
 
     func caveat() -> String? { nil }
