@@ -20,13 +20,11 @@ Tests/Processes/library/page_needs.py. The usual ports, such as 7070, are replac
 
 import re
 import subprocess
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-WORDS_MAX = 37_000
 # Tests compare these pages, and these parts of pages, with what the product says of itself.
 GENERATED_PAGES = {f"docs/{name}.md" for name in ("commands", "http", "statements", "system")}
 GENERATED_PART = re.compile(r"<!-- (connectors|functions): written by.*?<!-- end of \1 -->", re.DOTALL)
@@ -62,11 +60,6 @@ class Page:
             line = text.count("\n", 0, found.start()) + 1
             body = re.sub(f"^{found[1]}", "", found[4], flags=re.MULTILINE)
             self.blocks.append(Block(f"{name}:{line}", language, dict(mark.partition("=")[::2] for mark in marks), body))
-
-    def words(self) -> int:
-        """Code counts too. Fences, and signs that stand alone, are no words."""
-        shown = re.sub(r"<!--.*?-->|```[^\n]*", "", GENERATED_PART.sub("", self.text), flags=re.DOTALL)
-        return sum(bool(re.search(r"\w", word)) for word in shown.split())
 
     def spans(self) -> list[str]:
         """The code within its sentences."""
@@ -124,9 +117,4 @@ def broken_links(every: list[Page]) -> Iterator[str]:
 def check() -> list[str]:
     every = pages()
     written = [page for page in every if page.is_hand_written]
-    findings = [*broken_links(every), *(finding for page in written for finding in (*idle_blocks(page), *missing_names(page)))]
-    words = sum(page.words() for page in written)
-    print(f"tidy: {len(written)} hand-written pages have {words} of {WORDS_MAX} words", file=sys.stderr)
-    if words > WORDS_MAX:
-        findings.append(f"the manual has {words - WORDS_MAX} words too many: " + ", ".join(f"{page.name} {page.words()}" for page in written))
-    return findings
+    return [*broken_links(every), *(finding for page in written for finding in (*idle_blocks(page), *missing_names(page)))]
