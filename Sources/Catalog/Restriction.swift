@@ -41,6 +41,13 @@ package struct Restriction: Hashable, Sendable {
         (self.user, self.columns, self.rows) = (user, columns, rows)
     }
 
+    /// Whether it is known to show all that another part of the same relation shows. nil stands for nothing.
+    package func covers(_ other: Restriction?) -> Bool {
+        guard let other else { return true }
+        let hasColumns: Bool = columns.map { own in other.columns?.isSubset(of: own) == true } ?? true
+        return hasColumns && (rows == nil || other.rows != nil && meaning == other.meaning)
+    }
+
     /// Its conditions, and at least those facts of the session that they use.
     package var meaning: [String] {
         let groups: [[RowCondition]] = [rows?.any ?? [], rows?.all ?? []]

@@ -28,6 +28,7 @@ extension SQLSession {
             let pin: PinnedEpoch = try await platform.coordinator.pin(
                 for: relations, after: settings.after.merging(seen), needsClock: needsClock, timeout: timeout)
             transaction.pin = pin
+            transaction.firstPolicy = rights?.policy
             return .pinned(pin)
         } catch { throw SessionError(error) }
     }
@@ -51,6 +52,48 @@ extension SQLSession {
         throw SessionError(
             .node(.conflict), .serializationFailure, "could not serialize access due to concurrent update",
             hint: "\"\(schema.name)\" has changed since the transaction's first query. Run the transaction again.")
+    }
+
+    /// Set while a query repeats what its client is known to have read at the epoch of `as_of`.
+    @TaskLocal package static var repeatsFormerRead: Bool = false
+
+    static let rightsAreNewer: String = "your rights on a relation have changed"
+
+    /// The catalog without the relations whose former rows the session would read, although its client may not.
+    func hidingFormerRows(in limited: Catalog) -> Catalog {
+        guard let refusal = limited.refusal, let lack = lackForFormerRows(in: limited) else { return limited }
+        var catalog: Catalog = limited
+        catalog.refusal = { use, id in
+            guard use == .read || use == .readDeadLetters, let reason: String = lack(id) else {
+                return refusal(use, id)
+            }
+            // Whoever may read nothing of it learns that first.
+            return limited.restriction?(id) == nil ? refusal(use, id) ?? reason : reason
+        }
+        catalog.restriction = { lack($0) == nil ? limited.restriction?($0) : nil }
+        return catalog
+    }
+
+    /// Says why the client may not read a relation at the session's epoch. nil if that is the newest one.
+    private func lackForFormerRows(in limited: Catalog) -> (@Sendable (RelationID) -> String?)? {
+        if settings.asOf != nil {
+            guard !Self.repeatsFormerRead else { return nil }
+            return { limited.refusal?(.history, $0) }
+        }
+        guard let first: Policy = transaction?.firstPolicy, let rights, first !== rights.policy else { return nil }
+        let former: Rights? = first.rights(ofClient: platform.caller.client, now: WallClock.microseconds)
+        // The pinned epoch may have rows that were blanked or moved before the client got its present rights.
+        @Sendable func couldRead(_ id: RelationID) -> Bool {
+            guard let relation: Relation = limited[id], !rights.allows(.history(id), in: limited) else { return true }
+            guard first.catalog[id] == nil else {
+                let part: Restriction? = former?.restriction(on: id, in: first.catalog)
+                return part.map { $0.covers(rights.restriction(on: id, in: limited.state)) } == true
+            }
+            // A new table had no rows then.
+            return relation.schema != nil && first.catalog[named: relation.name] == nil
+                || rights.allows(.own(id), in: limited) && limited.state.inputs(of: relation).allSatisfy(couldRead)
+        }
+        return { couldRead($0) ? nil : Self.rightsAreNewer }
     }
 
     func refuseInThePast(_ statement: String) throws(SessionError) {

@@ -183,8 +183,20 @@ extension SQLSession {
 
     // MARK: Planning once
 
-    /// The meaning of a statement. That of a prepared one is kept, and gets the values of this run.
-    func plan(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
+    /// The meaning of a statement for this run.
+    ///
+    /// - Parameter limited: the catalog as far as the client may use its present rows.
+    func plan(_ given: ParsedStatement, _ limited: Catalog) async throws(SessionError) -> BoundStatement {
+        let bound: BoundStatement
+        do { bound = try await planOnce(given, hidingFormerRows(in: limited)) } catch {
+            throw error.message.hasSuffix(Self.rightsAreNewer) ? Self.concurrent(Self.rightsAreNewer) : error
+        }
+        guard transaction != nil, rights?.policy.access.rowSecurity != nil else { return bound }
+        return bound.withPolicies(at: WallClock.microseconds)
+    }
+
+    /// The meaning of a prepared statement is kept, and gets the values of this run.
+    private func planOnce(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
         guard let (kept, values) = given.kept else { return try await compile(given, catalog) }
         // Such a plan is only for this one run.
         guard catalog.answers.isEmpty, settings.asOf == nil || rights == nil else {

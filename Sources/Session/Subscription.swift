@@ -32,6 +32,13 @@ package final class Subscription: Sendable {
     /// Wait with it, but take the changes from here. Other rights bring another one.
     package var subscriber: Subscriber { state.withLock { $0.subscriber } }
 
+    /// Signs the tokens of a subscription that has its own kind of them. nil if the client's tokens need no signature.
+    package static func signer(for rights: Rights?, _ sessions: Sessions) async throws(SessionError) -> TokenSigner? {
+        do throws(CoordinationError) { return try await sessions.coordinator.tokenSigner(for: rights) } catch {
+            throw SessionError(error)
+        }
+    }
+
     /// The caller must be allowed to read all columns of the view.
     package init(to view: Relation, _ options: Options, for client: Client, _ sessions: Sessions)
         async throws(SessionError)
@@ -174,7 +181,9 @@ package final class Subscription: Sendable {
                 own.watched = read
                 own.hold()
             }
-            guard request.filter?.digest != own.filter?.digest else { return }
+            // A filter with a clock of its own is made anew each time, and the difference brings all changes.
+            let hasAged: Bool = own.filter?.clock != nil && own.lastToken != nil
+            guard request.filter?.digest != own.filter?.digest || hasAged else { return }
             own.hold()
             if let token: String = own.lastToken {
                 request.start = .after(token)
@@ -202,6 +211,14 @@ package final class Subscription: Sendable {
 }
 
 extension SQLSession {
+    /// Whether a query reads the clock, itself or in the policies that hold for the client now.
+    package func readsClock(_ text: String) async throws(SessionError) -> Bool {
+        guard let query: ParsedStatement = try await statements(text).rest.first,
+            case .query(let plan, _) = try await bind(query, await platform.catalogForQueries())
+        else { return false }
+        return plan.readsClock
+    }
+
     /// Plans the policies as a write does, and runs what their sub-queries need no row for.
     fileprivate func filter(of view: Relation, _ part: Restriction, _ own: Rights) async throws(SessionError)
         -> RowFilter
@@ -223,12 +240,15 @@ extension SQLSession {
                     for: read, after: Frontier(), needsClock: false, timeout: settings.waitLimit)
             }
         } catch { throw SessionError(error) }
+        // A tick for each subscriber would burden the log, so this node's own clock counts.
+        let now: Int64 = WallClock.microseconds
         var known: [RelationID: [Delta]] = [:]
         for (name, (plan, relations)) in parts {
-            known[name] = try await query(plan, relations, isExplained: false, pin: pin).result.rows?.collected()
+            known[name] = try await query(plan.at(clock: now), relations, isExplained: false, pin: pin).result.rows?
+                .collected()
         }
         return RowFilter(
             rest, over: WritePlan.given, width: view.columns.count, known: known, reading: read,
-            conditions: part.meaning)
+            conditions: part.meaning, clock: test.plan.readsClock ? now : nil)
     }
 }

@@ -44,6 +44,8 @@ final class Transaction {
     var pin: PinnedEpoch?
     /// The relations that its first query could name, if it pins an epoch.
     var firstCatalog: Catalog?
+    /// The rights of all roles when it pinned its epoch.
+    var firstPolicy: Policy?
     /// Whether it has changed rows of which its client may not read all columns.
     var hidesRows: Bool = false
     /// What its statements have needed. COMMIT asks again.

@@ -33,6 +33,7 @@ ORDER = [
     "Reads",  # the rows of one committed epoch
     "PastReads",  # the rows of earlier epochs, and pinned epochs
     "Verifications",  # computes views anew, and compares their rows
+    "TokenKey",  # the secret that signs the tokens of subscriptions
     "Subscriptions",  # hands each epoch's changes to subscribers
     "Sinks",  # runs the sinks, on the driver
     "OutsideRetention",  # has snapshots cover what Kafka deletes of external tables

@@ -113,7 +113,7 @@ def check_rights(site: Site, world: World, user: str, standing: list[dict]) -> N
 
 def check_sinks(site: Site, world: World) -> None:
     for sink in world.relations.values():
-        if sink.kind == SINK:
+        if sink.kind == SINK and not sink.is_behind:
             try:
                 compare("files of a sink", sink.name, site.written(sink.tag), world.rows(sink))
             except Difference as difference:

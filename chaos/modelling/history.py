@@ -36,6 +36,7 @@ def after(step: Step, world: World) -> World:
     changed.excuses, changed.expects_refusal = [], False
     step.apply(changed)
     changed.end_subscriptions()
+    changed.pause_sinks()
     return changed
 
 

@@ -198,7 +198,7 @@ class Drop(Step):
             if gone & set(release.others):
                 release.state = OVER
         world.dropped |= {world.relations[tag].name for tag in gone if world.relations[tag].kind != TABLE and world.meeting([tag])}
-        world.closed |= {tag: world.rows(world.relations[tag]) for tag in gone if world.relations[tag].kind == SINK}
+        world.closed |= {tag: world.rows(world.relations[tag]) for tag in gone if world.relations[tag].kind == SINK and not world.relations[tag].is_behind}
         world.relations = {tag: each for tag, each in world.relations.items() if tag not in gone}
 
     def sql(self, world: World) -> str:

@@ -80,6 +80,8 @@ class Relation:
     indexes: dict[str, bool] = field(default_factory=dict)
     checks: dict[str, int] = field(default_factory=dict)
     is_paused: bool = False
+    # Whether a sink has stopped at some point, because its owner lacked a right, and has not gone on since.
+    is_behind: bool = False
     # A sink keeps it for its files.
     first_name: str | None = None
     # Its other versions keep them.
@@ -220,6 +222,12 @@ class World:
     def end_subscriptions(self) -> None:
         self.subscribers = {key: (user, tag) for key, (user, tag) in self.subscribers.items()
                             if tag in self.relations and self.reads(user, self.relations[tag])}
+
+    def pause_sinks(self) -> None:
+        for sink in self.relations.values():
+            if sink.kind == SINK:
+                may_write = self.has(sink.owner, FILES) and self.reads_inputs(sink.owner, sink)
+                sink.is_behind = not may_write or sink.is_behind and sink.is_paused
 
     # MARK: Releases
 

@@ -124,7 +124,8 @@ package struct ConnectorRegistry: Sendable {
         guard let known = index(of: connector).flatMap({ descriptions[$0].sink }) else {
             return "sink connector \"\(connector)\" is not known"
         }
-        for key in options.keys.sorted() where !known.options.contains(where: { $0.key == key }) {
+        for key in options.keys.sorted()
+        where key != Restriction.sinkOption && !known.options.contains(where: { $0.key == key }) {
             return "option \"\(key)\" of \"\(name)\" is not known to the connector \"\(connector)\""
         }
         guard let format = options["format"], formats[format]?.description.output == nil else { return nil }

@@ -3,12 +3,14 @@ package import Dataflow
 /// What a role can be granted. The texts are stored.
 package enum Right: String, Hashable, Sendable, Codable, CaseIterable {
     case select, insert, update, delete, execute
+    /// To read what a relation had earlier, as far as `select` shows it.
+    case history
     case create, files, addresses, secrets
     // Only ready-made roles have these.
     case monitor, operate, admin
 
     package static let ofRows: [Right] = [.select, .insert, .update, .delete]
-    package static let ofRelations: [Right] = ofRows + [.execute]
+    package static let ofRelations: [Right] = ofRows + [.execute, .history]
 }
 
 package struct Grant: Hashable, Sendable, Codable {
@@ -69,7 +71,7 @@ package struct Role: Hashable, Sendable, Codable {
     package var grants: Set<Grant> = []
     package var limits: [RoleLimit: Int] = [:]
     /// Microseconds since 1970. It tells the role from a later one of its name. Earlier releases have not kept it.
-    var created: Int64?
+    package internal(set) var created: Int64?
 }
 
 /// One step of a change of ``Access``. This is a stored format.
@@ -437,8 +439,12 @@ package struct Access: Hashable, Sendable, Codable {
         guard !isGranted || name != Self.everybody || grants.allSatisfy({ $0.isOption == nil }) else {
             throw AccessError(.invalidParameterValue, "grant options can only be granted to roles, not to PUBLIC")
         }
-        // A right takes its option with it, and the same right on single columns.
-        let named: Set<Grant> = Set(grants + (isGranted ? [] : grants.map(\.option)))
+        // A right takes its option with it, and the same right on single columns. SELECT also takes HISTORY.
+        var named: Set<Grant> = Set(grants + (isGranted ? [] : grants.map(\.option)))
+        for var grant in named where !isGranted && grant.right == .select {
+            grant.right = .history
+            named.insert(grant)
+        }
         try update(name) { role in
             role.grants =
                 isGranted
@@ -520,7 +526,7 @@ extension Grant {
 
     private func subject(_ catalog: any CatalogView) -> String {
         switch right {
-        case .select, .insert, .update, .delete:
+        case .select, .insert, .update, .delete, .history:
             "\(right.rawValue.uppercased())\(column.map { " (\($0))" } ?? "") ON \(object.map { catalog.name(of: RelationID($0)) } ?? "all relations")"
         case .execute: "EXECUTE ON FUNCTION \(catalog.name(of: RelationID(object ?? "")))"
         case .create:

@@ -1,4 +1,6 @@
+internal import Actors
 package import Dataflow
+internal import Synchronization
 
 /// Whom a client has proved to be. What that allows is looked up anew for each statement.
 package enum Identity: Hashable, Sendable {
@@ -57,6 +59,9 @@ package final class Policy: Sendable {
     private let passedOn: [String: Set<Grant>]
     /// The ids of the relations with grants on columns.
     let withColumnGrants: Set<String>
+    let connectors: ConnectorRegistry
+    /// nil until somebody asks for ``closedTables``.
+    private let knownClosedTables: Mutex<[RelationID: String]?> = Mutex(nil)
 
     package init(_ state: ControlState) {
         (access, catalog, topics, hasUsers) = (state.access, state.catalog, state.topics, state.access.hasUsers)
@@ -70,6 +75,15 @@ package final class Policy: Sendable {
         }
         self.passedOn = passedOn
         self.withColumnGrants = withColumnGrants
+        connectors = state.connectors
+    }
+
+    /// See ``findClosedTables()``.
+    var closedTables: [RelationID: String] {
+        if let known: [RelationID: String] = knownClosedTables.withLock({ $0 }) { return known }
+        let found: [RelationID: String] = findClosedTables()
+        knownClosedTables.withLock { $0 = found }
+        return found
     }
 
     /// Whether the role itself has just this grant, from whomever.

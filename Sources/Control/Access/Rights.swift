@@ -17,6 +17,8 @@ package enum Demand: Hashable, Sendable {
     /// To read this column, or all columns, in the rows that policies leave.
     case readSome(RelationID, column: String?)
     case readDeadLetters(RelationID)
+    /// To read the rows that it had earlier, as far as the client may read its present ones.
+    case history(RelationID)
     /// To call a recorded function. Whoever may read its answers may.
     case call(RelationID)
     /// To append records. `deletes` says whether some of them delete rows.
@@ -106,12 +108,19 @@ package struct Rights: Sendable {
         }
         switch demand {
         case .read(let id), .readDeadLetters(let id), .readSome(let id, _):
+            if let lack: String = policy.lackOfClosedTable(below: id, catalog.state) {
+                return "\"\(catalog.name(of: id))\" gets its rows with the rights of a source's owner, and \(lack)"
+            }
             let readsAll: Bool = holds(Grant(.select), roles)
             guard !readsAll || policy.access.rowSecurity != nil,
                 let owner: String = policy.ownerWhoCannotRead(below: id, catalog.state, onlyByPolicies: readsAll)
             else { return nil }
             return "\"\(catalog.name(of: id))\" reads with the rights of \"\(owner)\", which lacks SELECT on an input"
                 + (policy.access.rowSecurity == nil ? "" : ", or on some of its rows")
+        case .history(let id):
+            return policy.ownerWithoutHistory(below: id, catalog.state).map {
+                "\"\(catalog.name(of: id))\" reads with the rights of \"\($0)\", which lacks HISTORY on an input"
+            }
         default: return nil
         }
     }
@@ -291,13 +300,15 @@ package struct Rights: Sendable {
         case .file(let place):
             return need(Grant(.files)) == nil ? nil : need(Grant(.secrets, on: place)).map { "USAGE ON FILES or \($0)" }
         // A function reads with the rights of its caller, so everybody may call it.
-        case .see(let id) where catalog.servesFunction(id), .read(let id) where catalog.servesFunction(id):
+        case .see(let id) where catalog.servesFunction(id), .read(let id) where catalog.servesFunction(id),
+            .history(let id) where catalog.servesFunction(id):
             return nil
         case .see(let id):
             let isSeen: Bool =
                 holds(Grant(.operate), holder.roles) || hasAny(Right.ofRelations, on: id)
             return isSeen ? nil : "a right on \(view.name(of: id))"
         case .read(let id): return need(.select, on: id)
+        case .history(let id): return need(.history, column: nil, on: id)
         case .call(let id): return need(.select, on: id) == nil ? nil : need(.execute, column: nil, on: id)
         case .readSome(let id, let column): return need(.select, column: column, on: id)
         case .changeColumns(let id, let right, let columns):
@@ -315,8 +326,13 @@ package struct Rights: Sendable {
             // Those of a view show values of its inputs, which the view may be there to hide.
             if let lack: String = need(.select, on: id) { return lack }
             let inputs: [RelationID] = policy.sources(ofDeadLettersOf: id, catalog)
-            return inputs.allSatisfy { need(.select, onServing: $0) == nil }
-                ? nil : "SELECT on all that the dead letters of \(view.name(of: id)) come from"
+            guard inputs.allSatisfy({ need(.select, onServing: $0) == nil }) else {
+                return "SELECT on all that the dead letters of \(view.name(of: id)) come from"
+            }
+            // Those of a view go with their rows. Those of a table or a sink stay when the row is corrected or deleted.
+            guard catalog[id]?.isQueryable != true else { return nil }
+            let kept: [RelationID] = [id] + (catalog[id]?.schema == nil ? [] : inputs.map(catalog.serving))
+            return kept.lazy.compactMap { need(.history, column: nil, on: $0) }.first
         case .change(let id, let right): return need(right, on: id)
         case .anyChange(let id):
             return hasAny([.insert, .update, .delete], on: id)
@@ -446,6 +462,45 @@ extension Policy {
                 guard isOwn || isGranted && hasAllRows || mayCall else { return owner }
                 open.append(input)
             }
+        }
+        return nil
+    }
+
+    /// The owner of the relation, or of a view below it, who may not read the past of an input. Without this check, anybody
+    /// could read the past of a table through a view of their own.
+    fileprivate func ownerWithoutHistory(below id: RelationID, _ catalog: CatalogState) -> String? {
+        var open: [RelationID] = [id]
+        var seen: Set<RelationID> = []
+        while let next: RelationID = open.popLast() {
+            guard let view: Relation = catalog[next], view.schema == nil, view.function == nil,
+                let owner: String = view.owner, seen.insert(next).inserted
+            else { continue }
+            let roles: Set<String> = access.closure(of: [owner, Access.everybody])
+            if roles.contains(Access.admin) { continue }
+            for input in catalog.inputs(of: view) {
+                let serving: RelationID = catalog.serving(for: input)
+                let isOwn: Bool = catalog[serving]?.owner.map(roles.contains) == true
+                let isCalled: Bool = view.onlyCalls == true && catalog[input]?.recorded != nil
+                guard isOwn || isCalled || holds(Grant(.history, on: serving.rawValue), roles) else { return owner }
+                open.append(input)
+            }
+        }
+        return nil
+    }
+
+    /// What the owner of one of the ``closedTables`` lacks, if the relation is that table or is made of it. The view of an
+    /// administrator may read such a table, as it may read anything.
+    fileprivate func lackOfClosedTable(below id: RelationID, _ catalog: CatalogState) -> String? {
+        let closed: [RelationID: String] = closedTables
+        guard !closed.isEmpty else { return nil }
+        var open: [RelationID] = [id]
+        var seen: Set<RelationID> = []
+        while let next: RelationID = open.popLast() {
+            if let lack: String = closed[next] { return lack }
+            guard let view: Relation = catalog[next], rights(ofOwnerOf: view) != nil, seen.insert(next).inserted else {
+                continue
+            }
+            open += view.dependencies
         }
         return nil
     }

@@ -88,6 +88,9 @@ package indirect enum ControlRecord: Hashable, Sendable {
 
         /// See ``Change/wire``.
         var wire: Int {
+            for case .grant(let grants, _, _) in operations where grants.contains(where: { $0.right == .history }) {
+                return WireVersions.safeDefaults
+            }
             for case .grant(let grants, _, _) in operations where grants.contains(where: { $0.right == .execute }) {
                 return WireVersions.roleShares
             }

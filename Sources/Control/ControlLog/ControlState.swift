@@ -250,7 +250,8 @@ package struct ControlState: Sendable {
         if let member: NodeID = member(below: change.wire) {
             let lack: String =
                 change.wire < WireVersions.roleShares
-                ? "grant options, rights on columns and row policies" : "this limit"
+                ? "grant options, rights on columns and row policies"
+                : change.wire < WireVersions.safeDefaults ? "this limit" : "the right HISTORY"
             return .rejected("\(member) runs a build without \(lack): upgrade that node first")
         }
         var next: Access = access

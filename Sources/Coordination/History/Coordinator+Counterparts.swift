@@ -38,7 +38,8 @@ extension Coordinator {
     /// The relation whose shards have the rows of a source or a sink.
     private func keeper(ofRowsOf relation: Relation) -> Relation? {
         guard relation.kind == .sink else { return relation }
-        guard !relation.key.isEmpty, relation.exclusions == nil, relation.dependencies.count == 1,
+        guard !relation.key.isEmpty, relation.exclusions == nil, relation.bindings == nil,
+            relation.dependencies.count == 1,
             let input: Relation = relation.dependencies.first.flatMap({ control.state.catalog[$0] }), input.hasShards,
             input.columns.map(\.name) == relation.columns.map(\.name)
         else { return nil }
@@ -138,6 +139,9 @@ extension Coordinator {
 
     /// The second is nil for a sink.
     private func counterpart(of relation: Relation) async throws -> (any Counterpart, SourceGroup.Member?) {
+        if let lack: String = sinks.reasonToPause(relation.id) ?? lastPolicy?.lackOfUsage(by: relation) {
+            throw ConnectorError(lack)
+        }
         if let sink: SinkDefinition = SinkDefinition(relation, control.state.catalog) {
             return (try await connectors.counterpart(of: sink), nil)
         }

@@ -8,7 +8,9 @@ internal import Log
 /// The offsets are those of the clock and of the view's partitions, in order and without names. If they do not fit, `_`
 /// and a hash take their place, and the epoch's record has them. `s1` has the text of a frontier there.
 ///
-/// If policies hide rows, `~` and the digest of the ``RowFilter`` follow. `s1` and `s2` do not say which rows were hidden.
+/// Unless the subscriber is an administrator, `~FILTER~SIGNATURE` follows. The filter is empty if no policy hides rows.
+/// Otherwise it is the digest of the ``RowFilter``, and `-` and its clock if it has one. The signature is that of a
+/// ``TokenSigner``. `s1` and `s2` do not say which rows were hidden.
 struct ResumeTokens: Sendable {
     let lineage: Lineage
     /// Tells the view from all others, also from those of other logs.
@@ -59,19 +61,21 @@ struct ResumeTokens: Sendable {
         return "_" + String(sum, radix: 36)
     }
 
-    /// The token for a subscriber with this filter.
-    static func marked(_ token: String, by filter: RowFilter) -> String {
-        token.hasPrefix("s3") ? "\(token)~\(filter.digest)" : token
+    /// The token for a subscriber with this filter, before it is signed.
+    static func marked(_ token: String, by filter: RowFilter?) -> String {
+        "\(token)~\(filter?.digest ?? "")" + (filter?.clock.map { "-" + String($0, radix: 36) } ?? "")
     }
 
-    /// False if the token was given under other rights.
-    static func fits(_ token: String, _ filter: RowFilter?) -> Bool {
-        !token.hasPrefix("s3") || token.drop { $0 != "~" }.dropFirst() == filter?.digest ?? ""
+    /// The digest and the clock of the filter under which a token was given.
+    static func mark(of token: String) -> (digest: String?, clock: Int64?) {
+        let fields: [Substring] = token.split(separator: "~", omittingEmptySubsequences: false)
+        let mark: [Substring] = fields.count > 1 ? fields[1].split(separator: "-") : []
+        return (mark.first.map(String.init), mark.dropFirst().first.flatMap { Int64($0, radix: 36) })
     }
 
     /// nil unless it is a token of this view.
     func read(_ whole: String) -> Reading? {
-        let token: String = whole.hasPrefix("s3") ? String(whole.prefix { $0 != "~" }) : whole
+        let token: String = whole.hasPrefix("s1") ? whole : String(whole.prefix { $0 != "~" })
         guard let end: String.Index = token.lastIndex(of: "."), signed(String(token[..<end])) == token else {
             return nil
         }

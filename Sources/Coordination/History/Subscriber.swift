@@ -35,8 +35,8 @@ package final class Subscriber: Sendable {
     private let bell: Doorbell = Doorbell()
     private let budget: Int
     private let merger: ChangeMerger
-    /// Who has logged in. nil for an administrator.
-    private let user: String?
+    /// nil for an administrator.
+    private let signer: TokenSigner?
     package let filter: RowFilter?
     /// The last tokens that the user got. They outlive the subscription.
     private let tokens: Mutex<[String]> = Mutex([])
@@ -44,9 +44,9 @@ package final class Subscriber: Sendable {
 
     private static let tokensMax: Int = 32
 
-    init(budget: Int, merger: ChangeMerger, user: String?, filter: RowFilter?) {
+    init(budget: Int, merger: ChangeMerger, signer: TokenSigner?, filter: RowFilter?) {
         (self.budget, self.merger) = (min(budget, Int.max / 4), merger)
-        self.user = user
+        self.signer = signer
         self.filter = filter
         inputs = Mutex(filter?.relations ?? [])
         state.withLock { $0.mergesAt = mergesAt(after: 0) }
@@ -72,14 +72,15 @@ package final class Subscriber: Sendable {
                 state.weight -= next.byteCount + Self.epochWeight
                 if state.queue.isEmpty { state.mergesAt = mergesAt(after: 0) }
             }
-            let token: String = filter.map { ResumeTokens.marked(next.token, by: $0) } ?? next.token
+            let token: String = signer?.signed(ResumeTokens.marked(next.token, by: filter)) ?? next.token
             tokens.withLock { tokens in
-                if tokens.count == (user == nil ? 1 : Self.tokensMax) { tokens.removeFirst() }
+                if tokens.count == (signer == nil ? 1 : Self.tokensMax) { tokens.removeFirst() }
                 tokens.append(token)
             }
             return (next, token, state.first.take() != nil)
         }
-        guard let (changes, token, isFirst) = taken, let filter else { return taken?.0 }
+        guard let (changes, token, isFirst) = taken else { return nil }
+        guard let filter else { return signer == nil ? changes : ViewChanges(changes, token: token) }
         do throws(CoordinationError) {
             // The first ones are filtered already. They may take back rows of a former filter.
             let rows: [Delta] = isFirst ? changes.rows : try filter.rows(changes.rows)
@@ -92,7 +93,9 @@ package final class Subscriber: Sendable {
 
     package var lastToken: String? { tokens.withLock { $0.last } }
 
-    func gave(_ token: String, to user: String?) -> Bool { user == self.user && tokens.withLock { $0.contains(token) } }
+    func gave(_ token: String, to user: TokenSigner?) -> Bool {
+        user?.holder == signer?.holder && tokens.withLock { $0.contains(token) }
+    }
 
     /// Whether ``take(upTo:)`` has changes or an error.
     package var hasNews: Bool {
@@ -129,6 +132,9 @@ package final class Subscriber: Sendable {
         }
     }
 
+    /// Runs the test anew, whether or not the client takes its changes. It holds none of them back.
+    func checkRights() { if signer != nil { hold(from: .max) } }
+
     /// A change of these relations may give it another filter.
     package var watched: [RelationID] {
         get { inputs.withLock { $0 } }
@@ -157,6 +163,10 @@ package final class Subscriber: Sendable {
     func begin(with first: ViewChanges) { state.withLock { $0.first = first } }
 
     func add(_ changes: ViewChanges) {
+        // These are later than the filter's clock. The client gets them with the next filter.
+        guard filter?.clock == nil else { return }
+        // The client's time may have ended before these rows were written.
+        if filter?.readsClock == true, !changes.rows.isEmpty { hold(from: changes.epoch) }
         let due: [ViewChanges]? = state.withLock { state in
             guard state.end == nil else { return nil }
             state.queue.append(changes)

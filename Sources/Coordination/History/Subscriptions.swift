@@ -23,10 +23,16 @@ package struct SubscriptionRequest: Sendable {
     /// The subscriber that has given the token, if it is known.
     package var former: Subscriber?
 
+    /// The clock that the filter had when the token was given.
+    fileprivate var formerClock: Int64?
+
     package init() {}
 
     /// The filter under which the client has got its rows.
-    fileprivate var formerFilter: RowFilter? { if let former { former.filter } else { filter } }
+    fileprivate var formerFilter: RowFilter? {
+        if let former { return former.filter }
+        return formerClock.flatMap { filter?.at(clock: $0) } ?? filter
+    }
 }
 
 /// The subscribers of one view on this node, as operators see them.
@@ -41,6 +47,11 @@ package struct SubscriptionLine: Sendable {
 
 extension Coordinator {
     package func subscriptionLines() -> [SubscriptionLine] { subscriptions.lines }
+
+    /// nil for a client that may do everything.
+    package func tokenSigner(for rights: Rights?) async throws(CoordinationError) -> TokenSigner? {
+        try await subscriptions.key.signer(for: rights)
+    }
 
     /// Close the subscriber when its client has gone.
     ///
@@ -66,6 +77,7 @@ extension Coordinator {
     /// A late resume compares two whole versions of a view. After a restart, all subscribers want that at once.
     private nonisolated let comparisons: WaitingLine = WaitingLine()
     private let merger: ChangeMerger
+    fileprivate let key: TokenKey
 
     /// One view's way through the epochs.
     @NodeActor private final class Feed {
@@ -118,6 +130,8 @@ extension Coordinator {
 
     /// How often subscribers of a quiet view are woken, and get a newer token if there is one.
     private static let beat: Duration = .seconds(5)
+    /// How often the policies that read the clock are evaluated anew.
+    private static let clockInterval: Duration = .seconds(1)
     /// A token that needs its epoch's record is renewed after so many epochs.
     private static let tokenEpochsMax: Int64 = 100
     /// How long subscribers wait for a node or a view that is not ready. Then they can try another node.
@@ -136,6 +150,7 @@ extension Coordinator {
         self.served = served
         self.past = past
         merger = ChangeMerger(in: context.configuration.memory)
+        key = TokenKey(context, control: control)
         served.committed.listen(self) { part, _ in
             for feed in part.feeds { feed.bell.ring() }
         }
@@ -171,7 +186,7 @@ extension Coordinator {
         var request: SubscriptionRequest = given
         let start: SubscriptionStart = request.start
         let timeout: Duration = request.timeout
-        let user: String? = rights?.login.roles.contains(Access.admin) == true ? nil : rights?.login.user
+        let user: TokenSigner? = try await key.signer(for: rights)
         await served.awaitBuilds(of: [named.id], atMost: timeout)
         // A release may have given its name to another version since the client's statement was bound.
         var view: Relation = named
@@ -192,8 +207,10 @@ extension Coordinator {
             guard since != nil else {
                 throw CoordinationError(.conflict, "\"\(token.prefix(60))\" is not a token of \"\(feed.name)\"")
             }
-            if request.former == nil, !ResumeTokens.fits(token, request.filter) {
-                // A token proves nothing. The difference shows former rows, so this node must know that the user had them.
+            let mark: (digest: String?, clock: Int64?) = ResumeTokens.mark(of: token)
+            request.formerClock = mark.clock
+            if request.former == nil, mark.digest != request.filter?.digest {
+                // The client's rows are those of another filter, which only the node that gave the token can know.
                 request.former = (ended + feeds.flatMap(\.subscribers)).last { $0.gave(token, to: user) }
                 guard request.former != nil else {
                     throw CoordinationError(
@@ -207,6 +224,13 @@ extension Coordinator {
         {
             throw CoordinationError(
                 .refused, "\"\(feed.name)\" was replaced since that token, and only its owner may read its former rows")
+        }
+        // The difference shows the rows that the view had then. With a forged clock, it would show those of any time.
+        if case .after(let token) = start, request.former == nil, user?.hasSigned(token) == false,
+            request.filter?.clock != nil || rights?.allows(.history(view.id)) == false
+        {
+            throw CoordinationError(
+                .refused, "this token was not given to you, and you may not read the former rows of \"\(feed.name)\"")
         }
         var wanted = Frontier(epoch: serving.epoch)
         // Another version may have read topics that this one does not.
@@ -281,11 +305,15 @@ extension Coordinator {
     }
 
     /// Adds a subscriber at the feed's moment. nil if the shards have forgotten `since`, unless it `compares` rows.
-    private func join(_ feed: Feed, _ request: SubscriptionRequest, of user: String?, since: Place?, compares: Bool)
+    private func join(
+        _ feed: Feed, _ request: SubscriptionRequest, of user: TokenSigner?, since: Place?, compares: Bool
+    )
         async throws(CoordinationError) -> Subscriber?
     {
         if let end: CoordinationError = feed.end { throw end }
-        let subscriber = Subscriber(budget: request.budget, merger: merger, user: user, filter: request.filter)
+        // No row of the feed's moment was written after this time.
+        let filter: RowFilter? = request.filter?.at(clock: WallClock.microseconds)
+        let subscriber = Subscriber(budget: request.budget, merger: merger, signer: user, filter: filter)
         let now: Moment = feed.moment
         // The feed may go on to another version meanwhile.
         let (view, tokens, map): (RelationID, ResumeTokens, ColumnMap?) = (feed.view, feed.tokens, feed.map)
@@ -305,7 +333,7 @@ extension Coordinator {
         let former: RowFilter? = request.formerFilter
         var (rows, before): ([Delta], [Delta]) = ([], [])
         if compares {
-            rows = try await self.rows(at: present, for: feed, request.filter)
+            rows = try await self.rows(at: present, for: feed, filter)
             if let since { before = try await self.rows(at: since, for: feed, former) }
         } else if let since {
             guard since.view.id == view else { return nil }
@@ -320,9 +348,9 @@ extension Coordinator {
             }
             rows = try await Self.apply(former, to: rows)
             // That brings the client up to date under its former rights. Then its rows give way to those of its new ones.
-            if former?.digest != request.filter?.digest {
+            if former?.digest != filter?.digest || former?.clock != filter?.clock {
                 before = try await self.rows(at: present, for: feed, former)
-                rows += try await self.rows(at: present, for: feed, request.filter)
+                rows += try await self.rows(at: present, for: feed, filter)
             }
         }
         let epoch: Epoch = max(now.epoch, since?.moment.epoch ?? .min)
@@ -384,6 +412,7 @@ extension Coordinator {
     private func follow(_ feed: Feed) async {
         var (well, woken): (ContinuousClock.Instant, ContinuousClock.Instant) = (.now, .now)
         var wanted: ContinuousClock.Instant = .now
+        var clockDue: ContinuousClock.Instant = .now + Self.clockInterval
         var end: CoordinationError = CoordinationError(.stopped, "nobody subscribes any more")
         while true {
             if feed.isWanted { wanted = .now } else if .now - wanted > RecentChanges.time { break }
@@ -398,11 +427,18 @@ extension Coordinator {
                 }
                 wait = .milliseconds(100)
             }
+            if feed.isWakeDue || .now >= clockDue {
+                // A client that does not take its changes must lose its rights too, or it would get them later.
+                for subscriber in feed.subscribers where feed.isWakeDue || subscriber.filter?.readsClock == true {
+                    subscriber.checkRights()
+                }
+                clockDue = .now + Self.clockInterval
+            }
             if feed.isWakeDue || .now - woken >= Self.beat {
                 (feed.isWakeDue, woken) = (false, .now)
                 beat(feed)
             }
-            await feed.bell.wait(atMost: wait)
+            await feed.bell.wait(atMost: max(.milliseconds(1), min(wait, clockDue - .now)))
         }
         feeds.removeAll { $0 === feed }
         feed.end = end

@@ -14,6 +14,8 @@ package final class ViewChanges: Sendable {
     let fits: Bool
     let memory: MemoryBudget.Share
     package let budget: MemoryBudget
+    /// The shared changes of which these are a copy with one subscriber's own token. nil if they are no copy.
+    package let original: ViewChanges?
     private let made: Mutex<[any Sendable]> = Mutex([])
 
     /// Adds up the rows of `parts`, which may cancel each other.
@@ -31,6 +33,19 @@ package final class ViewChanges: Sendable {
         byteCount = rows.reduce(0) { $0 + $1.byteCount }
         memory = budget.share(.answers)
         fits = memory.set(byteCount)
+        original = nil
+    }
+
+    /// The same rows with another token. They take no further memory.
+    init(_ original: ViewChanges, token: String) {
+        self.original = original
+        self.token = token
+        epoch = original.epoch
+        rows = original.rows
+        byteCount = original.byteCount
+        fits = original.fits
+        memory = original.memory
+        budget = original.budget
     }
 
     /// The same away from the node's actor, with the first `width` columns. The rows of `before` are taken back.
@@ -49,9 +64,10 @@ package final class ViewChanges: Sendable {
         return weights.withValues(as: Int64.self) { values in part.kept { (values[$0] < 0) == retracted } }
     }
 
-    /// What a protocol makes of the changes. It is made once for each type.
+    /// What a protocol makes of the changes. It is made once for each type, from the ``original`` if there is one.
     package func shared<Value: Sendable>(_ make: @Sendable (ViewChanges) -> Value) -> Value {
-        made.withLock { made in
+        if let original { return original.shared(make) }
+        return made.withLock { made in
             for case let value as Value in made { return value }
             let value: Value = make(self)
             made.append(value)

@@ -46,6 +46,8 @@ internal import Logging
         var start: SourceStart?
         /// Why it must not run.
         var hold: String?
+        /// Whether the hold is a right that its owner lacks, so that it goes on by itself when the right returns.
+        var lacksRight: Bool = false
         var hasBegun: Bool = false
         var failure: String?
         /// The connector that ran before the pause.
@@ -66,7 +68,11 @@ internal import Logging
             if event == .adopted || event == .read || event == .ended { connectors.update() }
         }
         control.accepted.listen(self) { connectors, accepted in
-            if case .change = accepted.record { connectors.noteChange() }
+            connectors.knownPolicy = nil
+            switch accepted.record {
+            case .change, .access: connectors.noteChange()
+            default: break
+            }
         }
     }
 
@@ -74,6 +80,17 @@ internal import Logging
 
     /// Whether the catalog has changed since the last update. While the log is folded, it does so many times.
     private var isOutdated: Bool = false
+
+    /// The rights as the fold has them. nil until they are needed after a change.
+    private var knownPolicy: Policy?
+
+    /// Why the present rights of its tables' owners do not let a source read. nil if they do.
+    private func reasonToPause(_ group: SourceGroup) -> String? {
+        guard group.tables.allSatisfy({ state.catalog[$0]?.owner != nil }) else { return nil }
+        let policy: Policy = knownPolicy ?? Policy(state)
+        knownPolicy = policy
+        return policy.lackOfUsage(bySourceOf: group.tables).map { "it runs with the rights of its owner, and \($0)" }
+    }
 
     private func noteChange() {
         isOutdated = true
@@ -105,11 +122,13 @@ internal import Logging
                 hold =
                     "this log is a test restore, so no source reads a database or a bus; to go on with it, restore without --test"
             }
+            let lack: String? = hold == nil ? reasonToPause(group) : nil
+            hold = hold ?? lack
             if hold == nil, !group.isPaused, own?.contains(group.name(ofTask: 0)) == false, copiesTables(group) {
                 elsewhere.append(group)
             }
             for index in 0..<group.taskCount where own?.contains(group.name(ofTask: index)) != false {
-                wanted[Key(source: group.id, index: index)] = Placed(group: group, hold: hold)
+                wanted[Key(source: group.id, index: index)] = Placed(group: group, hold: hold, lacksRight: lack != nil)
             }
         }
         if !watched.isEmpty {
@@ -193,7 +212,8 @@ internal import Logging
                     await (task.connector ?? task.former)?.status(of: table.topic)
                     ?? ConnectorStatus(connector: table.connector, state: .starting)
                 if let hold: String = task.hold {
-                    (status.state, status.lastError) = (.stopped, hold)
+                    status.state = !task.lacksRight ? .stopped : active[key.source] == nil ? .paused : .running
+                    status.lastError = hold
                 } else if task.group.isPaused {
                     status.state = active[key.source] == nil ? .paused : .running
                     status.behind = nil

@@ -21,6 +21,10 @@ internal import Logging
     /// What the last task of each sink has seen arrive.
     private var arrived: [Int64: Epoch] = [:]
     var holds: Holds { didSet { committed() } }
+    /// The rights as the fold has them. nil until they are needed after a change.
+    private var knownPolicy: Policy?
+    /// By ``SinkDefinition/id``, why a sink cannot follow the policies that hold for its owner.
+    fileprivate var policyObstacles: [Int64: String] = [:]
 
     private struct Run {
         /// Rung at each commit, and when it may have to begin or end.
@@ -52,6 +56,8 @@ internal import Logging
         self.generation = generation
         self.served = served
         control.accepted.listen(self) { sinks, accepted in
+            sinks.knownPolicy = nil
+            if case .access = accepted.record { for run in sinks.runs.values { run.told.ring() } }
             guard case .change(let change) = accepted.record else { return }
             for case .order(let id, _) in change.operations {
                 guard let sink: Relation = sinks.state.catalog[id] else { continue }
@@ -154,7 +160,9 @@ internal import Logging
             generation: generation,
             served: served,
             group: part.group, bell: run.committed, isEarly: target.awaitsRecord,
-            pace: sink.isAppendOnly ? nil : context.pace)
+            pace: sink.isAppendOnly ? nil : context.pace,
+            awaitsTick: sink.options[Restriction.sinkOption] != nil && state.clockReaders.contains(sink.relation),
+            checkRights: { [self] () async throws(ConnectorError) in try await checkRights(of: sink) })
         runs[sink.id]?.isEarly = feed.isEarly
         let task = SinkTask(
             sink, target: target, log: log, feed: feed, interval: context.connectors.interval(of: sink),
@@ -163,6 +171,10 @@ internal import Logging
         due[sink.id] = nil
         while await !task.hasEnded, goesOn(sink) {
             let orders: SinkOrders? = orders(of: sink)
+            if let reason: String = reasonToPause(sink.relation) {
+                let name: String = state.catalog.name(of: sink.relation)
+                context.logger.warning("the sink pauses", metadata: ["sink": "\(name)", "reason": "\(reason)"])
+            }
             await withTaskGroup(of: Void.self) { group in
                 if let orders, !orders.isPaused {
                     group.addTask { [news = context.news] in
@@ -200,9 +212,41 @@ internal import Logging
         return .stopped
     }
 
-    /// nil if the sink was dropped, or goes on with another input.
+    /// nil if the sink was dropped, or goes on with another input. A lack of rights counts as an order to pause.
     private func orders(of sink: SinkDefinition) -> SinkOrders? {
-        state.catalog[sink.relation].map { $0.orders ?? SinkOrders() }
+        guard let relation: Relation = state.catalog[sink.relation] else { return nil }
+        var orders: SinkOrders = relation.orders ?? SinkOrders()
+        if reasonToPause(sink.relation) != nil { orders.isPaused = true }
+        return orders
+    }
+
+    /// Why the present rights of its owner do not let a sink write. nil if they do, and for other relations.
+    func reasonToPause(_ id: RelationID) -> String? {
+        guard let sink: Relation = state.catalog[id], sink.owner != nil || sink.bindings != nil else { return nil }
+        let policy: Policy = knownPolicy ?? Policy(state)
+        knownPolicy = policy
+        switch policy.standing(ofSink: sink) {
+        case .allowed: return nil
+        case .refused(let lack): return "it runs with the rights of its owner, and \(lack)"
+        case .outdated:
+            return policyObstacles[sink.history?.id ?? sink.sequence].map {
+                "it cannot follow the policies that hold for its owner: \($0)"
+            } ?? "other policies hold for its owner now, and it is about to follow them"
+        }
+    }
+
+    /// Called when a batch has its rows, and before any of them leaves. Another node may have revoked a right before
+    /// these rows were written, so the control log is read first.
+    private func checkRights(of sink: SinkDefinition) async throws(ConnectorError) {
+        guard state.access.hasUsers else { return }
+        do throws(CoordinationError) {
+            if context.cluster != nil { try await control.readOn() }
+        } catch {
+            throw ConnectorError("the rights of its owner cannot be read: \(error.message)")
+        }
+        // The change that has replaced the sink may also have taken a right.
+        guard state.catalog[sink.relation] != nil else { throw ConnectorError("it was dropped, or has another input") }
+        if let reason: String = reasonToPause(sink.relation) { throw ConnectorError(reason) }
     }
 
     /// Until the run has to stop, or has other orders. A sink that is gone keeps its orders until it is stopped.
@@ -266,7 +310,8 @@ internal import Logging
         while served.phase != .stopped, !Task.isCancelled {
             let (sinks, epochs) = (state.sinks, generation.progress)
             for sink in sinks {
-                let pause: String? = orders(of: sink)?.isPaused == true ? "it is paused" : nil
+                let pause: String? =
+                    orders(of: sink)?.isPaused == true ? reasonToPause(sink.relation) ?? "it is paused" : nil
                 guard let reason = failure(of: sink) ?? pause ?? expectation(holding: sink) else { continue }
                 throw CoordinationError(
                     .sourceFailed, "sink \"\(state.catalog.name(of: sink.relation))\" cannot start: \(reason)")
@@ -291,7 +336,10 @@ internal import Logging
         var found: [String: ConnectorStatus] = [:]
         for sink in state.sinks {
             var status = await runs[sink.id]?.task?.status ?? statusWithoutTask(sink)
-            if status.state != .stopped, orders(of: sink)?.isPaused == true { status.state = .paused }
+            if status.state != .stopped, orders(of: sink)?.isPaused == true {
+                status.state = .paused
+                status.lastError = reasonToPause(sink.relation) ?? status.lastError
+            }
             if [.running, .starting].contains(status.state), let reason: String = expectation(holding: sink) {
                 (status.state, status.lastError) = (.waiting, reason)
             }
@@ -351,6 +399,14 @@ internal import Logging
     }
 }
 
+extension Coordinator {
+    /// Tells the status of a sink why the sink cannot follow its owner's policies. nil takes that back.
+    package func note(obstacle: String?, toPoliciesOfSink id: Int64) {
+        sinks.policyObstacles[id] = obstacle
+        if obstacle != nil { context.news.announce(.status) }
+    }
+}
+
 /// The committed changes of one sink in one generation.
 private struct CommittedChanges: SinkFeed {
     let sink: RelationID
@@ -369,6 +425,11 @@ private struct CommittedChanges: SinkFeed {
     let isEarly: Bool
     /// nil if its rows never change, so that a larger batch saves none.
     let pace: EpochPace?
+    /// Whether it is under a policy that reads the clock. Rows may be written between the end of its owner's time and the
+    /// next tick, so a batch ends with a tick.
+    let awaitsTick: Bool
+    /// Throws unless the sink's owner may send rows now.
+    let checkRights: @NodeActor @Sendable () async throws(ConnectorError) -> Void
 
     /// While a source catches up, most rows are outdated at once. So a batch gathers changes for this long.
     private static let backlogInterval: Duration = .seconds(1)
@@ -408,7 +469,8 @@ private struct CommittedChanges: SinkFeed {
         while pace?.hasBacklog(in: topics) == true, .now < end, !Task.isCancelled {
             await bell.wait(atMost: Self.backlogInterval / 10)
         }
-        while due == nil {
+        let lastTick: Int64 = generation.progress.committed.frontier[PlatformTopic.clock]
+        while due == nil || awaitsTick && generation.progress.committed.frontier[PlatformTopic.clock] == lastTick {
             guard !Task.isCancelled else { throw ConnectorError("the sink has stopped") }
             await bell.wait()
         }
@@ -447,6 +509,7 @@ private struct CommittedChanges: SinkFeed {
         } catch {
             throw ConnectorError(error.message)
         }
+        if changes.contains(where: { $0.count > 0 }) { try await checkRights() }
         // The input may have been built again meanwhile.
         try checkInput()
         return (point, changes)
@@ -459,6 +522,7 @@ private struct CommittedChanges: SinkFeed {
         served.pin(point.epoch)
         defer { served.release(point.epoch) }
         let count: Int64 = try await take(point)
+        if count > 0 { try await checkRights() }
         try checkInput()
         return (point, count)
     }

@@ -1,35 +1,57 @@
 /// The rows of a relation that policies leave to a subscriber. It holds what their sub-queries have found, so it reads
 /// nothing else.
 package struct RowFilter: Sendable {
-    /// The same on all nodes, as long as it leaves the same rows.
+    /// The same on all nodes, as long as it leaves the same rows at the same ``clock``.
     package let digest: String
     /// What the sub-queries read.
     package let relations: [RelationID]
     package let byteCount: Int
-    private let plan: QueryPlan
+    /// Whether the policies read the clock anywhere, so that they may leave other rows although no table has changed.
+    package let readsClock: Bool
+    /// The time with which it compares each row, in microseconds since 1970. nil if it needs none for that.
+    package private(set) var clock: Int64?
+    private let timeless: QueryPlan
+    private var plan: QueryPlan
     private let given: RelationID
     private let known: [RelationID: [Delta]]
     private let width: Int
     /// These two leave out most other rows at little cost.
-    private let first: QueryFragment?
-    private let sieve: RowSieve
+    private var first: QueryFragment?
+    private var sieve = RowSieve()
 
     /// - Parameters:
     ///   - plan: what ``QueryPlan/cut(around:)`` has left. It scans `width` columns and a place, and gives the places.
     ///   - known: the rows of the parts that were cut off.
     ///   - conditions: the policies as texts, with all that they use of the session.
+    ///   - clock: the time at which those parts have run. nil if the policies do not read the clock.
     package init(
         _ plan: QueryPlan, over given: RelationID, width: Int, known: [RelationID: [Delta]], reading: [RelationID],
-        conditions: [String]
+        conditions: [String], clock: Int64? = nil
     ) {
         self.plan = plan
+        timeless = plan
+        readsClock = clock != nil
         self.given = given
         self.width = width
         self.known = known
         relations = reading
         byteCount = known.values.joined().reduce(0) { $0 + $1.byteCount }
         digest = Self.digest(of: conditions, known)
-        let (fragments, rest) = plan.split { $0 == given }
+        prepare(at: plan.readsClock ? clock : nil)
+    }
+
+    /// The same filter at another time. What its sub-queries have found stays.
+    package func at(clock time: Int64) -> RowFilter {
+        guard clock != nil else { return self }
+        var later: RowFilter = self
+        later.prepare(at: time)
+        return later
+    }
+
+    private mutating func prepare(at time: Int64?) {
+        clock = time
+        plan = timeless.at(clock: time)
+        let (fragments, rest) = plan.split { [given] in $0 == given }
         first = fragments[given].map { JoinLinks(rest).narrowed($0, of: given, by: known) ?? $0 }
         sieve = first.map { RowAccess($0, key: []).sieve } ?? RowSieve()
     }

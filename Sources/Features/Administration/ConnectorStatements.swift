@@ -90,13 +90,18 @@ struct OrderSource: OwnStatement {
 
         func resume() async throws -> String? {
             let isStopped: Bool = await status.map { ($0.tasks ?? [$0]).contains(where: \.isFailing) } == true
-            guard group.isPaused || isStopped else { return "source \"\(source.name)\" is neither paused nor stopped" }
+            let lack: String? = context.platform.lastPolicy?.lackOfUsage(bySourceOf: group.tables).map {
+                "source \"\(source.name)\" stays paused: it runs with the rights of its owner, and \($0)"
+            }
+            guard group.isPaused || isStopped else {
+                return lack ?? "source \"\(source.name)\" is neither paused nor stopped"
+            }
             try await context.caller.require(
                 group.tables.map(Demand.steer), context.rights, for: "resume \(source.name)")
             try await order(group.members.map(\.schema.topic)) {
                 ($0.isPaused, $0.retriedAt) = (false, context.version)
             }
-            return nil
+            return lack
         }
 
         func reset() async throws -> String? {
@@ -175,21 +180,27 @@ struct CheckConnector: OwnStatement {
             $0.schema != nil || SinkDefinition($0, catalog.state) != nil
         }
         if let sink = SinkDefinition(relation, catalog.state) {
-            return check(.sink(sink), sink.connector, sink.options, needs: .steer(relation.id), catalog)
+            return check(.sink(sink), sink.connector, sink.options, needs: .steer(relation.id), of: relation, catalog)
         }
         guard let table: TableSchema = relation.schema.map(catalog.state.connected) else { return .nothing(notice: "") }
         // It shows records.
-        return check(.source(table), table.connector, table.options, needs: .own(relation.id), catalog)
+        return check(.source(table), table.connector, table.options, needs: .own(relation.id), of: relation, catalog)
     }
 
     /// - Parameter needs: nil stands for what a source with these options needs.
+    /// - Parameter relation: the source or sink that is tried. Its owner must still be allowed to use what it names.
     private func check(
-        _ subject: Probe.Subject, _ connector: String, _ given: [String: String], needs: Demand?, _ catalog: Catalog
+        _ subject: Probe.Subject, _ connector: String, _ given: [String: String], needs: Demand?,
+        of relation: Relation? = nil, _ catalog: Catalog
     ) -> BoundStatement {
         var action: Action = Action(name: "CHECK CONNECTOR", needs: [needs ?? .logIn], isReadOnly: true) { context in
             if needs == nil {
                 try await context.caller.require(
                     context.caller.reach(connector, given), context.rights, in: catalog, for: "check a connector")
+            }
+            if let relation, context.rights?.mayDoAll == false, let lack = try context.policy.lackOfUsage(by: relation)
+            {
+                throw SessionError(.statement, .insufficientPrivilege, "permission denied: \(lack)")
             }
             let found: CheckResult = await context.services.connectors.check(subject, connector, given)
             let statement: [String] = found.columns.map { [self.statement($0, subject)] } ?? []

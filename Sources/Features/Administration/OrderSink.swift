@@ -66,6 +66,10 @@ struct OrderSink: OwnStatement {
             _ = try await context.services.resume(sink.id)
             return nil
         }
+        if let policy: Policy = context.platform.lastPolicy, policy.standing(ofSink: sink) != .allowed {
+            let reason: String = await status(of: sink, context)?.lastError ?? "its owner lacks a right"
+            return "sink \"\(sink.name)\" stays paused: \(reason)"
+        }
         if await status(of: sink, context)?.state == .stopped {
             // Any order lets a sink that has failed try again.
             if !isPaused { try await order(sink, context) { _ in } }

@@ -127,6 +127,11 @@ package actor Asker {
             do throws(SessionError) {
                 let (found, count): ([[UInt8]: Question], Int) = try await Self.questions(
                     of: caller, recording, known, sessions)
+                if count > 0, let lack: String = await lackOfRights(of: caller) {
+                    status.lastError = "no calls are made for the rows of \"\(caller.name)\": \(lack)"
+                    lists.append((caller.id, table, [], count))
+                    continue
+                }
                 parsed.merge(found) { $1 }
                 // No call is made in a loop, whatever keeps a row waiting.
                 for question in before.intersection(found.values)
@@ -164,6 +169,17 @@ package actor Asker {
                 question)
         }
         queue = ranks.keys.sorted(by: >).flatMap { ranks[$0] ?? [] }
+    }
+
+    /// Why the owner of a view or a sink may not read its rows. Calls would carry their values out.
+    private func lackOfRights(of caller: Relation) async -> String? {
+        guard services.lastPolicy?.hasUsers == true else { return nil }
+        // Another node may have revoked a right before the rows were written.
+        await services.readAccessNews()
+        guard let policy: Policy = services.lastPolicy else { return nil }
+        guard let present: Relation = policy.catalog[caller.id] else { return "it was dropped or replaced" }
+        guard present.kind == .sink else { return policy.rights(ofOwnerOf: present)?.refusal(of: .read(present.id)) }
+        return policy.standing(ofSink: present) == .allowed ? nil : "it is paused for the rights of its owner"
     }
 
     /// Some of a view's open questions, and how many it has.

@@ -18,7 +18,7 @@ package struct CallFeature: Feature {
     }
 }
 
-typealias CallServices = any AppendService & CatalogService & ReplayService & RowService & StatusService
+typealias CallServices = any AccessService & AppendService & CatalogService & ReplayService & RowService & StatusService
 
 extension Sessions {
     var services: CallServices { allServices }

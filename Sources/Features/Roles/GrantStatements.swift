@@ -23,7 +23,7 @@ struct RevokeStatement: RightsStatement {
 
 private struct Granting: Sendable {
     static let form: String =
-        "{role, … | {SELECT | INSERT | UPDATE | DELETE | ALL} [(column, …)], … ON relation, … | CREATE ON SCHEMA name"
+        "{role, … | {SELECT | INSERT | UPDATE | DELETE | HISTORY | ALL} [(column, …)], … ON relation, … | CREATE ON SCHEMA name"
         + " | EXECUTE ON FUNCTION name, … | USAGE ON {FILES | ADDRESSES | SECRETS | SECRET '…' | CONNECTION name}}"
 
     private enum Subject {
@@ -129,11 +129,13 @@ private struct Granting: Sendable {
             try check(["create", "usage"], "a schema")
             return .schemas(try parser.roles(), hasCreate: words != ["usage"])
         }
-        try check(Right.ofRows.map(\.rawValue), "a relation")
-        if items.contains(where: { $0.word == "delete" && $0.columns != nil }) {
-            throw Failure(.invalidParameterValue, "there is no right DELETE on a column", at: location)
+        try check((Right.ofRows + [.history]).map(\.rawValue), "a relation")
+        if let item = items.first(where: { ["delete", "history"].contains($0.word) && $0.columns != nil }) {
+            throw Failure(
+                .invalidParameterValue, "there is no right \(item.word.uppercased()) on a column", at: location)
         }
-        var rights: [Grant] = []
+        // ALL means PostgreSQL's rights. The past is only opened to those who are named for it.
+        var rights: [Grant] = words.contains("history") ? [Grant(.history)] : []
         for right in Right.ofRows {
             for (word, columns) in items where word == right.rawValue || word == "all" {
                 if columns != nil, right == .delete { continue }
@@ -229,7 +231,7 @@ private struct Granting: Sendable {
     private func remark(_ context: Action.Context, _ named: [Grant], _ before: Policy) -> String? {
         guard let policy: Policy = context.services.lastPolicy else { return nil }
         let catalog = Catalog(policy.catalog).limited(to: context.rights)
-        if let sinks: String = context.sinksThatGoOn(since: before) { return sinks }
+        if let sinks: String = context.sinksThatPause(since: before) { return sinks }
         if case .schemas(_, hasCreate: false) = subject {
             return "everybody may use every schema; revoke the rights on its relations"
         }
@@ -257,15 +259,26 @@ extension StatementBinder {
 }
 
 extension Action.Context {
-    /// Names the sinks whose owners have just lost a right to their inputs. nil if there are none.
-    func sinksThatGoOn(since before: Policy) -> String? {
+    /// Names the sinks that have just stopped writing because of their owners' rights. nil if there are none.
+    func sinksThatPause(since before: Policy) -> String? {
         guard let policy: Policy = services.lastPolicy else { return nil }
-        let sinks: [RelationID] = policy.catalog.ordered.filter {
-            $0.kind == .sink && policy.ownerWhoCannotRead(below: $0.id, policy.catalog) != nil
-                && before.ownerWhoCannotRead(below: $0.id, before.catalog) == nil
-        }.map(\.id)
-        guard !sinks.isEmpty else { return nil }
-        return "these sinks go on, although their owners may not read their inputs: "
-            + Catalog(policy.catalog).limited(to: rights).names(of: sinks).joined(separator: ", ")
+        let catalog = Catalog(policy.catalog).limited(to: rights)
+        var refused: [RelationID] = []
+        var outdated: [RelationID] = []
+        for sink in policy.catalog.relations(with: .sink) where sink.owner != nil {
+            guard let former: Relation = before.catalog[sink.id], before.standing(ofSink: former) == .allowed else {
+                continue
+            }
+            switch policy.standing(ofSink: sink) {
+            case .allowed: break
+            case .refused: refused.append(sink.id)
+            case .outdated: outdated.append(sink.id)
+            }
+        }
+        let notes: [String] = [
+            ("these sinks pause, because their owners lack a right: ", refused),
+            ("these sinks pause until they follow the policies that hold for their owners: ", outdated),
+        ].filter { !$1.isEmpty }.map { $0 + catalog.names(of: $1).joined(separator: ", ") }
+        return notes.isEmpty ? nil : notes.joined(separator: "; ")
     }
 }

@@ -183,7 +183,7 @@ extension StatementBinder {
                 }
             } catch { throw SessionError(error) }
             var result: StatementResult = try await context.change(operations, needs: [.own(relation.id)], tag: tag)
-            var notes: [String?] = [context.sinksThatGoOn(since: before)]
+            var notes: [String?] = [context.sinksThatPause(since: before)]
             for case .policy(_, _, _?) in operations where security?.isEnabled != true {
                 notes.append("it holds after ALTER TABLE \(SQLText.typed(relation)) ENABLE ROW LEVEL SECURITY")
             }

@@ -1,7 +1,7 @@
-internal import Coordination
+package import Coordination
 internal import Dataflow
 package import SQL
-internal import Session
+package import Session
 
 /// The statements about roles, rights, policies and log-ins. `Session` checks the rights.
 package struct RoleFeature: Feature {
@@ -12,6 +12,18 @@ package struct RoleFeature: Feature {
     ]
 
     package init() {}
+
+    /// Each sink that policies could restrict has a job that lets it follow them.
+    package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
+        guard sessions.services.lastPolicy?.access.rowSecurity != nil else { return [] }
+        return catalog.relations(with: .sink).compactMap { sink in
+            // The last input of a sink with a history may be one that this job is still building.
+            guard sink.owner != nil || sink.bindings != nil || sink.history != nil else { return nil }
+            let id: Int64 = sink.history?.id ?? sink.sequence
+            return JobOrder(
+                "policies", of: sink.name, key: "\(id)", Chore { try await sessions.followPolicies(ofSink: id) })
+        }
+    }
 }
 
 typealias RoleServices = any AccessService

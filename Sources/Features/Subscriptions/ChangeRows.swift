@@ -6,7 +6,7 @@ internal import Synchronization
 
 /// The changes of one epoch, as the rows that the client gets. The last has only the token.
 struct ChangeBatches: Sendable {
-    let all: [Delta]
+    private(set) var all: [Delta]
     /// They count against the node's memory while this is kept.
     var charged: ViewChanges?
 
@@ -25,6 +25,8 @@ struct ChangeBatches: Sendable {
             columns.map { Column(nulls: 1, of: $0.type) })
         all = rows + [end]
     }
+
+    mutating func set(token: String) { all[all.count - 1].columns[2] = .repeating(.text(token), type: .text, count: 1) }
 }
 
 protocol Feed: Sendable {

@@ -9,7 +9,8 @@ internal import Synchronization
 /// Runs a query again when what it reads has changed, and tells the difference.
 ///
 /// Each run has the client's present rights and the present versions of the views. So a token has an epoch and a checksum of
-/// the client's rows: it resumes only if the query still gives these rows for that epoch.
+/// the client's rows: it resumes only if the query still gives these rows for that epoch. Unless the client is an
+/// administrator, a ``TokenSigner`` signs it together with the query's text.
 final class QueryFeed: Feed {
     private struct State {
         var rows: [Delta] = []
@@ -18,6 +19,8 @@ final class QueryFeed: Feed {
         var waiting: ChangeBatches?
         /// That of the last run.
         var policy: Policy?
+        /// Whether the query or one of its policies reads the clock.
+        var readsClock: Bool = false
     }
 
     private let text: String
@@ -29,8 +32,10 @@ final class QueryFeed: Feed {
     private let inputs: [Subscription]
     private let bell = Doorbell()
     private let state = Mutex(State())
+    private let signer: TokenSigner?
+
     /// Without a change, it runs again after so long: the clock, a system table or a policy's sub-query may give other rows.
-    private let patience: Duration
+    private var patience: Duration { .seconds(state.withLock { $0.readsClock } ? 1 : 10) }
 
     init(
         _ text: String, _ plan: QueryPlan, over relations: [Relation], _ options: Subscription.Options,
@@ -40,7 +45,7 @@ final class QueryFeed: Feed {
         columns = plan.columns
         budget = options.budget
         platform = context.platform
-        patience = .seconds(plan.readsClock ? 1 : 10)
+        signer = try await Subscription.signer(for: context.rights, context.sessions)
         session = context.sessions.open(settings, for: context.caller.client)
         var quiet = Subscription.Options()
         quiet.start = .nothing
@@ -51,15 +56,18 @@ final class QueryFeed: Feed {
         self.inputs = inputs
         for input in inputs { input.listen { [bell] in bell.ring() } }
         if case .after(let token) = options.start {
-            guard case let parts = token.split(separator: "-"), parts.count == 2, let epoch = Int64(parts[0]), epoch > 0
+            guard case let parts = token.prefix(while: { $0 != "~" }).split(separator: "-"), parts.count == 2,
+                let epoch = Int64(parts[0]), epoch > 0
             else {
                 throw SessionError(
                     .statement, .invalidParameterValue, "\"\(token.prefix(60))\" is not a token of this query")
             }
             var past: SessionSettings = settings
             past.asOf = .epoch(Epoch(epoch))
-            let rows: [Delta] = try await answer(in: context.sessions.open(past, for: context.caller.client)).rows
-            guard checksum(of: rows) == parts[1] else {
+            let rows: [Delta]? = try await formerRows(
+                in: context.sessions.open(past, for: context.caller.client),
+                areKnownToClient: signer?.hasSigned(token, of: text) == true)
+            guard let rows, checksum(of: rows) == parts[1] else {
                 throw SessionError(
                     .statement, .snapshotTooOld, "the query no longer gives the rows that this token was for",
                     hint: "Its views or your rights have changed. Subscribe without a token to begin with all rows.")
@@ -69,6 +77,22 @@ final class QueryFeed: Feed {
         let (changes, epoch): ([Delta], Epoch) = try await run()
         let first: ChangeBatches = batches(options.start == .nothing ? [] : changes, epoch)
         state.withLock { $0.waiting = first }
+    }
+
+    /// The rows at a token's epoch. Only a client that has had them needs no HISTORY.
+    ///
+    /// - Returns: nil if the query fails for a row. The client's rights of today may reach rows that it never had, and
+    ///   the error would quote them.
+    private func formerRows(in past: SQLSession, areKnownToClient: Bool) async throws(SessionError) -> [Delta]? {
+        do {
+            return try await SQLSession.$repeatsFormerRead.withValue(areKnownToClient) {
+                try await answer(in: past).rows
+            }
+        } catch {
+            let failure = SessionError(any: error)
+            guard areKnownToClient, failure.origin == .execution, failure.code != .snapshotTooOld else { throw failure }
+            return nil
+        }
     }
 
     var hasNews: Bool { state.withLock { $0.waiting != nil } }
@@ -87,7 +111,8 @@ final class QueryFeed: Feed {
     }
 
     private func batches(_ changes: [Delta], _ epoch: Epoch) -> ChangeBatches {
-        ChangeBatches(changes, of: columns, epoch: epoch, token: "\(epoch)-\(checksum(of: state.withLock { $0.rows }))")
+        let token: String = "\(epoch)-\(checksum(of: state.withLock { $0.rows }))"
+        return ChangeBatches(changes, of: columns, epoch: epoch, token: signer?.signed(token, of: text) ?? token)
     }
 
     /// It does not depend on the order of the rows.
@@ -124,7 +149,11 @@ final class QueryFeed: Feed {
 
     private func run() async throws(SessionError) -> (changes: [Delta], epoch: Epoch) {
         let began: ContinuousClock.Instant = .now
-        state.withLock { $0.policy = platform.lastPolicy }
+        let policy: Policy? = platform.lastPolicy
+        if state.withLock({ exchange(&$0.policy, with: policy) }) !== policy {
+            let readsClock: Bool = try await session.readsClock(text)
+            state.withLock { $0.readsClock = readsClock }
+        }
         let (rows, epoch): ([Delta], Epoch) = try await answer(in: session)
         let former: [Delta] = state.withLock { exchange(&$0.rows, with: rows) }
         let changes: [Delta] = former.changes(to: rows, columns)

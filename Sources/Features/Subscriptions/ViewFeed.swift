@@ -28,6 +28,7 @@ struct ViewFeed: Feed {
             batches = changes.shared {
                 ChangeBatches($0.rows, of: subscription.view.columns, epoch: $0.epoch, token: $0.token)
             }
+            if changes.original != nil { batches.set(token: changes.token) }
         }
         batches.charged = changes
         return batches

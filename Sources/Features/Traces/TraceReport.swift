@@ -223,7 +223,7 @@ final class TraceReport {
         for id in findings.stops.sorted() {
             note(
                 "rights", id,
-                "The trace stops at \(name(id)). To go on, you need SELECT on all rows and columns of it and of its inputs."
+                "The trace stops at \(name(id)). To go on, you need SELECT on all rows and columns of it and of its inputs, and HISTORY on those that are tables with a key."
             )
         }
         for id in tables.seen.filter(\.value.isTrimmed).keys.sorted() where plan.catalog.refusal?(.read, id) == nil {

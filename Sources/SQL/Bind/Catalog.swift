@@ -54,7 +54,7 @@ package struct Catalog: CatalogView, Equatable {
     /// Answers of recorded functions that the present query has got.
     package var answers: [RelationID: [(arguments: [Datum], result: Datum)]] = [:]
 
-    package enum Use: Sendable { case see, read, readDeadLetters, write, call }
+    package enum Use: Sendable { case see, read, readDeadLetters, write, call, history }
 
     package init(_ state: CatalogState = CatalogState()) { self.state = state }
 

@@ -18,7 +18,7 @@ struct AlterSink: OwnStatement {
         let old = try binder.relation(name, "sink") { $0.kind == .sink }
         var catalog = binder.catalog
         guard case .sink(let target) = catalog.nodes.first(where: { $0.id == old.node })?.kind,
-            let own = catalog.ordered.last(where: { old.dependencies.contains($0.id) })
+            let own = catalog.state.input(ofSink: old)
         else { preconditionFailure("a sink has a node and an input") }
         guard input != nil || target.connector != "iceberg" || !catalog.readsDeletedRecords(old) else {
             throw Failure(

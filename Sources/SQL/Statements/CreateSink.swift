@@ -64,6 +64,14 @@ struct CreateSink: OwnStatement {
             if let dead = try DeadLetterInput(input, catalog) { dead.lower(lowering) } else {
                 try rows(of: input, lowering)
             }
+        var relation = Relation(
+            id: id, name: name, kind: .sink, columns: source.columns, node: nil, key: source.key,
+            isAppendOnly: source.isAppendOnly, dependencies: source.dependencies, statement: statement)
+        relation.bindings = source.binding
+        var options: [String: String] = options
+        options[Restriction.sinkOption] = source.binding.flatMap { _ in
+            Restriction.digest(ofInputsOf: relation, catalog.state) { catalog.restriction?($0) }
+        }
         var sink = OperatorKind.Sink(id: id, connector: connector, options: options)
         sink.deadLetters = source.deadLetters
         var types: [DataType] = source.columns.map(\.type)
@@ -82,9 +90,7 @@ struct CreateSink: OwnStatement {
         }
         let node = lowering.node(.sink(sink), source.inputs, types, "Sink \(name): \(connector)")
         lowering.finish(node)
-        var relation = Relation(
-            id: id, name: name, kind: .sink, columns: source.columns, node: node, key: source.key,
-            isAppendOnly: source.isAppendOnly, dependencies: source.dependencies, statement: statement)
+        relation.node = node
         let exclusions: [RelationID] = source.dependencies.flatMap(catalog.state.exclusions(on:)).map(\.id)
         if source.deadLetters == nil, !exclusions.isEmpty { relation.exclusions = exclusions }
         var made = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
@@ -96,14 +102,23 @@ struct CreateSink: OwnStatement {
     }
 
     private static func rows(of input: NameSyntax, _ lowering: Lowering) throws(Failure) -> SinkSource {
-        let binder = QueryBinder(catalog: lowering.catalog, mode: .maintained)
-        let (plan, columns) = try binder.relation(input)
+        let read: SinkPolicies.Input = try SinkPolicies.input(input, lowering.catalog)
+        let columns: [Scope.Column] = read.columns
         let visible = columns.indices.filter { !columns[$0].isHidden || columns[$0].isKey }
-        let optimised: Plan = try Optimiser.optimise(
-            ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained)
-        let result: Lowered = try lowering.lower(try UnknownRows(lowering.catalog).guarded(optimised))
+        func lower(_ plan: Plan, by lowering: Lowering) throws(Failure) -> Lowered {
+            let optimised: Plan = try Optimiser.optimise(
+                ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained)
+            return try lowering.lower(try UnknownRows(lowering.catalog).guarded(optimised))
+        }
+        let result: Lowered = try lower(read.plan, by: lowering)
         if lowering.usesClock {
-            throw .unsupported("a sink of a view with this use of now()", at: nil, hint: TemporalFilters.hint)
+            let subject: String = read.whole == nil ? "a sink of a view" : "a sink under a policy"
+            throw .unsupported("\(subject) with this use of now()", at: nil, hint: TemporalFilters.hint)
+        }
+        // Policies only leave rows out, so the sink has the same key with and without them.
+        var key: [Int]? = result.bestKey
+        if let whole: Plan = read.whole {
+            key = try lower(whole, by: Lowering(mode: .maintained, owner: "", catalog: lowering.catalog)).bestKey
         }
         let schema = visible.map {
             ColumnSchema(
@@ -111,8 +126,8 @@ struct CreateSink: OwnStatement {
                 isNullable: columns[$0].isNullable)
         }
         return SinkSource(
-            inputs: [result.id], columns: schema, key: result.bestKey ?? [], isAppendOnly: result.isAppendOnly,
-            dependencies: binder.dependencies)
+            inputs: [result.id], columns: schema, key: key ?? [], isAppendOnly: result.isAppendOnly,
+            dependencies: read.dependencies, binding: read.binding)
     }
 
     /// Refuses columns that leave no name for the mark of a removed row.

@@ -82,4 +82,6 @@ struct SinkSource {
     var isAppendOnly: Bool = false
     var dependencies: [RelationID]
     var deadLetters: OperatorKind.Sink.DeadLetters?
+    /// See ``SinkPolicies/Input/binding``.
+    var binding: [String: RelationID]?
 }

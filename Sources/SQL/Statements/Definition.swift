@@ -145,7 +145,7 @@ struct Definition {
 
     private func sink(named name: String) -> String {
         guard case .sink(let target) = catalog.nodes.first(where: { $0.id == relation.node })?.kind,
-            let input: Relation = catalog.ordered.last(where: { relation.dependencies.contains($0.id) })
+            let input: Relation = catalog.state.input(ofSink: relation)
         else { return relation.statement }
         let read: String = input.localName + (target.deadLetters == nil ? "" : RelationID.deadSuffix)
         let with: Int? = tokens.indices.dropLast().last {

@@ -50,6 +50,11 @@ package struct TracePlan: Sendable {
             open += node.inputs
         }
         guard read.allSatisfy({ catalog.refusal?(.read, $0) == nil }) else { return false }
+        // The records of a table with a key include the rows that were replaced or deleted.
+        for case .source(let table) in own.values.map(\.kind) where catalog[table]?.schema?.primaryKey.isEmpty == false
+        {
+            guard catalog.refusal?(.history, table) == nil else { return false }
+        }
         nodes.merge(own) { $1 }
         for (node, id) in below where nodes[node.id] == nil {
             if let input: Relation = catalog[id], add(node, of: input) { continue }

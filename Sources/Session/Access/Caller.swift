@@ -124,6 +124,7 @@ extension Catalog {
                 case .see: .see(id)
                 case .read: .read(id)
                 case .call: .call(id)
+                case .history: .history(id)
                 case .readDeadLetters: .readDeadLetters(id)
                 // Any of them will do here. The bound statement says which it needs.
                 case .write: .anyChange(id)

@@ -199,23 +199,9 @@ extension Caller {
         return demands
     }
 
-    /// The one check of files, secrets and addresses: what a connector with these options needs. Require it before the
-    /// node touches any of them.
+    /// What a connector with these options needs. Require it before the node touches any file, secret or address.
     package func reach(_ connector: String, _ given: [String: String]) -> [Demand] {
-        guard let description: ConnectorDescription = description(of: connector) else { return [.right(.admin)] }
-        // The address may be that of the Kafka which has the log.
-        if description.connects, given.values.contains(where: { $0.contains(Coordinator.reservedPrefix) }) {
-            return [.right(.admin)]
-        }
-        return description.uses(given).map { use in
-            switch use {
-            case .files: .right(.files)
-            case .file(let place): .file(place)
-            case .secret(let place): .secret(place)
-            case .address: .right(.addresses)
-            case .connection(let name): .useConnection(name)
-            }
-        }
+        coordinator.connectors.demands(of: connector, given)
     }
 
     private func description(of connector: String) -> ConnectorDescription? {

@@ -111,7 +111,7 @@ STATEMENTS = {
     "DROP EXPECTATION IF EXISTS nothing": EVERYBODY, "DROP ALERT IF EXISTS nothing": EVERYBODY,
     "CREATE OR REPLACE MATERIALIZED VIEW {n} AS SELECT 1 AS a": "deployer",
     "SELECT 1": EVERYBODY, "TABLE teams": "reader", "SELECT n FROM teams WHERE team = 'sales'": "reader", "TABLE sales": "reader",
-    "TABLE staff.dead": "reader", "TABLE teams.dead": "reader", "WITH t AS (TABLE staff) SELECT (SELECT count(*) FROM t)": "reader",
+    "TABLE staff.dead": "", "TABLE teams.dead": "reader", "WITH t AS (TABLE staff) SELECT (SELECT count(*) FROM t)": "reader",
     "EXPLAIN TABLE teams": "reader", "EXPLAIN ANALYZE TABLE teams": "reader", "EXPLAIN CREATE VIEW {n} AS TABLE staff": "reader",
     "PREPARE p AS TABLE teams; EXECUTE p": "reader", "BEGIN; TABLE teams; COMMIT": "reader", "SUBSCRIBE TO teams": "reader",
     "INSERT INTO clicks VALUES (1)": "writer", "BEGIN; INSERT INTO staff VALUES (9); COMMIT": "writer",

@@ -170,7 +170,7 @@ def test_other_versions_are_closed_to_readers(admin, bare, schema):
 
 
 def test_a_kept_version_of_a_table_stops_neither_readers_nor_writers(admin):
-    admin.sql("GRANT ALL ON staff TO guest; APPLY RELEASE 'CREATE TABLE staff (id int PRIMARY KEY, name text)'")
+    admin.sql("GRANT ALL, HISTORY ON staff TO guest; APPLY RELEASE 'CREATE TABLE staff (id int PRIMARY KEY, name text)'")
     guest = admin.token("FOR guest")
     token = guest.append("staff", [{"id": 3}])["token"]
     assert guest.sql("TABLE staff.dead", after=token) == []

@@ -192,6 +192,7 @@ def test_a_subscription_follows_its_roles(admin, db):
 
 def test_the_past_brings_no_membership_back(admin, db):
     guard(admin, "tenant IN (SELECT tenant FROM members WHERE who = current_user)")
+    admin.sql("GRANT HISTORY ON orders, members TO pool")
     db.execute("TABLE orders")
     db.execute("SET as_of = '-1 millisecond'")
     with pytest.raises(Denied):

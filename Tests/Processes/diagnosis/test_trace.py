@@ -210,8 +210,8 @@ def test_it_stops_where_the_rights_end(bare: Bare) -> None:
     ada.refusal("TRACE revenue WHERE total = 15")
     found = after("GRANT SELECT ON revenue TO ada")
     assert [line["part"] for line in found.lines] == ["row", "note"] and "sales" not in str(found.lines)
-    for statements in ["GRANT SELECT ON sales, customers TO ada", "GRANT SELECT (id, amount) ON orders TO ada",
-                       "GRANT SELECT ON orders TO ada; CREATE POLICY own ON orders USING (id = 0); ALTER TABLE orders ENABLE ROW LEVEL SECURITY"]:
+    for statements in ["GRANT SELECT, HISTORY ON sales, customers TO ada", "GRANT SELECT (id, amount) ON orders TO ada",
+                       "GRANT SELECT, HISTORY ON orders TO ada; CREATE POLICY own ON orders USING (id = 0); ALTER TABLE orders ENABLE ROW LEVEL SECURITY"]:
         found = after(statements)
         assert (found.records, found.changes, found.drops, found.notes) == (["s0", "s2"], [], {}, ["rights"]), statements
     assert [line["data"] and line["data"]["id"] for line in Trace(ada, "orders").lines] == [0, None]

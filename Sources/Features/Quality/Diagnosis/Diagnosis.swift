@@ -420,6 +420,10 @@ package struct Diagnosis {
         var cause: Cause = Cause(kind: .sink, subject: survey.name(sink.id), finding: "")
         if status.state == .paused {
             (cause.finding, cause.advice) = ("The sink \(name) is paused.", "ALTER SINK … RESUME lets it go on.")
+            if sink.orders?.isPaused != true {
+                cause.finding = "The sink \(name) is paused\(survey.error(status.lastError, of: sink.id))."
+                cause.advice = "It goes on when its owner has the rights that it needs. Nothing is lost meanwhile."
+            }
             return cause
         }
         if status.isFailing {

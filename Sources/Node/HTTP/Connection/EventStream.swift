@@ -137,7 +137,12 @@ final class EventStream: @unchecked Sendable {
     }
 
     private func send(_ changes: ViewChanges) async throws {
-        guard changes.byteCount > Self.sharedBytesMax else { return try await send(event(changes)) }
+        guard changes.byteCount > Self.sharedBytesMax else {
+            let (shared, own): (ByteBuffer, ByteBuffer?) = event(changes)
+            try await send(shared)
+            if let own { try await send(own) }
+            return
+        }
         let pieces: Pieces = changes.shared { _ in Pieces() }
         for number in changes.rows.indices {
             let piece: Piece = pieces.piece(number) {
@@ -146,6 +151,7 @@ final class EventStream: @unchecked Sendable {
             defer { withExtendedLifetime(piece) {} }
             try await send(piece.bytes)
         }
+        try await send(Self.chunk(Self.end(of: changes)))
     }
 
     /// Returns when the socket has taken it.
@@ -165,7 +171,9 @@ final class EventStream: @unchecked Sendable {
         defer { outlet?.flush() }
         do throws(SessionError) {
             while channel.isWritable, let changes: ViewChanges = try subscription.take(upTo: Self.sharedBytesMax) {
-                write(event(changes), nil)
+                let (shared, own): (ByteBuffer, ByteBuffer?) = event(changes)
+                write(shared, nil)
+                if let own { write(own, nil) }
                 if !subscription.subscriber.hasNews { return }
             }
             guard subscription.subscriber.hasNews else {
@@ -194,9 +202,25 @@ final class EventStream: @unchecked Sendable {
 
     // MARK: Events
 
-    private func event(_ changes: ViewChanges) -> ByteBuffer {
-        changes.shared { [names] in Event(bytes: Self.chunk(Self.text($0, $0.rows.indices, names))) }.bytes
+    /// An event without its end, for the subscribers that have tokens of their own.
+    private struct EventData: Sendable {
+        let bytes: ByteBuffer
     }
+
+    /// The bytes that subscribers share, and those that follow them for this subscriber alone.
+    private func event(_ changes: ViewChanges) -> (shared: ByteBuffer, own: ByteBuffer?) {
+        guard changes.original == nil else {
+            let data = changes.shared { [names] in EventData(bytes: Self.chunk(Self.text($0, $0.rows.indices, names))) }
+            return (data.bytes, Self.chunk(Self.end(of: changes)))
+        }
+        let event = changes.shared { [names] in
+            Event(bytes: Self.chunk(Self.text($0, $0.rows.indices, names) + Self.end(of: $0)))
+        }
+        return (event.bytes, nil)
+    }
+
+    /// The token comes last.
+    private static func end(of changes: ViewChanges) -> [UInt8] { Array("id: \(changes.token)\n\n".utf8) }
 
     /// The server sends every answer without a length in chunks.
     private static func chunk(_ bytes: some Collection<UInt8>) -> ByteBuffer {
@@ -206,7 +230,7 @@ final class EventStream: @unchecked Sendable {
         return chunk
     }
 
-    /// Some batches of an event. Its data is one JSON object, with a line for each row. The token comes last.
+    /// Some batches of an event. Its data is one JSON object, with a line for each row.
     private static func text(_ changes: ViewChanges, _ batches: Range<Int>, _ names: [String]) -> [UInt8] {
         var text: [UInt8] = []
         if batches.lowerBound == 0 { text += "data: {\"epoch\":\(changes.epoch),\"changes\":[".utf8 }
@@ -224,7 +248,7 @@ final class EventStream: @unchecked Sendable {
                 text.append(UInt8(ascii: "}"))
             }
         }
-        if batches.upperBound == changes.rows.count { text += "]}\nid: \(changes.token)\n\n".utf8 }
+        if batches.upperBound == changes.rows.count { text += "]}\n".utf8 }
         return text
     }
 }

@@ -108,7 +108,8 @@ extension ExpressionBinder {
             case "localtime", "current_time": .time
             default: .timestamptz
             }
-        guard let value = try Coercion.coerce(Bound(expression: .now, location: location), to: type, .explicit) else {
+        let now: Expression = queries?.mode == .adHoc && queries?.guarded.isEmpty == false ? .nowInPolicy : .now
+        guard let value = try Coercion.coerce(Bound(expression: now, location: location), to: type, .explicit) else {
             throw .unsupported(name, at: location, hint: "now() and current_timestamp are the clock.")
         }
         return value

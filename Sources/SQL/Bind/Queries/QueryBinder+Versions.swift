@@ -49,6 +49,8 @@ extension QueryBinder {
         guard schema.connector != "generator" || schema.options["storage"] == "stored" else {
             throw .unsupported("FOR SYSTEM_TIME AS OF over a virtual generator table with a key", at: location)
         }
+        // The join reads the former versions of the table's rows.
+        if readsAsClient { try catalog.check(.history, leaf.id, at: location) }
         var newestBy: Int?
         for node in catalog.nodes where node.owner == leaf.id {
             if case .source = node.kind { leaf.node = node.id }

@@ -1,7 +1,7 @@
 package import Dataflow
 
-/// Rights on columns, and row policies. Only a query can leave out what its client may not read. All that is kept, such
-/// as a view or a sink, needs the whole relation.
+/// Rights on columns, and row policies. A query leaves out what its client may not read, and a sink the rows that its owner
+/// may not read (``SinkPolicies``). A view needs the whole relation.
 extension QueryBinder {
     /// Empty if the client may read the whole relation.
     func restrictions(on relation: Relation, at location: Int) throws(Failure) -> [Restriction] {
@@ -9,7 +9,10 @@ extension QueryBinder {
             return changed.parts
         }
         guard catalog.refusal?(.read, relation.id) != nil else { return [] }
-        if mode == .adHoc, let part: Restriction = catalog.restriction?(relation.id) { return [part] }
+        if mode == .adHoc || !guarded.isEmpty, let part: Restriction = catalog.restriction?(relation.id) {
+            if mode == .maintained { try part.checkKept(on: relation) }
+            return [part]
+        }
         try catalog.check(.read, relation.id, at: location)
         return []
     }
@@ -34,7 +37,7 @@ extension QueryBinder {
                     ? reason : "a policy on \(relation.name) reads a relation that you may not see"
             }
         }
-        let inner = QueryBinder(catalog: own, mode: .adHoc)
+        let inner = QueryBinder(catalog: own, mode: mode)
         inner.reader = reader
         inner.guarded = guarded + [relation.id]
         return inner
@@ -179,8 +182,16 @@ extension RowCondition {
         let inner: QueryBinder? = hasSubqueries ? try outer.forPolicy(on: relation, reader) : nil
         let binder = ExpressionBinder(scope: scope, clause: "a policy", queries: inner)
         binder.reader = reader
-        let test: Expression = try TextStyle.standard.apply { () throws(Failure) in
+        var test: Expression = try TextStyle.standard.apply { () throws(Failure) in
             try binder.condition(syntax, "POLICY")
+        }
+        if outer.mode == .adHoc { test = test.rewriting { $0 == .now ? .nowInPolicy : nil } }
+        // It would go by the clock of that time.
+        guard !outer.catalog.readsPast || !test.readsClock else {
+            throw Failure(
+                .insufficientPrivilege,
+                "permission denied: a policy on \(relation.name) reads the clock, so you can read only its present rows"
+            )
         }
         guard let inner else { return (test, binder) }
         guard inner.recursions.isEmpty, !inner.readsSystem else {
@@ -195,6 +206,7 @@ extension RowCondition {
             )
         }
         outer.scans.formUnion(inner.scans)
+        if outer.mode == .maintained { for id in inner.dependencies { outer.note(id, as: id.rawValue) } }
         return (test, binder)
     }
 
@@ -214,10 +226,8 @@ extension RowCondition {
             failure.location = nil
             throw failure
         }
-        guard condition.isVolatile || condition.readsClock else { return }
-        throw .unsupported(
-            "the time or a volatile function in a policy", at: nil,
-            hint: "Subscribers could not follow it. Put it into a materialized view, and the policy on that.")
+        guard condition.isVolatile else { return }
+        throw .unsupported("a volatile function in a policy", at: nil, hint: "Subscribers could not follow it.")
     }
 
     var hasSubqueries: Bool {

@@ -1,0 +1,29 @@
+/// A sink whose owner is under row policies has them among its operators, and also depends on what their sub-queries read.
+extension Restriction {
+    /// The option in which such a sink keeps the ``digest(ofInputsOf:_:restriction:)`` that it was planned with. No
+    /// statement can set it.
+    package static let sinkOption: String = "row_policies"
+
+    /// Tells whether a reader still gets the same parts of all that a sink reads. nil if the reader gets everything.
+    ///
+    /// - Parameter restriction: gives the reader's part of a relation, or nil if the reader may read nothing of it.
+    package static func digest(
+        ofInputsOf sink: Relation, _ catalog: CatalogState, restriction: (RelationID) -> Restriction?
+    ) -> String? {
+        let parts: [[String]] = catalog.inputs(of: sink).map { id in
+            guard let part: Restriction = restriction(id) else { return ["nothing"] }
+            return (part.rows == nil ? [] : part.meaning) + (part.columns.map { ["columns"] + $0.sorted() } ?? [])
+        }
+        guard parts.contains(where: { !$0.isEmpty }) else { return nil }
+        let hash: UInt64 = "\(parts)".utf8.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+        return String(hash, radix: 36)
+    }
+}
+
+extension CatalogState {
+    /// The relation that a sink's statement names. Only a sink under policies has a binding, which tells that relation
+    /// from those that the policies read.
+    package func input(ofSink sink: Relation) -> Relation? {
+        sink.bindings?.values.first.flatMap { self[$0] } ?? relations(among: Set(sink.dependencies)).last
+    }
+}

@@ -1,0 +1,111 @@
+package import Actors
+package import Dataflow
+
+/// Whether a sink may write, by the rights that its owner has now.
+package enum SinkStanding: Hashable, Sendable {
+    case allowed
+    /// Its owner lacks a right. The text says which one.
+    case refused(String)
+    /// Its operators were planned under other row policies than those that hold for its owner now.
+    case outdated
+}
+
+/// Sinks, sources and recorded functions work while no client is there, so they go by the rights of their owners.
+extension Policy {
+    /// The rights of a relation's owner. nil if the owner may do everything.
+    package func rights(ofOwnerOf relation: Relation) -> Rights? {
+        guard let owner: String = (catalog[catalog.serving(for: relation.id)] ?? relation).owner else { return nil }
+        let rights = Rights(self, user: owner, roles: [owner])
+        return rights.mayDoAll ? nil : rights
+    }
+
+    package func standing(ofSink sink: Relation) -> SinkStanding {
+        guard case .sink(let target)? = catalog.node(sink.node)?.kind, let input: Relation = catalog.input(ofSink: sink)
+        else { return .allowed }
+        let planned: String? = target.options[Restriction.sinkOption]
+        guard let rights: Rights = rights(ofOwnerOf: sink) else { return planned == nil ? .allowed : .outdated }
+        let reading: Demand = target.deadLetters == nil ? .readSome(input.id, column: nil) : .readDeadLetters(input.id)
+        if let lack: String = rights.refusal(of: reading) ?? lackOfUsage(by: sink) { return .refused(lack) }
+        guard target.deadLetters == nil else { return .allowed }
+        let present: String? = Restriction.digest(ofInputsOf: sink, catalog) { rights.restriction(on: $0, in: catalog) }
+        return present == planned ? .allowed : .outdated
+    }
+
+    /// Why the owner of a source, a sink or a recorded function may not use the connection, the files, the secrets or
+    /// the addresses that it names. nil if the owner may use them all.
+    package func lackOfUsage(by relation: Relation) -> String? {
+        guard let rights: Rights = rights(ofOwnerOf: relation) else { return nil }
+        for demand in usage(of: relation) {
+            if let lack: String = rights.refusal(of: demand) { return lack }
+            // A connection lends the rights of its own owner to those who may use it.
+            guard case .useConnection(let name) = demand, let connection: Connection = catalog.connections[name],
+                let owner: String = connection.owner
+            else { continue }
+            let lender = Rights(self, user: owner, roles: [owner])
+            for lent in connectors.demands(of: connection.connector, connection.options) {
+                if let lack: String = lender.refusal(of: lent) { return "\(lack), which connection \(name) needs" }
+            }
+        }
+        return nil
+    }
+
+    private func usage(of relation: Relation) -> [Demand] {
+        if let function: RecordedFunction = relation.recorded {
+            return function.options[Connection.option].map { [.useConnection($0)] } ?? []
+        }
+        if let table: TableSchema = relation.schema { return connectors.demands(of: table.connector, table.options) }
+        guard case .sink(let target)? = catalog.node(relation.node)?.kind else { return [] }
+        return connectors.demands(of: target.connector, target.options)
+    }
+
+    /// Why a source must pause. One source may feed the tables of several owners, and goes on while one of them may use it.
+    package func lackOfUsage(bySourceOf tables: [RelationID]) -> String? {
+        let lacks: [String] = tables.compactMap { catalog[$0].flatMap(lackOfUsage) }
+        return lacks.count == tables.count ? lacks.first : nil
+    }
+
+    /// The tables that still get rows although their owners may no longer use their other side, with the reason. No
+    /// task can pause for them: they are external, or share their source with a table that may go on. So only
+    /// administrators may read them.
+    func findClosedTables() -> [RelationID: String] {
+        let tables: [Relation] = catalog.relations(with: .connector)
+        let lacking: [(table: Relation, lack: String)] = tables.compactMap { table in
+            lackOfUsage(by: table).map { (table, $0) }
+        }
+        guard !lacking.isEmpty else { return [:] }
+        func source(of table: Relation) -> String? {
+            guard let schema: TableSchema = table.schema.map(catalog.connected) else { return nil }
+            return connectors.kind(named: schema.connector)?.group(of: schema).map { "\(schema.connector) \($0)" }
+        }
+        let running: Set<String> = Set(tables.filter { lackOfUsage(by: $0) == nil }.compactMap(source))
+        var closed: [RelationID: String] = [:]
+        for (table, lack) in lacking {
+            let isExternal: Bool = table.schema?.options["storage"] == "virtual"
+            if isExternal || source(of: table).map(running.contains) == true { closed[table.id] = lack }
+        }
+        return closed
+    }
+}
+
+extension ConnectorRegistry {
+    /// The one check of files, secrets and addresses: what a connector with these options needs. Require it before the
+    /// node touches any of them.
+    package func demands(of connector: String, _ options: [String: String]) -> [Demand] {
+        guard let description: ConnectorDescription = descriptions.first(where: { $0.name == connector }) else {
+            return [.right(.admin)]
+        }
+        // The address may be that of the Kafka which has the log.
+        if description.connects, options.values.contains(where: { $0.contains(PlatformTopic.prefix) }) {
+            return [.right(.admin)]
+        }
+        return description.uses(options).map { use in
+            switch use {
+            case .files: .right(.files)
+            case .file(let place): .file(place)
+            case .secret(let place): .secret(place)
+            case .address: .right(.addresses)
+            case .connection(let name): .useConnection(name)
+            }
+        }
+    }
+}

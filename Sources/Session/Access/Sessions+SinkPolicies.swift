@@ -1,0 +1,42 @@
+internal import Actors
+package import Coordination
+internal import Dataflow
+internal import SQL
+
+extension Sessions {
+    /// On the driver: plans a sink anew if other row policies hold for its owner than those that it was planned with.
+    /// The sink pauses until then, and for as long as it cannot follow them.
+    ///
+    /// - Parameter id: the ``SinkDefinition/id``, which stays when the sink is planned anew.
+    package func followPolicies(ofSink id: Int64) async throws(SessionError) -> Wake {
+        let platform = Platform(self, for: .node)
+        let (catalog, version): (Catalog, Int64) = await platform.catalog()
+        guard let policy: Policy = coordinator.lastPolicy,
+            let sink: Relation = catalog.relations(with: .sink).first(where: { $0.history?.id ?? $0.sequence == id }),
+            policy.catalog[sink.id] != nil, policy.standing(ofSink: sink) == .outdated
+        else {
+            await coordinator.note(obstacle: nil, toPoliciesOfSink: id)
+            return .on(.catalog)
+        }
+        let owners: Catalog = catalog.limited(to: policy.rights(ofOwnerOf: sink)).with(system.objects)
+        let connectors: [ConnectorDescription] = coordinator.connectors.descriptions
+        let operations: [CatalogOperation]
+        do throws(SQLError) {
+            operations = try await SQLCompiler.binding { () throws(Failure) in
+                try owners.followingPolicies(sink, connectors)
+            }
+        } catch {
+            await coordinator.note(obstacle: error.message, toPoliciesOfSink: id)
+            return .on(.catalog)
+        }
+        await coordinator.note(obstacle: nil, toPoliciesOfSink: id)
+        do throws(SessionError) {
+            try await platform.change(operations, after: version)
+        } catch {
+            guard error.origin != .node(.conflict) else { return .now }
+            await coordinator.note(obstacle: error.message, toPoliciesOfSink: id)
+            throw error
+        }
+        return .on(.catalog)
+    }
+}
