@@ -104,6 +104,12 @@ actor IcebergSink: SinkTarget {
             if last == nil { try await own.checkReplacing(rows) }
             let hasArrived: Bool = try last.map { try own.hasArrived($0, in: rows.table) } ?? true
             own.expected = Self.mark(Self.markName, of: rows.table)
+            // A sink without new rows must correct the files of an earlier release, too.
+            if last != nil, let mark: String = own.expected, try rows.fitsSchema(),
+                try await rows.table.files(of: rows.table.current).contains(where: rows.hidesNulls)
+            {
+                try await rows.compact(marks: [Self.markName: .text(mark)])
+            }
             return hasArrived
         }
     }
