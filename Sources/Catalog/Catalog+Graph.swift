@@ -17,6 +17,8 @@ extension Relation: Listed {
         case amended
         /// It has a memory limit of its own.
         case memory
+        /// Its plan may have a fault that this release has corrected.
+        case unreviewed
         case sink, function, expectation, alert, plugins, standby, type, recorded
     }
 
@@ -41,7 +43,7 @@ extension Relation: Listed {
         }
         if indexes != nil || constraints != nil { traits.append(.indexes) }
         if memory != nil { traits.append(.memory) }
-
+        if isMaintained, review?.revision ?? 0 < KnownFault.revision { traits.append(.unreviewed) }
         if plugins != nil { traits.append(.plugins) }
         if standby != nil { traits.append(.standby) }
         return traits

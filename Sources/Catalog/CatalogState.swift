@@ -116,6 +116,7 @@ package struct CatalogState: Sendable {
         case .index(let id, let name, let index): update(id) { $0.setIndex(named: name, to: index) }
         case .limit(let id, let memory): update(id) { $0.memory = memory }
         case .promise(let id, let freshness): update(id) { $0.freshness = freshness }
+        case .review(let id, let review): update(id) { $0.review = review }
         case .bind(let id, let name, let statement):
             guard let before: String = self[id]?.name else { return }
             (bindings[before], bindings[name]) = (nil, id)
@@ -373,11 +374,13 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case commit(PendingCommit)
     /// Says that its rows are in their topics.
     case committed(Int64)
+    /// Sets ``Relation/review``.
+    case review(RelationID, FaultReview)
 
     private enum CodingKeys: String, CodingKey {
         case create, drop, bind, setDeadLetters, limit, promise, index, order, own, move, setSchema, dropSchema
         case connection, comment, addConstraint, dropConstraint, dismiss, setOptions, standBy, deleteTopics
-        case topicsDeleted, commit, committed
+        case topicsDeleted, commit, committed, review
         case job = "release"
     }
 

@@ -94,6 +94,8 @@ package struct Relation: Hashable, Sendable {
 
     /// The expectations that keep rows of its inputs from it. nil if there are none.
     package var exclusions: [RelationID]?
+    /// For a materialized view or a sink. nil if a release before 0.7.0 has planned it, and no later one has checked it.
+    package var review: FaultReview?
 
     package struct Cut: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.

@@ -45,6 +45,7 @@ private struct StoredRelation: Codable {
     let alert: Alert?
     let recorded: RecordedFunction?
     let exclusions: [RelationID]?
+    let review: FaultReview?
 }
 
 extension Relation: Codable {
@@ -92,6 +93,7 @@ extension Relation: Codable {
         onlyCalls = stored.onlyCalls
         inheritance = stored.inheritance
         exclusions = stored.exclusions
+        review = stored.review
     }
 
     package func encode(to encoder: any Encoder) throws {
@@ -111,7 +113,8 @@ extension Relation: Codable {
             constraints: constraints, indexes: indexes, standby: standby, function: function,
             isType: kind == .type ? true : nil, plugins: plugins, sharesState: sharesState, joinOrders: joinOrders,
             onlyCalls: onlyCalls,
-            inheritance: inheritance, expectation: expectation, alert: alert, recorded: recorded, exclusions: exclusions
+            inheritance: inheritance, expectation: expectation, alert: alert, recorded: recorded,
+            exclusions: exclusions, review: review
         ).encode(to: encoder)
     }
 }

@@ -126,6 +126,7 @@ package protocol StatusService: Sendable {
 /// Says how far sources are.
 package protocol SourceService: Sendable {
     @NodeActor var followsTables: Bool { get }
+    @NodeActor var correctsResults: Bool { get }
     @NodeActor var sinksThatFollowColumns: Set<RelationID> { get }
     @NodeActor func positions(of table: RelationID) async -> [String: [UInt8]]?
     @NodeActor func offsets(of table: TableSchema) async throws -> [Int64]?

@@ -113,6 +113,7 @@ struct StatusCommand: AsyncParsableCommand {
         if let failure = view["failure"] as? String { return failure }
         if (view["isActive"] as? Bool) != true { return "building" }
         if let held = view["held"] as? String { return "stale: \(held)" }
+        if view["correction"] is String { return "stale: it needs a correction after the upgrade" }
         let stopped = view["stoppedTables"] as? [String] ?? []
         return stopped.isEmpty ? "active" : "stale: \(stopped.joined(separator: ", ")) stopped"
     }

@@ -237,6 +237,8 @@ extension CatalogOperation {
         case .dropConstraint(let id, let name): "drop constraint \(name) of \(catalog.name(of: id))"
         case .index(let id, let name, let index):
             "\(index == nil ? "drop" : "create") index \(name) on \(catalog.name(of: id))"
+        case .review(let id, let review):
+            "check \(catalog.name(of: id)) for corrected faults\(review.obstacle.map { ": \($0)" } ?? "")"
         case .promise(let id, let freshness):
             "promise \(freshness.map { "a freshness of \(Double($0) / 1e6) s" } ?? "nothing") for \(catalog.name(of: id))"
         case .limit(let id, let bytes):

@@ -308,6 +308,7 @@ package struct ControlState: Sendable {
                 case .drop(let ids): next.drop(ids, keepingRightsOf: absent)
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
+                case .review(let id, _): next.update(id, operation)
                 case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
                 case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
                 case .job(.release(let release)):

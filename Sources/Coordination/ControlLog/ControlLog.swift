@@ -8,6 +8,7 @@ internal import Logging
     let context: NodeContext
     private(set) var state: ControlState
     private var writer: (any LogWriter)?
+    private var knownOutdated = OutdatedRelations()
     /// Whether the log was folded up to its end at the start. Later records are news.
     private(set) var isFollowing = false
     /// Rings when there may be more to read.
@@ -22,6 +23,12 @@ internal import Logging
         let record: ControlRecord
         let offset: Int64
         let before: ControlState
+    }
+
+    /// The views and sinks that a corrected fault may affect.
+    var outdated: OutdatedRelations {
+        knownOutdated.follow(state)
+        return knownOutdated
     }
 
     nonisolated init(_ context: NodeContext) {

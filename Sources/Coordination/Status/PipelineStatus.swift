@@ -22,6 +22,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     /// How many records of all partitions the committed epochs covered per second.
     package var recordsPerSecond: Double
     package var views: [String: View]
+    /// How many views and sinks an upgrade cannot compute again without their owner's decision. nil for none.
+    package var correctionsWaiting: Int?
     package var sinks: [String: SinkTotals]
     /// The counters of each table's records (see `SourceCounters`), summed over partitions.
     package var sources: [String: Source]
@@ -97,6 +99,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var stoppedTables: [String]
         /// Which expectation holds it. nil if none does.
         package var held: String?
+        /// Why the view must be computed again after an upgrade. nil if no corrected fault affects it.
+        package var correction: String?
         /// Its share of the operators' memory. `bytes` are those of its rows. nil from an earlier build.
         package var stateBytes: Int?
         /// The files of its rows, and its share of the operators' files. nil from an earlier build.

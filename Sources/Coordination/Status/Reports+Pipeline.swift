@@ -43,6 +43,7 @@ extension Reports {
         let delays = status.sources.sorted { $0.key < $1.key }.compactMap { name, source in
             source.retentionDelay.map { "\"\(name)\" has records that are older than its retention: \($0)" }
         }
+        if case let count = control.outdated.waiting.count, count > 0 { status.correctionsWaiting = count }
         status.jobs = Array(context.jobs.lines.prefix(1_000))
         let jobs: [String] = (status.jobs ?? []).filter { $0.isHeldUp && $0.kind != Retention.job }.prefix(20).map {
             "the \($0.kind)\($0.subject.map { " of \"\($0)\"" } ?? " job") is held up: \($0.problem ?? "")"
@@ -72,6 +73,7 @@ extension Reports {
             )
         }
         if let recoveryNote { found.append(recoveryNote) }
+        found += control.outdated.waiting.prefix(20).map { "\"\($0.relation.name)\" is stale: \($0.explanation)" }
         if let (_, reason) = snapshots.unwritten { found.append("the last snapshot was not written: \(reason)") }
         return found + move.warnings
     }
@@ -138,6 +140,7 @@ extension Reports {
                 failure: suspension ?? epochs.lostReason(name, state) ?? pause,
                 stoppedTables: isStale ? [relation.name] : self.connectors.staleTables(under: name))
             view.held = hold?.reason(for: name, state.catalog)
+            view.correction = control.outdated.stale[name]?.explanation
             if let size = facts.views[relation.id] {
                 view.rows = size.rows
                 view.bytes = size.bytes

@@ -286,6 +286,7 @@ struct NodeDisplay: Sendable {
         guard view.isActive else {
             return view.progress.map { "building \($0.total > 0 ? $0.done * 100 / $0.total : 0) %" } ?? "building"
         }
+        if view.correction != nil { return "stale: it needs a correction" }
         return view.stoppedTables.isEmpty ? "" : "stale: \(view.stoppedTables.joined(separator: ", ")) stopped"
     }
 }

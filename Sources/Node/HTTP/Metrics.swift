@@ -78,8 +78,12 @@ enum Metrics {
         metrics.family(
             "view_stopped", "gauge", "1 if a view gets no new rows, because it is too large or too slow.",
             views.map { name, view in
-                (label("view", name), view.failure != nil || view.stoppedTables.contains(name) ? "1" : "0")
+                let isStopped: Bool = view.stoppedTables.contains(name) && view.correction == nil
+                return (label("view", name), view.failure != nil || isStopped ? "1" : "0")
             })
+        metrics.gauge(
+            "corrections_waiting", "Views and sinks that an upgrade cannot compute again without their owner's decision.",
+            status.correctionsWaiting ?? 0)
         let sources = status.sources.sorted { $0.key < $1.key }
         metrics.family(
             "source_records_total", "counter",

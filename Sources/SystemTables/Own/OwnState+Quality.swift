@@ -73,24 +73,34 @@ extension OwnState {
                 ])
             }
         }
+        func object(_ fields: [(String, String)]) throws(SessionError) -> Datum {
+            func quoted(_ text: String) -> String {
+                var bytes: [UInt8] = []
+                Array(text.utf8).withUnsafeBufferPointer { JSONFormat.appendString($0, to: &bytes) }
+                return String(decoding: bytes, as: UTF8.self)
+            }
+            let text: String = fields.map { "\(quoted($0)):\(quoted($1))" }.joined(separator: ",")
+            do { return try TextFormat.parse("{\(text)}", as: .jsonb) } catch { throw SessionError(any: error) }
+        }
         for release in context.catalog.releases.pending {
             guard let table: Relation = context.catalog.servingTable(of: release.digest),
                 context.allows(.steer(table.id))
             else { continue }
-            func object(_ fields: [(String, String)]) throws(SessionError) -> Datum {
-                func quoted(_ text: String) -> String {
-                    var bytes: [UInt8] = []
-                    Array(text.utf8).withUnsafeBufferPointer { JSONFormat.appendString($0, to: &bytes) }
-                    return String(decoding: bytes, as: UTF8.self)
-                }
-                let text: String = fields.map { "\(quoted($0)):\(quoted($1))" }.joined(separator: ",")
-                do { return try TextFormat.parse("{\(text)}", as: .jsonb) } catch { throw SessionError(any: error) }
-            }
             rows.append([
                 .text(table.schemaName), .text("schema_change"), .text("firing"),
                 try object([("alertname", "schema_change"), ("source", table.name)]),
                 try object([("summary", release.note ?? "")]),
                 .timestamptz(release.staged.time), .text(release.failure == nil ? "warning" : "page"), .null, .null,
+            ])
+        }
+        for outdated in context.catalog.state.outdated
+        where outdated.waitsForOwner && context.allows(.steer(outdated.relation.id)) {
+            let relation: Relation = outdated.relation
+            rows.append([
+                .text(relation.schemaName), .text("correction"), .text("firing"),
+                try object([("alertname", "correction"), ("relation", relation.name)]),
+                try object([("summary", "\"\(relation.name)\" is stale: \(outdated.explanation)")]),
+                relation.review?.obstacle.map { .timestamptz($0.time) } ?? .null, .text("page"), .null, .null,
             ])
         }
         return rows

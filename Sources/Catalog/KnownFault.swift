@@ -1,0 +1,95 @@
+/// A fault of earlier releases that has left wrong plans or wrong rows in the relations that they have stored.
+///
+/// A release that corrects such a fault adds a case here, with the next revision. The node then finds the affected relations
+/// by the case's signs, marks their answers as stale, and computes them again. The signs may be too wide: a relation is left
+/// alone if this release would give it the same plan.
+package enum KnownFault: CaseIterable, Sendable {
+    case rangeFrameInUTC
+    case joinWithoutOldPairs
+    case patternWithoutFailedRows
+    case vectorWithBraces
+    case groupWithoutAnswers
+
+    /// The highest revision of all cases.
+    package static let revision: Int = 1
+
+    /// Releases that have corrected faults are numbered from 1. Release 0.7.0 is the first, and also takes those of 0.6.0.
+    var revision: Int { 1 }
+
+    /// What is wrong with the rows, as a clause for messages.
+    package var effect: String {
+        switch self {
+        case .rangeFrameInUTC: "its RANGE frame counts days and months in UTC instead of its own time zone"
+        case .joinWithoutOldPairs: "its join may lack pairs of the rows that were there when it was created"
+        case .patternWithoutFailedRows: "its MATCH_RECOGNIZE leaves out the rows for which a measure fails"
+        case .vectorWithBraces: "it writes a vector as text with braces instead of brackets"
+        case .groupWithoutAnswers: "it shows groups or ranks that an awaited answer of a recorded function could change"
+        }
+    }
+
+    /// Whether the plan is right, and only the state that was built with it is wrong. Such state must not be used again.
+    package var isInState: Bool { self == .joinWithoutOldPairs }
+
+    /// Whether the rows are right for as long as no row has failed.
+    package var needsFailedRow: Bool { self == .patternWithoutFailedRows }
+
+    func shows(in plan: StoredOperators) -> Bool {
+        switch self {
+        case .rangeFrameInUTC: plan.hasFrameOfDaysInUTC && plan.definitions.contains { $0.zone != nil }
+        case .joinWithoutOldPairs: plan.joinsViewWithinSpan
+        case .patternWithoutFailedRows: plan.hasPatternOverComputedValues
+        case .vectorWithBraces: plan.writesRealsAsText
+        case .groupWithoutAnswers: plan.groupsAnswers
+        }
+    }
+}
+
+extension StoredOperators {
+    fileprivate var hasFrameOfDaysInUTC: Bool {
+        func countsDays(_ bound: WindowFrame.Bound) -> Bool {
+            switch bound {
+            case .preceding(.interval(let length)), .following(.interval(let length)):
+                length.days != 0 || length.months != 0
+            default: false
+            }
+        }
+        return nodes.contains { node in
+            guard case .over(let over) = node.kind, let key: SortKey = over.orderBy.first,
+                node.types[key.column] == .timestamptz
+            else { return false }
+            return over.calls.map(\.frame).contains { $0.zone == nil && (countsDays($0.start) || countsDays($0.end)) }
+        }
+    }
+
+    fileprivate var joinsViewWithinSpan: Bool {
+        nodes.contains { node in
+            guard case .join(let join) = node.kind, join.leftExpiry != nil || join.rightExpiry != nil else {
+                return false
+            }
+            return origins(of: node).contains { catalog[$0.owner]?.isQueryable == true }
+        }
+    }
+
+    fileprivate var hasPatternOverComputedValues: Bool {
+        nodes.contains { node in
+            guard case .process(let process) = node.kind, process.pattern != nil else { return false }
+            return catalog.operators(upTo: Set(node.inputs)).contains { !$0.kind.expressions.allSatisfy(\.onlyCompares) }
+        }
+    }
+
+    fileprivate var writesRealsAsText: Bool {
+        hasExpression { expression in
+            guard case .call(_, let operands, let type) = expression else { return false }
+            return type == .text && operands.contains { $0.type.element == .real }
+        }
+    }
+
+    fileprivate var groupsAnswers: Bool {
+        nodes.contains { node in
+            switch node.kind {
+            case .aggregate, .topN, .over: origins(of: node).contains { catalog[$0.owner]?.recorded != nil }
+            default: false
+            }
+        }
+    }
+}

@@ -1,0 +1,62 @@
+internal import Cluster
+internal import Dataflow
+
+/// The views and sinks whose rows a corrected fault may have made wrong, for one version of the catalog.
+///
+/// Every query asks for them, so they are looked for only once for each version. Every node finds them by itself, which marks
+/// answers as stale from the first query after an upgrade on.
+struct OutdatedRelations {
+    private(set) var stale: [RelationID: OutdatedRelation] = [:]
+    private var version: Int64?
+
+    /// Those that cannot be computed again without their owner's decision, in order of creation.
+    var waiting: [OutdatedRelation] {
+        stale.values.filter(\.waitsForOwner).sorted { $0.relation.sequence < $1.relation.sequence }
+    }
+
+    mutating func follow(_ state: ControlState) {
+        guard version != state.version else { return }
+        version = state.version
+        stale = [:]
+        guard state.reviewsRelations else { return }
+        for own in state.catalog.outdated where own.isStale { stale[own.relation.id] = own }
+    }
+
+    /// The stale ones among a relation and all that it reads.
+    func ids(under id: RelationID, _ catalog: CatalogState) -> [RelationID] {
+        guard !stale.isEmpty else { return [] }
+        var seen: Set<RelationID> = [id]
+        var open: [RelationID] = [id]
+        while let next: RelationID = open.popLast() {
+            open += (catalog[next]?.dependencies ?? []).filter { seen.insert($0).inserted }
+        }
+        return seen.filter { stale[$0] != nil }
+    }
+}
+
+extension ControlState {
+    /// Whether all members know ``FaultReview``s. Until then, a node of an earlier release may still make faulty plans.
+    var reviewsRelations: Bool { member(below: WireVersions.safeDefaults) == nil }
+}
+
+extension ControlRecord.Change {
+    /// Notes in each new view and sink that this release has planned it, so that no later start takes it for outdated.
+    mutating func addReviews(_ state: ControlState) {
+        guard state.reviewsRelations else { return }
+        for (place, operation) in operations.enumerated() {
+            switch operation {
+            case .create(var deployment) where deployment.relation.isMaintained:
+                deployment.relation.review = state.catalog.review(ofNew: deployment)
+                operations[place] = .create(deployment)
+            case .review: break
+            default: continue
+            }
+            wire = max(wire, WireVersions.safeDefaults)
+        }
+    }
+}
+
+extension Coordinator {
+    /// Whether this node computes the outdated views and sinks again.
+    package var correctsResults: Bool { followsTables && control.state.reviewsRelations }
+}

@@ -1,0 +1,39 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// The owner's decision about a view or a sink that ``UpgradeCorrections`` cannot compute again by itself.
+struct Correct: OwnStatement {
+    static let form: String = "CORRECT name [ACCEPT LOSS | KEEP ROWS]"
+
+    private let name: NameSyntax
+    private let acceptsLoss: Bool
+    private let keepsRows: Bool
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.name()
+        acceptsLoss = parser.take("ACCEPT LOSS")
+        keepsRows = !acceptsLoss && parser.take("KEEP ROWS")
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let relation: Relation = try binder.relation(name, "materialized view or sink") {
+            $0.isMaintained && $0.standby == nil
+        }
+        let outdated: OutdatedRelation? = binder.catalog.state.outdated.first { $0.relation.id == relation.id }
+        return .action(
+            Action(name: "CORRECT", needs: [.own(relation.id)], isReadOnly: false) { context in
+                guard let outdated else {
+                    return StatementResult(
+                        .session("CORRECT"), notice: "no corrected fault affects \"\(relation.name)\", so nothing changes")
+                }
+                if keepsRows {
+                    try await context.releaser.store(.passed, of: relation.id)
+                } else {
+                    try await context.releaser.correct(outdated, acceptsLoss: acceptsLoss)
+                }
+                return StatementResult(.session("CORRECT"))
+            })
+    }
+}

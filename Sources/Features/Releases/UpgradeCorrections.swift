@@ -1,0 +1,110 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// On the driver, after an upgrade: computes the views and sinks again that a corrected fault affects.
+///
+/// It works on one relation at a time, so that only one needs its memory twice. All its progress is in the relations'
+/// ``FaultReview``s, so another driver goes on where this one stops. See `docs/decisions/0121-upgrades-correct.md`.
+struct UpgradeCorrections: Job {
+    private let releaser: Releaser
+
+    /// So many reviews go into one change of the catalog.
+    private static let reviewsMax: Int = 1_000
+
+    init(_ sessions: Sessions) { releaser = Releaser(sessions, for: .node) }
+
+    func step() async throws -> Wake {
+        guard await releaser.services.correctsResults else { return .on(.catalog, within: .seconds(1)) }
+        let (catalog, version): (Catalog, Int64) = await releaser.services.catalog()
+        let outdated: [OutdatedRelation] = catalog.state.outdated.filter { $0.relation.standby == nil }
+        let began: ContinuousClock.Instant = .now
+        // Marks come before any long work, so that right rows are not called stale while others are computed.
+        var reviews: [CatalogOperation] = catalog.state.relations(with: .unreviewed)
+            .filter { catalog.state.faults(of: $0).isEmpty }.map { .review($0.id, .passed) }
+        for own in outdated {
+            if let review: FaultReview = try await newReview(of: own, catalog) {
+                reviews.append(.review(own.relation.id, review))
+            }
+        }
+        guard reviews.isEmpty else {
+            try await releaser.change(Array(reviews.prefix(Self.reviewsMax)), after: version)
+            return .now
+        }
+        let due: [OutdatedRelation] = outdated.filter { $0.relation.review?.obstacle == nil }
+        guard let next: OutdatedRelation = due.first(where: \.isStale) ?? due.first else {
+            // A dormant fault wakes with the first row that fails. Looking for such rows takes a tenth of the time at most.
+            let pause: Duration = max(.seconds(1), (.now - began) * 9)
+            return outdated.isEmpty ? .on(.catalog) : .on(.catalog, within: pause)
+        }
+        do throws(SessionError) {
+            try await releaser.correct(next, acceptsLoss: false)
+        } catch {
+            guard error.isFinal, !Task.isCancelled else { throw error }
+            var review: FaultReview = next.relation.review ?? FaultReview(revision: 0)
+            review.obstacle = FaultReview.Obstacle(error.message, time: WallClock.microseconds)
+            try await releaser.store(review, of: next.relation.id)
+        }
+        return .now
+    }
+
+    /// What has to be noted about a relation before it is computed again. nil if its review is up to date.
+    private func newReview(of outdated: OutdatedRelation, _ catalog: Catalog) async throws -> FaultReview? {
+        let old: FaultReview? = outdated.relation.review
+        if old == nil, await releaser.isRight(outdated, catalog) { return .passed }
+        var review: FaultReview = old ?? FaultReview(revision: 0)
+        if outdated.faults.allSatisfy(\.needsFailedRow) {
+            review.isDormant = try await hasFailedRows(outdated.relation, catalog) ? nil : true
+        }
+        return review == old ? nil : review
+    }
+
+    /// Whether the relation, or a materialized view below it, has dead letters or cannot tell.
+    private func hasFailedRows(_ relation: Relation, _ catalog: Catalog) async throws(SessionError) -> Bool {
+        let owners: Set<RelationID> = Set(catalog.state.feeders(of: Set([relation.node].compactMap(\.self))).map(\.owner))
+        for owner in catalog.state.relations(among: owners) {
+            let session: SQLSession = releaser.platform.sessions.open(.patient)
+            do throws(SessionError) {
+                if try await !session.rows(of: "SELECT 1 FROM \(owner.deadRows) LIMIT 1").isEmpty { return true }
+            } catch {
+                guard error.isFinal else { throw error }
+                return true
+            }
+        }
+        return false
+    }
+}
+
+extension Releaser {
+    /// Gives a relation the plan of this release, and returns when the new version serves.
+    func correct(_ outdated: OutdatedRelation, acceptsLoss: Bool) async throws(SessionError) {
+        if await isRight(outdated, await platform.catalog().0) {
+            return try await store(.passed, of: outdated.relation.id)
+        }
+        var draft = ReleaseDraft(correcting: outdated)
+        draft.acceptsLoss = acceptsLoss
+        _ = try await runWithNotes(draft)
+    }
+
+    /// false also if this release cannot compile the relation. The correction itself then says why.
+    fileprivate func isRight(_ outdated: OutdatedRelation, _ catalog: Catalog) async -> Bool {
+        let whole: Catalog = catalog.with(platform.sessions.system.objects)
+        let connectors: [ConnectorDescription] = services.connectors.descriptions
+        do throws(SQLError) {
+            return try await SQLCompiler.inBackground(bytes: outdated.relation.statement.utf8.count) {
+                () throws(SQLError) in try outdated.isRight(whole, connectors)
+            }
+        } catch { return false }
+    }
+
+    /// Does nothing if the relation was dropped or replaced meanwhile.
+    func store(_ review: FaultReview, of id: RelationID) async throws(SessionError) {
+        _ = try await retrying { catalog, version async throws(SessionError) -> Bool? in
+            if catalog[id] != nil { try await change([.review(id, review)], after: version) }
+            return true
+        }
+    }
+}

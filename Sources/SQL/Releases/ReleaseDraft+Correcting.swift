@@ -1,0 +1,30 @@
+package import Dataflow
+
+extension ReleaseDraft {
+    /// Computes a relation again with the plan that this release gives it. What reads the relation follows.
+    package init(correcting outdated: OutdatedRelation) {
+        let id: RelationID = outdated.relation.id
+        let trustsState: Bool = !outdated.faults.contains(where: \.isInState)
+        self.init(source: "CORRECT \(outdated.relation.name)", tag: "CORRECT")
+        rebuilt = [id]
+        keep = 0
+        prepare = { old, catalog in
+            if !trustsState { catalog.sharing = .nothing }
+            // Without the former catalog, the new version cannot take over the stored plan, which is what is wrong.
+            if old?.id == id { catalog.beforeRelease = nil }
+        }
+    }
+}
+
+extension OutdatedRelation {
+    /// Whether this release would compute the relation in the same way. Then the signs of its faults have misled.
+    package func isRight(_ catalog: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError) -> Bool {
+        guard !faults.contains(where: \.isInState) else { return false }
+        let plan = try ReleasePlan(ReleaseDraft(correcting: self), catalog, connectors, by: Release.Act(user: "", time: 0))
+        guard let new: Deployment = plan.versions.first(where: { $0.old?.id == relation.id })?.new,
+            let own: GraphNode = new.graph.nodes.first(where: { $0.id == new.relation.node }),
+            let stored: GraphNode = catalog.state.node(relation.node), own.inputs.count == stored.inputs.count
+        else { return false }
+        return zip(own.inputs, stored.inputs).allSatisfy { ViewTwins($0, $1, added: new.graph.nodes, catalog) != nil }
+    }
+}
