@@ -29,7 +29,7 @@ class Site:
         self.ada, self.bob = self.admin.token("FOR ada"), self.admin.token("FOR bob")
 
     def sink(self, user, name, source):
-        user.sql(f"CREATE SINK {name} FROM {source} WITH (connector = 'http', url = '{self.server.url}/{name}')")
+        user.sql(f"CREATE SINK {name} FROM {source} WITH (connector = 'http', url = '{self.server.url}/{name}', interval = '10 milliseconds')")
 
     def posted(self, name):
         return b"".join(request.body for request in self.server.requests if request.path == f"/{name}").decode()
@@ -60,7 +60,7 @@ def test_a_sink_pauses_when_a_right_ends_in_any_way_and_goes_on_when_it_returns(
     secret = f"USAGE ON SECRET 'file:{headers}'"
     admin.sql(f"GRANT SELECT ON orders TO staff, bob; GRANT USAGE ON ADDRESSES TO ada; GRANT {secret} TO ada")
     bob.sql("CREATE MATERIALIZED VIEW of_bob AS TABLE orders; GRANT SELECT ON of_bob TO staff")
-    ada.sql(f"CREATE SINK out FROM of_bob WITH (connector = 'http', url = '{site.server.url}/out', headers = 'file:{headers}')")
+    ada.sql(f"CREATE SINK out FROM of_bob WITH (connector = 'http', url = '{site.server.url}/out', headers = 'file:{headers}', interval = '10 milliseconds')")
     site.sink(admin, "witness", "orders")
     for number, (ending, returning, reason) in enumerate([
         ("REVOKE SELECT ON of_bob FROM staff", "GRANT SELECT ON of_bob TO staff", '"ada" lacks SELECT ON of_bob'),
