@@ -16,6 +16,10 @@ extension SQLSession {
         lacking += all.filter { policy?.access.rowSecurity?[$0.id.rawValue]?.policies.isEmpty == false }.map {
             "the policies of \($0.name)"
         }
+        lacking += all.filter { $0.schema == nil && policy?.access.rowSecurity?[$0.id.rawValue]?.isEnabled == true }.map
+        {
+            "the grants on \($0.name)"
+        }
         guard !lacking.isEmpty else { return nil }
         let more: String = lacking.count > 100 ? " and \(lacking.count - 100) more" : ""
         return

@@ -144,9 +144,15 @@ struct Catalogue: Sendable {
                 grant in
                 var present: Grant = grant
                 present.object = grant.object.map { context.heirs[RelationID($0)]?.rawValue ?? $0 }
+                if context.settings.isDump, isDumpedWithoutSecurity(RelationID(grant.object ?? "")) { return nil }
                 return isOwn || context.allows(.own(RelationID(present.object ?? ""))) ? (name, present) : nil
             }
         }
+    }
+
+    /// `pg_dump` writes row security only for tables. The grants on a view would open all its rows in the copy.
+    private func isDumpedWithoutSecurity(_ id: RelationID) -> Bool {
+        policy.access.rowSecurity?[id.rawValue]?.isEnabled == true && policy.catalog[id]?.schema == nil
     }
 
     func security(of own: Class) -> RowSecurity? {
