@@ -108,7 +108,7 @@ extension CatalogState {
     }
 
     /// These nodes and all that they feed.
-    func nodes(from sources: Set<OperatorID>) -> [GraphNode] {
+    package func nodes(from sources: Set<OperatorID>) -> [GraphNode] {
         nodes(reachedFrom: sources) { graph.all(with: .reads($0)).map(\.id) }
     }
 

@@ -25,7 +25,9 @@ extension Policy {
         let planned: String? = target.options[Restriction.sinkOption]
         guard let rights: Rights = rights(ofOwnerOf: sink) else { return planned == nil ? .allowed : .outdated }
         let reading: Demand = target.deadLetters == nil ? .readSome(input.id, column: nil) : .readDeadLetters(input.id)
-        if let lack: String = rights.refusal(of: reading) ?? lackOfUsage(by: sink) { return .refused(lack) }
+        if let lack: String = rights.refusal(of: reading) ?? lackOfUsage(by: sink) ?? closedRelations[sink.id] {
+            return .refused(lack)
+        }
         guard target.deadLetters == nil else { return .allowed }
         let present: String? = Restriction.digest(ofInputsOf: sink, catalog) { rights.restriction(on: $0, in: catalog) }
         return present == planned ? .allowed : .outdated
@@ -64,9 +66,60 @@ extension Policy {
         return lacks.count == tables.count ? lacks.first : nil
     }
 
+    /// What the owner of one of the ``closedRelations`` lacks, if this relation is that one or is made of it. The view of
+    /// an administrator may read such a relation, as it may read anything.
+    func lackOfOwner(below id: RelationID, _ catalog: CatalogState) -> String? {
+        let closed: [RelationID: String] = closedRelations
+        guard !closed.isEmpty else { return nil }
+        var open: [RelationID] = [id]
+        var seen: Set<RelationID> = []
+        while let next: RelationID = open.popLast() {
+            if let lack: String = closed[next] { return lack }
+            guard let view: Relation = catalog[next], rights(ofOwnerOf: view) != nil, seen.insert(next).inserted else {
+                continue
+            }
+            open += view.dependencies
+        }
+        return nil
+    }
+
+    /// The views that join a table `FOR SYSTEM_TIME AS OF`, although their owners may not read its former rows.
+    func findClosedViews() -> [RelationID: String] {
+        var closed: [RelationID: String] = [:]
+        for first in catalog.nodes {
+            guard case .records(let table) = first.kind else { continue }
+            // Equal operators are shared, so one of them may feed several views.
+            let joining: Set<RelationID> = views(behind: first.id)
+            var open: [RelationID] = catalog.readers(of: table)
+            var seen: Set<RelationID> = []
+            while let id: RelationID = open.popLast() {
+                guard let view: Relation = catalog[id], seen.insert(id).inserted else { continue }
+                // A plain view lends its owner's right. A function has only that of its caller.
+                let lack: String? = rights(ofOwnerOf: view)?.refusal(of: .history(table))
+                guard lack != nil || view.function != nil else { continue }
+                if joining.contains(id) { closed[id] = lack }
+                if view.isInlined { open += catalog.readers(of: id) }
+            }
+        }
+        return closed
+    }
+
+    /// The materialized views and sinks that read an operator without another view between.
+    private func views(behind first: OperatorID) -> Set<RelationID> {
+        var reached: Set<OperatorID> = [first]
+        var found: Set<RelationID> = []
+        for node in catalog.nodes(from: [first]) where node.inputs.contains(where: reached.contains) {
+            switch node.kind {
+            case .view(let view): found.insert(view.id)
+            case .sink(let sink): found.insert(sink.id)
+            default: reached.insert(node.id)
+            }
+        }
+        return found
+    }
+
     /// The tables that still get rows although their owners may no longer use their other side, with the reason. No
-    /// task can pause for them: they are external, or share their source with a table that may go on. So only
-    /// administrators may read them.
+    /// task can pause for them: they are external, or share their source with a table that may go on.
     func findClosedTables() -> [RelationID: String] {
         let tables: [Relation] = catalog.relations(with: .connector)
         let lacking: [(table: Relation, lack: String)] = tables.compactMap { table in

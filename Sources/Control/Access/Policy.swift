@@ -60,8 +60,8 @@ package final class Policy: Sendable {
     /// The ids of the relations with grants on columns.
     let withColumnGrants: Set<String>
     let connectors: ConnectorRegistry
-    /// nil until somebody asks for ``closedTables``.
-    private let knownClosedTables: Mutex<[RelationID: String]?> = Mutex(nil)
+    /// nil until somebody asks for ``closedRelations``.
+    private let knownClosedRelations: Mutex<[RelationID: String]?> = Mutex(nil)
 
     package init(_ state: ControlState) {
         (access, catalog, topics, hasUsers) = (state.access, state.catalog, state.topics, state.access.hasUsers)
@@ -78,11 +78,12 @@ package final class Policy: Sendable {
         connectors = state.connectors
     }
 
-    /// See ``findClosedTables()``.
-    var closedTables: [RelationID: String] {
-        if let known: [RelationID: String] = knownClosedTables.withLock({ $0 }) { return known }
-        let found: [RelationID: String] = findClosedTables()
-        knownClosedTables.withLock { $0 = found }
+    /// The relations that go on getting rows although their owners lack a right for that, each with the reason. Only
+    /// administrators may read them.
+    var closedRelations: [RelationID: String] {
+        if let known: [RelationID: String] = knownClosedRelations.withLock({ $0 }) { return known }
+        let found: [RelationID: String] = findClosedTables().merging(findClosedViews()) { first, _ in first }
+        knownClosedRelations.withLock { $0 = found }
         return found
     }
 

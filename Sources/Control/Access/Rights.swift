@@ -108,8 +108,8 @@ package struct Rights: Sendable {
         }
         switch demand {
         case .read(let id), .readDeadLetters(let id), .readSome(let id, _):
-            if let lack: String = policy.lackOfClosedTable(below: id, catalog.state) {
-                return "\"\(catalog.name(of: id))\" gets its rows with the rights of a source's owner, and \(lack)"
+            if let lack: String = policy.lackOfOwner(below: id, catalog.state) {
+                return "\"\(catalog.name(of: id))\" gets its rows with the rights of an owner, and \(lack)"
             }
             let readsAll: Bool = holds(Grant(.select), roles)
             guard !readsAll || policy.access.rowSecurity != nil,
@@ -484,23 +484,6 @@ extension Policy {
                 guard isOwn || isCalled || holds(Grant(.history, on: serving.rawValue), roles) else { return owner }
                 open.append(input)
             }
-        }
-        return nil
-    }
-
-    /// What the owner of one of the ``closedTables`` lacks, if the relation is that table or is made of it. The view of an
-    /// administrator may read such a table, as it may read anything.
-    fileprivate func lackOfClosedTable(below id: RelationID, _ catalog: CatalogState) -> String? {
-        let closed: [RelationID: String] = closedTables
-        guard !closed.isEmpty else { return nil }
-        var open: [RelationID] = [id]
-        var seen: Set<RelationID> = []
-        while let next: RelationID = open.popLast() {
-            if let lack: String = closed[next] { return lack }
-            guard let view: Relation = catalog[next], rights(ofOwnerOf: view) != nil, seen.insert(next).inserted else {
-                continue
-            }
-            open += view.dependencies
         }
         return nil
     }

@@ -503,6 +503,8 @@ extension Coordinator {
             changes = await ViewChanges.make(
                 rows, without: before, width: feed.width, epoch: next.epoch, token: feed.tokens.token(of: next),
                 in: memory)
+            // Another node may have revoked a right before these rows were written.
+            if context.cluster != nil, state.access.hasUsers { try await control.readOn() }
         }
         // From here on, nothing is awaited. So whoever joins has either the old moment and these changes, or neither.
         served.pin(next.epoch)

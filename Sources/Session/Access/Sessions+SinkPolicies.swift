@@ -13,7 +13,8 @@ extension Sessions {
         let (catalog, version): (Catalog, Int64) = await platform.catalog()
         guard let policy: Policy = coordinator.lastPolicy,
             let sink: Relation = catalog.relations(with: .sink).first(where: { $0.history?.id ?? $0.sequence == id }),
-            policy.catalog[sink.id] != nil, policy.standing(ofSink: sink) == .outdated
+            SinkDefinition(sink, catalog.state) != nil, policy.catalog[sink.id] != nil,
+            policy.standing(ofSink: sink) == .outdated
         else {
             await coordinator.note(obstacle: nil, toPoliciesOfSink: id)
             return .on(.catalog)

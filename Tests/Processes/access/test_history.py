@@ -93,7 +93,11 @@ def test_a_join_as_of_a_time_reads_the_past_of_its_table(site):
     site.ada.sql("CREATE TABLE asks (id int)")
     assert "HISTORY ON tickets" in site.ada.refusal(view)
     site.admin.sql("GRANT HISTORY ON tickets TO ada")
-    site.ada.sql(view)
+    site.ada.sql(f"{view}; CREATE VIEW above AS TABLE seen; CREATE MATERIALIZED VIEW present AS TABLE tickets; TABLE above")
+    site.admin.sql("REVOKE HISTORY ON tickets FROM ada")
+    for name in ("seen", "above"):
+        assert "HISTORY ON tickets" in site.ada.refusal(f"TABLE {name}")
+    assert len(site.ada.sql("TABLE present")) == 2
 
 
 def test_a_subscriber_resumes_only_with_its_own_token(site):

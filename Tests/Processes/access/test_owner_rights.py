@@ -2,10 +2,12 @@
 
 import json
 import re
+from types import SimpleNamespace
 
 import pytest
 from users import User
 
+from testbed.events import Ended, Events
 from testbed.stand_ins import Server
 from testbed.support import until
 
@@ -177,3 +179,32 @@ def test_a_recorded_function_carries_no_row_out_that_its_caller_may_not_read(sit
         assert f"later {number}" not in asked()
         admin.sql(f"GRANT {right} TO ada")
         until("the call", lambda number=number: f"later {number}" in asked())
+
+
+def test_a_revoke_on_any_node_holds_for_the_very_next_row(cluster):
+    nodes = cluster.start(2)
+    until("the table", lambda: nodes[0].sql("CREATE TABLE IF NOT EXISTS t (id int PRIMARY KEY, note text)"))
+    nodes[0].sql("CREATE USER ada IN ROLE deployer")
+    first = User.keeper(nodes[0])
+    first.sql("CREATE USER boss IN ROLE admin; GRANT SELECT ON t TO ada; GRANT USAGE ON ADDRESSES TO ada")
+    admins = [first.token("FOR boss", node=node) for node in nodes]
+    secret = first.sql("CREATE TOKEN FOR ada")[0]["token"]
+    with Server(lambda _: (200, "")) as server:
+        User.bearing(nodes[0], secret).sql(f"CREATE SINK out FROM t WITH (connector = 'http', url = '{server.url}', interval = '10 milliseconds')")
+
+        def posted():
+            return b"".join(request.body for request in server.requests).decode()
+
+        for number in range(6):
+            admin, other = admins[number % 2], nodes[1 - number % 2]
+            until("a log-in", lambda admin=admin: admin.sql("SELECT 1"))
+            with until("a subscription", lambda other=other: Events(SimpleNamespace(host=other.host, port=other.port, token=secret), "t")) as events:
+                events.next()
+                admin.sql("REVOKE SELECT ON t FROM ada")
+                admin.sql("TABLE t", after=admin.append("t", [{"id": 1, "note": "hidden"}])["token"])
+                with pytest.raises(Ended, match="lacks SELECT"):
+                    events.change()
+            admin.sql("TABLE t", after=admin.append("t", [{"id": 1, "note": f"open {number}"}])["token"])
+            admin.sql("GRANT SELECT ON t TO ada")
+            until("the row after the pause", lambda number=number: f"open {number}" in posted())
+        assert "hidden" not in posted()
