@@ -1,4 +1,4 @@
-/// What a table's definition says about its rows. Statements enforce it, but pushes and connectors do not.
+/// What a table's definition says about its rows. ``TableRule`` says which writes must respect it.
 package struct Constraint: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case primaryKey = "PRIMARY KEY"

@@ -58,7 +58,7 @@ package import Logging
         served = Served(context, control: control, seat: seat, generation: generation)
         ticks = Ticks(context, control: control, generation: generation, served: served)
         appends = Appends(context, control: control, served: served, generation: generation)
-        turns = Turns(context, control: control, seat: seat, served: served)
+        turns = Turns(context, control: control, seat: seat, served: served, generation: generation)
         readers = SnapshotHolds(context, control: control)
         snapshots = Snapshots(
             context, control: control, seat: seat, generation: generation, served: served, holds: readers)
@@ -125,7 +125,8 @@ package import Logging
                     group.addTask { await loop.run() }
                     group.addTask(priority: .high) { await self.seat.runClock() }
                 }
-                let floors = Floors(context, control: control, generation: generation, appends: appends)
+                let floors = Floors(
+                    context, control: control, generation: generation, appends: appends, gates: turns.gates)
                 group.addTask { await self.jobs.run { await self.orders + [JobOrder("watermarks", floors)] } }
                 try await generations.run()
                 if let failure = seat.failure { throw failure }
@@ -219,11 +220,18 @@ package import Logging
     package nonisolated func append(
         topic: String, records: RecordSet, requests: [AppendRequest] = [], idempotency: AppendKey? = nil
     ) async throws(CoordinationError) -> AppendReceipt {
+        try await append(topic: topic, records: records, requests: requests, idempotency: idempotency, screen: nil)
+    }
+
+    /// - Parameter screen: is called behind the topic's gate, so that no constraint can be added before the append.
+    package nonisolated func append(
+        topic: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?, screen: PushScreen?
+    ) async throws(CoordinationError) -> AppendReceipt {
         await turns.gates.enter(topic)
         var end: Frontier?
         defer { turns.gates.leave(topic, at: end) }
         let receipt: AppendReceipt = try await appends.append(
-            topic: topic, records: records, requests: requests, idempotency: idempotency)
+            topic: topic, records: records, requests: requests, idempotency: idempotency, screen: screen)
         end = receipt.frontier
         return receipt
     }

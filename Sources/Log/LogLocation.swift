@@ -17,6 +17,9 @@ package protocol StoredLog: EventLog {
     /// Refuses the topic of a new table if it may be another log's.
     func checkUnshared(topic name: String) async throws(LogError)
 
+    /// Refuses new tables on these topics if the log's store would delete their records by itself.
+    func checkKeepsRecords(topics names: [String]) async throws(LogError)
+
     /// From now on, the log treats a topic as if it had made it.
     func adopt(topic name: String) async throws(LogError)
 
@@ -48,6 +51,7 @@ package protocol StoredLog: EventLog {
 extension EmbeddedLog: StoredLog {
     package func reasonToKeep(topic name: String) -> String? { nil }
     package func checkUnshared(topic name: String) {}
+    package func checkKeepsRecords(topics names: [String]) {}
     package func adopt(topic name: String) {}
     package func dangers(to partitions: [String: Int]) -> [String] { [] }
 }

@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 package import SQL
 
 extension SQLSession {
@@ -62,7 +63,27 @@ extension SQLSession {
     /// Begins a transaction that keeps writers out of the tables, and refuses if a row breaks a constraint.
     package func lockAndCheck(_ added: [NewConstraint]) async throws(SessionError) {
         try await execute("BEGIN")
-        for table in added.flatMap(\.tables) { try await takeTurn(toCheck: table, in: try block(for: "a release")) }
+        let open: Transaction = try block(for: "a release")
+        for table in added.flatMap(\.tables) {
+            try await takeTurn(toCheck: table, in: open)
+            try await takeTurn(ofRulesOf: table, in: open)
+        }
+        try await requireValid(added)
+        // Pushes have gone on during the first check, which may take long.
+        let tables: [TableSchema] = added.flatMap(\.tables).compactMap(\.schema).filter(isPushed)
+        let ends: [String: Frontier] = try await holdInput(of: tables, in: open, onEveryNode: true)
+        guard !ends.isEmpty else { return }
+        try await see(tables, upTo: ends)
+        try await requireValid(added)
+    }
+
+    /// Waits until every node knows the catalog that this node knows.
+    package func awaitCatalogOnAllNodes() async throws(SessionError) {
+        guard await !platform.coordinator.spread(Frontier(), created: [], until: deadline) else { return }
+        throw SessionError(CoordinationError(.notReady, "a node does not answer"))
+    }
+
+    private func requireValid(_ added: [NewConstraint]) async throws(SessionError) {
         for check in added.map(\.check) where try await !rows(of: check.query).isEmpty {
             throw SessionError(
                 .statement, check.code, check.message,

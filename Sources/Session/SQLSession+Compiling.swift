@@ -27,11 +27,11 @@ extension SQLSession {
             throw await platform.caller.refused(error, rights, action)
         }
         let (permitted, own): (BoundStatement, [Demand]) = try await platform.caller.permit(
-            bound, rights, catalog, replacesRows: settings.replacesRows)
+            bound, rights, catalog)
         var demands: [Demand] = own
         if case .write(let plan) = bound {
             for step in plan.steps {
-                demands += try await platform.caller.permit(.write(step), rights, catalog, replacesRows: false).1
+                demands += try await platform.caller.permit(.write(step), rights, catalog).1
             }
         }
         if let transaction, !demands.isEmpty, !transaction.needed.suffix(16).contains(where: { $0.demands == demands })

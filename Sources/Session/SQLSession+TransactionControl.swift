@@ -164,7 +164,6 @@ extension SQLSession {
 
     private func commitAll(_ ended: Transaction) async throws(SessionError) -> StatementResult {
         if !ended.work.deferred.isEmpty { try await setConstraints([], areDeferred: false) }
-        if !ended.work.validated.isEmpty { try await validateAgain(in: ended) }
         ended.isCommitting = true
         for case (let topic, var rows) in ended.work.topics where !rows.void.isEmpty {
             try rows.dropVoid()

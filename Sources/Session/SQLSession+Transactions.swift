@@ -112,7 +112,6 @@ extension SQLSession {
         transaction = own
         var result: StatementResult = try await execute(statement, in: own)
         let committed: StatementResult = try await end(own, commits: true)
-        if case .inserted(let count) = result.effect { result.effect = .inserted(count - own.lateCount) }
         let notices: [String] = [result.notice, committed.notice].compactMap { $0 }
         result.notice = notices.isEmpty ? nil : notices.joined(separator: " ")
         if statement.isWrite { result.frontier = committed.frontier ?? Frontier() }

@@ -18,8 +18,6 @@ package struct SessionSettings: Sendable {
     /// How long the client may be silent in a transaction, and outside of one, or ``noLimit``.
     package var idleInTransactionLimit: Duration = SessionSettings.noLimit
     package var idleLimit: Duration = SessionSettings.noLimit
-    /// Whether an INSERT replaces the row that has its key, as a push does. Otherwise it fails, as in PostgreSQL.
-    package var replacesRows: Bool = true
     /// The earlier point at which queries read. nil for the newest epoch.
     package var asOf: AsOf?
     /// The name that the client gives itself.
@@ -28,8 +26,6 @@ package struct SessionSettings: Sendable {
     package var style: TextStyle = TextStyle.standard
     /// The schemas in which names are looked up, in order. `$user` stands for the user's name.
     package var searchPath: [String] = ["$user", "public"]
-    /// Whether a table that is dropped and created again leaves out its old records.
-    package var emptiesNewTables: Bool = false
     /// Whether an amendment may build views again that lose what came of deleted records.
     package var acceptsLoss: Bool = false
     /// The modes with which transactions begin.
@@ -60,7 +56,8 @@ package struct SessionSettings: Sendable {
     /// The catalog as the session's statements see it.
     func applied(to given: Catalog) -> Catalog {
         var catalog: Catalog = given
-        (catalog.searchPath, catalog.emptiesNewTables) = (given.withTemporarySchema(schemas), emptiesNewTables)
+        catalog.searchPath = given.withTemporarySchema(schemas)
+        catalog.emptiesNewTables = true
         catalog.readsPast = asOf != nil
         return catalog
     }

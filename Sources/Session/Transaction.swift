@@ -37,8 +37,6 @@ final class Transaction {
     var writeCount: Int32 = 0
     /// What it has read, if it is SERIALIZABLE.
     var read: Set<RelationID> = []
-    /// After the commit: how many of its rows are late.
-    var lateCount: Int = 0
     var savepoints: [Savepoint] = []
     /// The epoch that all its queries read, once the first has pinned it.
     var pin: PinnedEpoch?

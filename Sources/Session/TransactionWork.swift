@@ -14,8 +14,8 @@ struct TransactionWork {
         var needsTurn: Bool = false
         /// Whether some were written after the transaction had altered their table.
         var isOfNewVersion: Bool = false
-        /// How many of them the client was told to be refused.
-        var refusedCount: Int = 0
+        /// The least event time among the rows. nil if none was written to a table in which rows can be late.
+        var earliestTime: Int64?
         /// The committed rows that statements have updated or deleted: their keys, and the offsets of their records.
         var updated: [Delta] = []
         var updatedBytes: Int = 0
@@ -34,8 +34,6 @@ struct TransactionWork {
     var amendments: [PendingAmendment] = []
     /// For tables that it has created or restarted, the next numbers of those columns that have given some.
     var numbers: [RelationID: [String: Int64]] = [:]
-    /// Whether COMMIT waits until all sessions see the changes.
-    var awaitsReaders: Bool = false
     /// COMMIT waits for these views, even if they were created for the background.
     var refreshed: Set<RelationID> = []
 
@@ -46,12 +44,12 @@ struct TransactionWork {
     /// What COMMIT must check.
     var deferred: [KeyCheck] = []
     var deferredBytes: Int = 0
-    /// The constraints that it has added to tables without a key.
-    var validated: [(TableSchema, CatalogOperation)] = []
+    /// The constraints that it has added. COMMIT checks them again if rows have come meanwhile.
+    var addedRules: [AddedRule] = []
     /// What SET CONSTRAINTS has said, by name. nil stands for all.
     var deferrals: [String?: Bool] = [:]
     /// For each table that it has written, the constraints that it knew then.
-    var rules: [RelationID: Set<String>] = [:]
+    var rules: [RelationID: Set<TableRule>] = [:]
 
     /// The version that a table had before the transaction altered it.
     func firstVersion(of id: RelationID) -> RelationID { created[id]?.relation.inheritance?.from ?? id }

@@ -179,6 +179,9 @@ package struct Verdict: Sendable {
         return counts
     }
 
+    /// The least event time of the records that can be late. nil if there are none.
+    var earliestTime: Int64? { times.lazy.flatMap(\.times).compactMap { $0 }.min() }
+
     /// The first problem of each code.
     package var firsts: [Problem] {
         var codes: Set<String> = []
@@ -200,33 +203,19 @@ package enum Remedy {
     }
 }
 
-/// What a statement says of its rows.
-extension Verdict {
-    /// The records of an append that are late, or may be.
-    struct Lateness: Sendable {
-        private(set) var count: Int = 0
-        private var doubtful: Int = 0
-        private var first: Problem?
-
-        mutating func add(_ verdict: Verdict) {
-            let counts: Counts = verdict.counts
-            (count, doubtful) = (count + counts.late, doubtful + counts.mayBeLate)
-            first = first ?? verdict.firsts.first { $0.code == "late" }
-        }
-
-        /// nil if all are sure to be in time.
-        var warning: String? {
-            let doubt: String? =
-                doubtful == 0
-                ? nil
-                : "\(doubtful) row\(doubtful == 1 ? "" : "s") may be late. Late rows are in the table's dead letters."
-            let parts: [String] = [Verdict.refusal(first, count), doubt].compactMap { $0 }
-            return parts.isEmpty ? nil : parts.joined(separator: " ")
-        }
-    }
-
-    static func refusal(_ first: Problem?, _ count: Int) -> String? {
-        guard let first, count > 0 else { return nil }
-        return "\(count) row\(count == 1 ? " was" : "s were") refused: \(first.message). \(Remedy.text(first.code))"
+extension Verdict.Problem {
+    /// The error of a statement that has written the refused row.
+    func error(ofTable name: String) -> SessionError {
+        let state: SQLState =
+            switch code {
+            case "too_large": .programLimitExceeded
+            case "skew", "late": .checkViolation
+            default: .dataException
+            }
+        let lateHint: String =
+            "Nothing was written. Write the rows in the order of their event times, raise the table's lateness = '…', or give the table a primary key. To add old rows, push them and run BACKFILL."
+        return SessionError(
+            .statement, state, "table \"\(name)\" refuses a row: \(message)",
+            hint: code == "late" ? lateHint : Remedy.text(code))
     }
 }

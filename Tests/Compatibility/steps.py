@@ -392,12 +392,13 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
                 # The file of the pipeline must still count as unchanged.
                 player.begin("dev", "pipeline.sql")
                 for number, step in enumerate(story["steps"]):
+                    correction = corrections.get(str(number), {})
                     what = f"step {number}, {step['do']} {str(step['with'])[:160]}"
                     try:
-                        found = getattr(player, step["do"])(*step["with"])
+                        found = getattr(player, step["do"])(*correction.get("with", step["with"]))
                     except Mismatch as mismatch:
                         raise Mismatch("\n  ".join([*wrong[:10], f"{what}: {mismatch}"])) from None
-                    expected = corrections.get(str(number), {}).get("rows", step["answer"])
+                    expected = correction.get("rows", step["answer"])
                     if found != expected:
                         wrong.append(f"{what}: {difference(expected, found)}")
         if wrong:

@@ -101,7 +101,8 @@ import Testing
             return "(\(row.id), '\(zoned)', '\(text)')"
         }
         for table in tables {
-            try await session.execute("INSERT INTO \(table) VALUES \(values.joined(separator: ", "))")
+            let conflict = table == "u" ? "ON CONFLICT (id) DO UPDATE SET z = excluded.z, t = excluded.t" : ""
+            try await session.execute("INSERT INTO \(table) VALUES \(values.joined(separator: ", ")) \(conflict)")
         }
     }
 

@@ -9,7 +9,8 @@ import Testing
                 """
                 CREATE MATERIALIZED VIEW pairs AS SELECT count(*) AS "user", name, id FROM events GROUP BY id, name;
                 CREATE MATERIALIZED VIEW times AS SELECT at, sum(amount) AS total FROM events GROUP BY at;
-                INSERT INTO docs VALUES ('a', 1), ('7', 2), ('it''s', 3), ('', 4), ('gone', 5), ('gone', NULL);
+                INSERT INTO docs VALUES ('a', 1), ('7', 2), ('it''s', 3), ('', 4), ('gone', 5);
+                UPDATE docs SET v = NULL WHERE key = 'gone';
                 INSERT INTO events (id, name, at, amount) VALUES (1, 'a', '2026-01-01', 1.50), (2, 'a', NULL, 1), (1, 'b', NULL, 1);
                 SELECT count(*) FROM pairs, all_docs
                 """)

@@ -82,14 +82,13 @@ import Testing
         }
     }
 
-    @Test func anInsertIsToldToo() async throws {
+    @Test func anInsertFailsInstead() async throws {
         try await TestNode.with { node in
             _ = try await node.sql(Self.tables)
             let answer = try await node.sql(
                 "INSERT INTO trips VALUES (1, now()), (2, now() + interval '7170 seconds')")
-            let results = answer.body.split(separator: "\n").compactMap { OrderedRow($0)?["result"] }
-            #expect(results.count == 2 && results[0] == "INSERT 0 1", "\(answer.body)")
-            #expect(results.last?.hasPrefix("NOTICE: 1 row was refused: the event time") == true)
+            #expect(answer.status == 400 && answer.body.contains("refuses a row: the event time"), "\(answer.body)")
+            #expect(try await node.sql("SELECT count(*) AS n FROM trips").body == "{\"n\":0}\n")
         }
     }
 

@@ -61,7 +61,6 @@ def has_twins(rows: list[Row]) -> bool:
 
 
 def breaks_constraints(table: Relation) -> bool:
-    """Pushed rows need not obey them, nor those from before."""
     return any(row.amount in table.checks.values() for row in table.rows) or any(table.indexes.values()) and has_twins(table.rows)
 
 
@@ -78,7 +77,6 @@ def write(world: World, table: Relation, rows: list[Row], is_changed: bool = Tru
         require(row.amount not in table.checks.values(), "CHECK")
         if any(table.indexes.values()) and is_changed:
             require(not has_twins([other for other in table.rows if other.amount == row.amount]), "UNIQUE")
-    world.excuse(breaks_constraints(table), "other rows break a constraint")
 
 
 def amend(world: World, table: Relation, user: str) -> None:
@@ -137,13 +135,14 @@ class Push(Step):
         # The model has no dead letters.
         assume(not table.version.is_strict or all(row.amount is not None for row in rows))
         assume(table.is_keyed or not self.deletes)
+        require(not any(table.indexes.values()), "a push could break a unique index")
         if self.deletes:
             world.require_rights(self.user, "DELETE", on=table)
             world.excuse(not all(world.has(self.user, right, table) for right in ("INSERT", "UPDATE")), "it is a push")
             table.rows = [row for row in table.rows if row.id not in {gone.id for gone in rows}]
         else:
             world.require_rights(self.user, "INSERT", *["UPDATE"] * table.is_keyed, on=table)
-            put(table, rows)
+            put(table, [row for row in rows if row.amount not in table.checks.values()])
 
     def records(self, world: World) -> list[dict]:
         return [{"id": row.id, "_deleted": True} if self.deletes else row._asdict() for row in rows_of(self.values, world.get(self.name))]

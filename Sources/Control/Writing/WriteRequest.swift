@@ -1,3 +1,4 @@
+package import Actors
 package import Dataflow
 package import Log
 
@@ -27,6 +28,8 @@ package enum WriteRequest: Sendable, Equatable, Codable {
     case commit(holder: UInt64, held: Tickets, parts: [Part], count: Int)
     case release(holder: UInt64)
     case draw(draw: NumberDraw)
+    /// What the workers have last reported of the partitions of a table.
+    case reports(table: RelationID)
 
     // To any node.
 
@@ -44,6 +47,7 @@ package enum WriteAnswer: Sendable, Equatable, Codable {
     case deadlock
     case appended(result: AppendResult)
     case drawn(first: Int64)
+    case reports(reports: [SourceReport])
     case yes
     case no
 }

@@ -105,6 +105,7 @@ internal import Log
             else { continue }
             try await context.checkOwnership(of: table.topic)
         }
+        try await checkTopics(for: request.operations)
         await outside.noteExpiry(under: deployments)
         try checkVersion(request.after)
         try await keepHistory(through: request.operations)

@@ -75,6 +75,7 @@ private struct QuietPartitions {
     private let control: ControlLog
     private let generation: CurrentGeneration
     private let appends: Appends
+    private let gates: PushGates
     /// For each table, also its last floor. That stays due until the workers have read it.
     private var known: [RelationID: (clock: IdleClock, appended: Floor?)] = [:]
     private var quiet: [RelationID: QuietPartitions] = [:]
@@ -83,7 +84,9 @@ private struct QuietPartitions {
 
     private static let interval: Duration = .seconds(1)
 
-    init(_ context: NodeContext, control: ControlLog, generation: CurrentGeneration, appends: Appends) {
+    init(_ context: NodeContext, control: ControlLog, generation: CurrentGeneration, appends: Appends, gates: PushGates)
+    {
+        self.gates = gates
         (self.context, self.control, self.generation, self.appends) = (context, control, generation, appends)
     }
 
@@ -144,8 +147,12 @@ private struct QuietPartitions {
 
     /// Returns whether it was appended.
     private func append(_ mark: RecordMark, to partitions: [Int], of topic: ControlState.Topic) async -> Bool {
+        // A mark can make the rows late that a COMMIT has just judged, so it waits as a push does.
+        await gates.enter(topic.plan.name)
+        var end: Frontier?
+        defer { gates.leave(topic.plan.name, at: end) }
         do throws(CoordinationError) {
-            try await appends.append(mark, to: partitions.map { TopicPartition(topic.plan.name, $0) })
+            end = try await appends.append(mark, to: partitions.map { TopicPartition(topic.plan.name, $0) })
             return true
         } catch {
             // The watermark only waits. Whatever is wrong with the log shows elsewhere.

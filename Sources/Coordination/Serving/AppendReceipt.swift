@@ -14,6 +14,8 @@ package struct AppendReceipt: Sendable, Equatable {
     package var appendTime: Int64?
     /// The values of all records, if they were parsed on the way.
     package var parsed: ParsedPush?
+    /// The records as the log has them, if a ``PushScreen`` has refused some. Otherwise nil.
+    package var screened: RecordSet?
 
     package struct Location: Sendable, Hashable, BitwiseCopyable {
         package var partition: Int

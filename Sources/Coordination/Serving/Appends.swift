@@ -1,6 +1,6 @@
 internal import Actors
-internal import Dataflow
-internal import Log
+package import Dataflow
+package import Log
 package import Reading
 
 /// A client's key for one append. A retry with the same key gets the first answer.
@@ -25,6 +25,9 @@ package struct AppendRequest: Sendable {
 
     package init(count: Int, origin: Origin? = nil) { (self.count, self.origin) = (count, origin) }
 }
+
+/// Holds a push to the constraints of its tables. It returns the records to append instead, or nil to append them as they are.
+package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(CoordinationError) -> RecordSet?
 
 /// Appends to the topics of tables. The records of one request are in one atomic append.
 @NodeActor final class Appends {
@@ -83,15 +86,19 @@ package struct AppendRequest: Sendable {
         generation.bell.ring()
     }
 
-    /// Appends a mark to each of the partitions, all or none.
-    func append(_ mark: RecordMark, to partitions: [TopicPartition]) async throws(CoordinationError) {
+    /// Appends a mark to each of the partitions, all or none. Returns a frontier that covers the marks.
+    @discardableResult
+    func append(_ mark: RecordMark, to partitions: [TopicPartition]) async throws(CoordinationError) -> Frontier {
         try served.check()
-        guard let writer else { return }
+        guard let writer else { return Frontier() }
         let appends: [PartitionAppend] = partitions.map {
             PartitionAppend(partition: $0, records: RecordSet(marks: [mark]))
         }
-        _ = try await context.once { () async throws(LogError) in try await writer.append(appends, idempotency: nil) }
+        let result: AppendResult = try await context.once { () async throws(LogError) in
+            try await writer.append(appends, idempotency: nil)
+        }
         generation.bell.ring()
+        return result.frontier(of: appends)
     }
 
     /// Appends to exactly these partitions, all or none, whoever else writes them.
@@ -114,7 +121,7 @@ package struct AppendRequest: Sendable {
     ///   `diskFull`, `indefinite`, `log`; `notReady` while the node replays.
     /// - Parameter requests: those that have brought the records. It may be empty for one without an origin.
     nonisolated func append(
-        topic name: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?
+        topic name: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?, screen: PushScreen?
     ) async throws(CoordinationError) -> AppendReceipt {
         let start = MonotonicClock.nanoseconds
         guard records.bytes.count <= context.configuration.appendBytesMax else {
@@ -123,6 +130,16 @@ package struct AppendRequest: Sendable {
                 "the records have \(records.bytes.count) bytes, more than \(context.configuration.appendBytesMax)")
         }
         let target = try await target(name, requests)
+        var screened: RecordSet?
+        if let screen, let catalog: CatalogState = target.constraints { screened = try screen(records, catalog) }
+        var receipt: AppendReceipt = try await append(screened ?? records, to: name, target, idempotency, start: start)
+        receipt.screened = screened
+        return receipt
+    }
+
+    private nonisolated func append(
+        _ records: RecordSet, to name: String, _ target: AppendTarget, _ idempotency: AppendKey?, start: Int64
+    ) async throws(CoordinationError) -> AppendReceipt {
         if let idempotency, let answer = try await storedAnswer(name, idempotency, target) { return answer }
         guard records.count > 0 else { return AppendReceipt(topic: name, tag: target.tag, locations: []) }
         // This runs on the caller's executor, so that large requests do not hold up the coordinator.
@@ -168,6 +185,8 @@ package struct AppendRequest: Sendable {
         var renaming: FieldRenaming?
         /// See ``AppendReceipt/tag``.
         var tag: String?
+        /// The catalog, if a table of the topic may have constraints. Otherwise nil.
+        var constraints: CatalogState?
 
         private var hasOrigins: Bool { requests.contains { $0.origin != nil } }
 
@@ -199,7 +218,10 @@ package struct AppendRequest: Sendable {
         }
     }
 
-    func target(_ name: String, _ requests: [AppendRequest]) throws(CoordinationError) -> AppendTarget {
+    /// - Parameter partition: the one that was chosen before. nil to choose the next.
+    func target(_ name: String, _ requests: [AppendRequest], partition: Int? = nil) throws(CoordinationError)
+        -> AppendTarget
+    {
         try served.check()
         var topic = try writableTopic(name)
         let all: Set<RelationID> = Set(topic.tables.map(\.schema.id))
@@ -208,6 +230,9 @@ package struct AppendRequest: Sendable {
         var target = AppendTarget(
             writer: writer, partitionCount: topic.partitionCount, partition: 0, requests: requests)
         target.tag = topic.tag
+        if topic.tables.contains(where: { !control.state.catalog.rules(of: $0.schema.id).isEmpty }) {
+            target.constraints = control.state.catalog
+        }
         if all.count > topic.tables.count {
             let followers = topic.tables.filter { $0.schema.lineage.map { all.contains($0.predecessor) } == true }
             target.renaming = followers.first.flatMap { FieldRenaming($0.schema) }
@@ -220,6 +245,10 @@ package struct AppendRequest: Sendable {
             return target
         }
         target.unkeyed = topic.tables.first?.schema
+        if let partition {
+            target.partition = partition
+            return target
+        }
         // Requests that come together make one batch, unless that could make some of them late.
         target.spreads = requests.count > 1 && topic.tables.contains { $0.schema.eventTime != nil }
         target.partition = nextPartition[name] ?? 0
@@ -240,6 +269,16 @@ package struct AppendRequest: Sendable {
             throw CoordinationError(
                 .notWritable,
                 "topic \"\(name)\" is written by the \(table.schema.connector) connector of \"\(table.schema.name)\"")
+        }
+        let catalog: CatalogState = control.state.catalog
+        if topic.tables.allSatisfy({ catalog.standsBy($0.schema.id) }) {
+            for table in topic.tables where catalog[table.schema.id]?.standby?.role == .previous {
+                guard let heir: Relation = catalog.entry(catalog.serving(for: table.schema.id)),
+                    let moved: String = heir.schema?.topic, moved != name
+                else { continue }
+                throw CoordinationError(
+                    .notWritable, "table \"\(heir.name)\" has moved to topic \"\(moved)\"; push its records there")
+            }
         }
         return topic
     }

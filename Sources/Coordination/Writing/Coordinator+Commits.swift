@@ -49,11 +49,8 @@ extension Coordinator {
     }
 
     /// The last two steps. Returns a frontier that covers the rows.
-    ///
-    /// - Parameter judge: as in ``append(_:in:once:judge:)``. It is not called if the rows were there already.
     package nonisolated func complete(
-        _ commit: PendingCommit, _ writes: [String: TopicRecords],
-        judge: @Sendable ([TableSchema], RecordSet, AppendReceipt) -> Void = { _, _, _ in }
+        _ commit: PendingCommit, _ writes: [String: TopicRecords]
     ) async throws(CoordinationError) -> Frontier {
         try await readControlLog()
         let topics: [ControlState.Topic] = await topics(of: commit)
@@ -64,7 +61,7 @@ extension Coordinator {
                 // A table may have been dropped since, and a source may have its topic.
                 let wanted: [String: TopicRecords] = writes.filter { own in topics.contains { $0.plan.name == own.key }
                 }
-                frontier = try await append(wanted, in: nil, once: key, judge: judge)
+                frontier = try await append(wanted, in: nil, once: key)
             } catch {
                 guard try await isDelivered(commit) else { throw error }
             }

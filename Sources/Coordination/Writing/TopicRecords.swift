@@ -1,5 +1,5 @@
 internal import Actors
-package import Dataflow
+internal import Dataflow
 package import Log
 
 /// The records that a transaction has for one topic, in order. All but the last few are compressed.
@@ -8,6 +8,8 @@ package struct TopicRecords: Sendable {
     package private(set) var rest: RecordSet = RecordSet()
     package private(set) var count: Int = 0
     private var packedBytes: Int = 0
+    /// The partition for which the records were judged to be in time. nil if the append chooses one.
+    package var partition: Int?
 
     /// About how many bytes of records are compressed together.
     package static let partBytes: Int = 1 << 20
@@ -100,21 +102,22 @@ extension Coordinator {
     /// Appends to several topics, all or nothing. With turns, the append counts only if they still hold, and ends them.
     ///
     /// - Parameter once: the key of an append without turns.
-    /// - Parameter judge: gets the tables of each topic in which records can be late, each part of it, and where that is.
     /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a turn was lost.
     @concurrent package nonisolated func append(
-        _ writes: [String: TopicRecords], in turn: TableTurn?, once: Idempotency? = nil,
-        judge: @Sendable ([TableSchema], RecordSet, AppendReceipt) -> Void
+        _ writes: [String: TopicRecords], in turn: TableTurn?, once: Idempotency? = nil
     ) async throws(CoordinationError) -> Frontier {
         let start: Int64 = MonotonicClock.nanoseconds
         var all: [PartitionAppend] = []
-        var topics: [(name: String, records: TopicRecords, target: Appends.AppendTarget, first: Int)] = []
-        for (name, records) in writes.sorted(by: { $0.key < $1.key }) where records.count > 0 {
-            let target: Appends.AppendTarget = try await appends.target(name, [])
-            topics.append((name, records, target, all.count))
+        var writer: (any LogWriter)?
+        let topics: [(key: String, value: TopicRecords)] = writes.filter { $0.value.count > 0 }.sorted {
+            $0.key < $1.key
+        }
+        for (name, records) in topics {
+            let target: Appends.AppendTarget = try await appends.target(name, [], partition: records.partition)
+            writer = target.writer
             all += try await records.appends(to: name, target)
         }
-        guard let writer: any LogWriter = topics.first?.target.writer else { return Frontier() }
+        guard let writer else { return Frontier() }
         let result: AppendResult
         if let turn, !turn.isEmpty {
             result = try await turn.commit(all)
@@ -127,22 +130,13 @@ extension Coordinator {
             }
         }
         let frontier: Frontier = result.frontier(of: all)
-        for (name, records, target, first) in topics {
-            await appends.note(frontier, records.count, of: name, start: start)
-            let tables: [TableSchema] = await tables(of: name)
-            guard tables.contains(where: { $0.lateTime != nil }) else { continue }
-            var next: Int = first
-            try records.forEachPart { part in
-                let placed: PlacedRecords = target.place(part)
-                let own: Range<Int> = next..<next + placed.sets.count
-                next = own.upperBound
-                let places: AppendResult = AppendResult(
-                    firstOffsets: Array(result.firstOffsets[own]), appendTime: result.appendTime,
-                    runs: result.runs.isEmpty ? [] : Array(result.runs[own]))
-                let locations: [AppendReceipt.Location] = RecordPlaces(placed, places).locations
-                judge(tables, part, AppendReceipt(topic: name, locations: locations, appendTime: result.appendTime))
-            }
-        }
+        for (name, records) in topics { await appends.note(frontier, records.count, of: name, start: start) }
         return frontier
+    }
+
+    /// Chooses the ``TopicRecords/partition`` of the next append. nil if the records' keys decide.
+    package func choosePartition(of topic: String) throws(CoordinationError) -> Int? {
+        let target: Appends.AppendTarget = try appends.target(topic, [])
+        return target.keyed == nil ? target.partition : nil
     }
 }

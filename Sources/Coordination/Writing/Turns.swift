@@ -2,6 +2,8 @@ internal import Actors
 internal import Cluster
 package import Dataflow
 package import Log
+internal import Logging
+package import Reading
 internal import Synchronization
 
 /// One transaction's right to change topics while no other does. It ends at the latest with its last reference.
@@ -45,8 +47,11 @@ package final class TableTurn: Sendable {
         try await turns.take(topic, for: self, since: waits ? WallClock.microseconds : nil, until: deadline)
     }
 
-    /// Holds back the pushes of all nodes to these topics. Returns a frontier that covers the earlier ones.
-    package func holdPushes(to topics: [String]) async -> Frontier { await turns.holdPushes(to: topics, for: number) }
+    /// Holds back the pushes of all nodes to these topics. Returns a frontier that covers the earlier ones, and
+    /// whether every node has answered.
+    package func holdPushes(to topics: [String]) async -> (end: Frontier, isComplete: Bool) {
+        await turns.holdPushes(to: topics, for: number)
+    }
 
     package func releasePushes() { Task { [turns, number] in _ = await turns.holdPushes(to: [], for: number) } }
 
@@ -71,6 +76,7 @@ package final class TableTurn: Sendable {
     private let control: ControlLog
     private let seat: NodeSeat
     private let served: Served
+    private let generation: CurrentGeneration
     private let keeper: LockKeeper
     private let numbering: Numbering
     /// This node's transactions that have asked for a turn.
@@ -87,7 +93,10 @@ package final class TableTurn: Sendable {
     /// About how many bytes one message brings. Others share its connection.
     private static let messageBytes: Int = 2 << 20
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, served: Served) {
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, served: Served, generation: CurrentGeneration
+    ) {
+        self.generation = generation
         self.context = context
         self.control = control
         self.seat = seat
@@ -119,6 +128,9 @@ package final class TableTurn: Sendable {
                 result: try await keeper.commit(appends(parts), count: count, for: holder(number), held: held))
         case .release(let number): keeper.release(holder(number))
         case .draw(let draw): return try await numbering.draw(draw).map { .drawn(first: $0) } ?? .no
+        case .reports(let table):
+            guard keeper.isDriver, generation.progress.isCaughtUp else { throw served.catchingUp }
+            return .reports(reports: partitions(of: table).compactMap { generation.sourceReports[table, $0] })
         case .isOpen(let number): return open.contains(number) ? .yes : .no
         case .reach(let frontier, let version, let relations):
             guard let known: Frontier = Frontier(token: frontier) else { return .no }
@@ -135,11 +147,23 @@ package final class TableTurn: Sendable {
         let drained: [Doorbell] = topics.map { gates.close($0, for: holder.number) }
         holding[holder.number] = Task {
             repeat { await Doorbell().wait(atMost: Self.reachTime) } while await needsGates(of: topics, holder)
+            if !Task.isCancelled { await learnOfNewConstraints() }
             holding[holder.number] = nil
             for topic in topics { gates.open(topic, for: holder.number) }
         }
         for bell in drained { await bell.wait() }
         return topics.reduce(Frontier()) { $0.merging(gates.end(of: $1)) }
+    }
+
+    /// A transaction that has ended without opening the gates may have added a constraint.
+    private func learnOfNewConstraints() async {
+        do throws(CoordinationError) { try await control.readOn() } catch {
+            context.logger.debug("the control log was not read before pushes went on", metadata: ["error": "\(error)"])
+        }
+    }
+
+    private func partitions(of table: RelationID) -> [TopicPartition] {
+        control.state.catalog[table]?.schema.flatMap { control.state.topics[$0.topic] }?.partitions ?? []
     }
 
     /// The transaction may end without a word. If it was committed, the driver then appends its rows.
@@ -286,6 +310,20 @@ package final class TableTurn: Sendable {
         }
     }
 
+    fileprivate func origins(of table: RelationID) async throws(CoordinationError) -> [Origins] {
+        let end: ContinuousClock.Instant = .now + Self.askLimit
+        while true {
+            do throws(CoordinationError) {
+                let node: NodeID? = try driver()
+                let wire = node.flatMap { control.state.cluster.life($0.incarnation) }?.description.wire.highest
+                guard wire ?? .max >= WireVersions.safeDefaults,
+                    case .reports(let reports) = try await ask(node, .reports(table: table))
+                else { return [] }
+                return partitions(of: table).map { own in reports.first { $0.partition == own }?.times ?? Origins() }
+            } catch { try await retry(after: error, until: end) }
+        }
+    }
+
     fileprivate func spread(_ frontier: Frontier, _ created: [RelationID], until end: ContinuousClock.Instant) async
         -> Bool
     {
@@ -295,7 +333,7 @@ package final class TableTurn: Sendable {
         return await onAllNodes { await self.hasReached($0, request, until: end) }.allSatisfy { $0 }
     }
 
-    fileprivate func holdPushes(to topics: [String], for number: UInt64) async -> Frontier {
+    fileprivate func holdPushes(to topics: [String], for number: UInt64) async -> (end: Frontier, isComplete: Bool) {
         let answers: [WriteAnswer] = await onAllNodes { node in
             do throws(CoordinationError) {
                 return try await self.ask(
@@ -307,7 +345,7 @@ package final class TableTurn: Sendable {
         }
         var end: Frontier = Frontier()
         for case .granted(_, let token) in answers { end = end.merging(Frontier(token: token) ?? end) }
-        return end
+        return (end, !answers.contains(.no))
     }
 
     /// `call` gets nil for this node.
@@ -345,6 +383,18 @@ package final class TableTurn: Sendable {
 extension Coordinator {
     /// It has no topic yet.
     package nonisolated func makeTurn() -> TableTurn { TableTurn(turns) }
+
+    /// Returns when no transaction holds back the pushes to the topic. ``leaveGate(of:at:)`` must follow.
+    package nonisolated func enterGate(of topic: String) async { await turns.gates.enter(topic) }
+
+    /// `end` covers what was appended. It is nil if nothing was.
+    package nonisolated func leaveGate(of topic: String, at end: Frontier?) { turns.gates.leave(topic, at: end) }
+
+    /// For each partition of a table, what the records that the workers have read say about its event times.
+    /// The list is empty if the driver runs the previous release, which cannot be asked.
+    package func origins(of table: RelationID) async throws(CoordinationError) -> [Origins] {
+        try await turns.origins(of: table)
+    }
 
     /// The first of a column's next numbers. nil if none was drawn before, and the request has no start.
     package func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError) -> Int64?

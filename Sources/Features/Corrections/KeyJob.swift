@@ -98,21 +98,20 @@ struct KeyJob: StoredJob {
         try await session.execute(try copy.create(old, catalog))
         try await noteOrigin(context.services)
         let own: String = SQLText.typed(old)
-        let written: [StatementResult] = try await session.execute(
-            "INSERT INTO \(copy.name) \(Self.rows(of: old))")
-        guard case .inserted(let count)? = written.first?.effect else { preconditionFailure("an INSERT inserts") }
-        let end: Frontier = try await context.services.end(of: table)
-        try await context.services.catchUp(beforeAmending: table)
-        func holds(_ condition: String) async throws(SessionError) -> Bool {
-            try await session.execute("SELECT 1 WHERE \(condition)").first?.rows?.count == 1
-        }
-        // A row has replaced another one that has its key.
-        if try await holds("(SELECT count(*) FROM \(copy.name)) <> \(count)") {
+        let written: [StatementResult]
+        do throws(SessionError) {
+            written = try await session.execute("INSERT INTO \(copy.name) \(Self.rows(of: old))")
+        } catch {
+            guard error.code == .uniqueViolation else { throw error }
             throw SessionError(
                 .execution, .uniqueViolation,
                 "could not create the primary key: \"\(old.name)\" has several rows with the same key")
         }
-        if try await holds("(SELECT count(*) FROM \(own)) <> \(count)") { throw lateRows }
+        guard case .inserted(let count)? = written.first?.effect else { preconditionFailure("an INSERT inserts") }
+        let end: Frontier = try await context.services.end(of: table)
+        try await context.services.catchUp(beforeAmending: table)
+        let grown: [StatementResult] = try await session.execute("SELECT 1 FROM \(own) HAVING count(*) <> \(count)")
+        if grown.first?.rows?.count == 1 { throw lateRows }
         var numbers: [Int: Int64] = [:]
         for place in table.columns.indices where table.columns[place].identity != nil {
             numbers[place] = try await Self.nextNumber(of: place, in: table, session)
@@ -154,16 +153,33 @@ struct KeyJob: StoredJob {
             // The copy gets these first, so that no crash can leave the table without them.
             try await session.execute(policy.grants(of: old, on: copy.name).joined(separator: "; "))
             try await set(numbers, of: made, session)
-            // No former version would keep them.
-            guard end.covers(try await context.services.end(of: table)) else { throw lateRows }
             let owner: String = SQLText.identifier(old.owner ?? Access.admin)
-            try await session.execute(
-                "BEGIN; \(statements); ALTER TABLE \(SQLText.typed(old)) OWNER TO \(owner); COMMIT")
+            try await holdingWriters(context.services) { last in
+                // No former version would keep them.
+                guard end.covers(last) else { throw lateRows }
+                try await session.execute(
+                    "BEGIN; \(statements); ALTER TABLE \(SQLText.typed(old)) OWNER TO \(owner); COMMIT")
+            }
         } else {
             try await session.execute("DROP TABLE IF EXISTS \(copy.name)")
             _ = try await context.drafts.rebuild(try copy.release(old, catalog), context)
         }
         return await context.services.catalog().0.servingTable(of: copy.topic)
+    }
+
+    /// Runs `body` while neither statements nor pushes can write the old topic. It gets a frontier that covers all their rows.
+    private func holdingWriters<Value>(
+        _ services: CorrectionServices, _ body: (Frontier) async throws -> Value
+    ) async throws -> Value {
+        let turn: TableTurn = services.makeTurn()
+        defer { turn.releasePushes() }
+        guard case .taken(let committed) = try await turn.take(table.topic, waits: true, until: .now + .seconds(60))
+        else { throw refusal("a transaction kept \"\(table.name)\" locked") }
+        let (pushed, isComplete) = await turn.holdPushes(to: [table.topic])
+        guard isComplete else { throw CoordinationError(.notReady, "a node does not answer") }
+        let value: Value = try await body(committed.merging(pushed).merging(try await services.end(of: table)))
+        await turn.release()
+        return value
     }
 
     private static func nextNumber(of place: Int, in table: TableSchema, _ session: SQLSession) async throws -> Int64? {
@@ -188,7 +204,9 @@ struct KeyJob: StoredJob {
     )
         async throws
     {
-        let last: Frontier = try await services.end(of: table)
+        // A node that knows of the switch refuses pushes to the old topic, so nothing comes behind this end.
+        try await session.awaitCatalogOnAllNodes()
+        let last: Frontier = try await holdingWriters(services) { $0 }
         guard !copied.covers(last) else { return }
         let ranges: String = last.offsets.map { "_partition = \($0.key.partition) AND _offset >= \(copied[$0.key])" }
             .joined(separator: " OR ")
@@ -201,7 +219,7 @@ struct KeyJob: StoredJob {
             let row: String = "ROW(\(table.columns.map { SQLText.typed($0.name) }.joined(separator: ", ")))::text"
             try await session.execute(
                 """
-                SET duplicate_keys = error; INSERT INTO \(SQLText.typed(keyed)) \
+                INSERT INTO \(SQLText.typed(keyed)) \
                 \(Self.rows(of: former)) WHERE (\(ranges)) AND \(row) NOT IN (SELECT \(row) FROM \(SQLText.typed(keyed)))
                 """)
         } catch {

@@ -15,7 +15,7 @@ extension Releaser {
         var prelude: [CatalogOperation] = given.prelude(catalog, services.connectors.descriptions)
         if let rights: Rights = try await platform.caller.rights() {
             prelude =
-                try await platform.caller.permit(.change(prelude, tag: ""), rights, catalog, replacesRows: false).0
+                try await platform.caller.permit(.change(prelude, tag: ""), rights, catalog).0
                 .operations ?? []
         }
         var known: Catalog = catalog
@@ -58,7 +58,7 @@ extension Releaser {
         let plan: ReleasePlan = try await compile(draft, catalog)
         guard let rights: Rights = try await platform.caller.rights() else { return (plan, plan.prelude) }
         func permit(_ operations: [CatalogOperation], _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
-            try await platform.caller.permit(.change(operations, tag: ""), rights, catalog, replacesRows: false).0
+            try await platform.caller.permit(.change(operations, tag: ""), rights, catalog).0
         }
         let prelude: [CatalogOperation] = try await permit(plan.prelude, catalog).operations ?? []
         for operation in prelude { catalog.apply(operation) }

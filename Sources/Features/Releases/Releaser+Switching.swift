@@ -31,7 +31,7 @@ extension Releaser {
                 return nil
             }
             let step: ReleaseStep = try await checked(release, toNew: toNew, note: note, catalog)
-            try await checkingRows(of: release, toNew ? step.exchange.operations : [], catalog) {
+            try await checkingRows(of: release, step.exchange.operations, catalog) {
                 () async throws(SessionError) in
                 try await change(step.exchange.operations, access: step.access, after: version)
             }

@@ -1,5 +1,35 @@
 /// Whether the brokers keep the log safe, and can do all that it needs.
 extension KafkaLog {
+    /// The settings by which brokers delete records.
+    private static let retentionSettings: [String] = ["cleanup.policy", "retention.ms", "retention.bytes"]
+
+    package func checkKeepsRecords(topics names: [String]) async throws(LogError) {
+        let existing: [String: Int] = try await asker.partitionCounts()
+        let found: [String] = names.filter { existing[prefix + $0] != nil }
+        let all: [String: [String: String]] = try await asker.configurations(of: found.map { prefix + $0 })
+        for name in found {
+            let needed: String = Self.retentionSettings.map { "\($0)=\(Self.created[$0] ?? "")" }.joined(
+                separator: ", ")
+            let remedy: String =
+                "Give the topic \(needed), or read it with connector = 'kafka', or choose another one with topic = '…'"
+            guard let settings: [String: String] = all[prefix + name], settings["retention.ms"] != nil else {
+                // The log has made its own topics with the right settings.
+                guard try await reasonToKeep(topic: name) != nil else { continue }
+                throw LogError(
+                    .nameInvalid,
+                    "the brokers do not tell whether they delete records of the Kafka topic \(prefix + name). "
+                        + "Allow DescribeConfigs on it, or choose another one with topic = '…'")
+            }
+            for key in Self.retentionSettings {
+                guard let value: String = settings[key], value != Self.created[key] else { continue }
+                throw LogError(
+                    .nameInvalid,
+                    "the Kafka topic \(prefix + name) has \(key)=\(value), so Kafka would delete the table's records. \(remedy)"
+                )
+            }
+        }
+    }
+
     package func dangers(to partitions: [String: Int]) async throws(LogError) -> [String] {
         let (brokers, topics) = try await asker.layout()
         let names: [String] =
@@ -11,7 +41,7 @@ extension KafkaLog {
             let name = String(full.dropFirst(prefix.count))
             var needed: [String: String] = [KafkaConsumer.uncleanElections: "false"]
             if ![Self.noticeTopic, Self.keyTopic, Self.writerTopic, KafkaRegister.topic].contains(name) {
-                for key in ["cleanup.policy", "retention.ms", "retention.bytes"] { needed[key] = Self.created[key] }
+                for key in Self.retentionSettings { needed[key] = Self.created[key] }
             }
             if copies >= 3, all[full]?["min.insync.replicas"] == "1" { needed["min.insync.replicas"] = "2" }
             for (key, value) in needed where all[full]?[key] ?? value != value {

@@ -242,6 +242,9 @@ final class MovedLog: StoredLog {
     func topics() async throws(LogError) -> [TopicDescription] { try await kafka.topics() }
     func tableTopics() async throws(LogError) -> [TopicDescription] { try await kafka.tableTopics() }
     func reasonToKeep(topic: String) async throws(LogError) -> String? { try await kafka.reasonToKeep(topic: topic) }
+    func checkKeepsRecords(topics: [String]) async throws(LogError) {
+        try await kafka.checkKeepsRecords(topics: topics)
+    }
     func checkUnshared(topic: String) async throws(LogError) { try await kafka.checkUnshared(topic: topic) }
     func adopt(topic: String) async throws(LogError) { try await kafka.adopt(topic: topic) }
     func dangers(to all: [String: Int]) async throws(LogError) -> [String] { try await kafka.dangers(to: all) }

@@ -7,6 +7,7 @@ internal import Log
 internal import Reading
 internal import SQL
 internal import Session
+internal import Session
 internal import SystemTables
 
 /// A case whose names and values were checked against its pipeline.
@@ -94,7 +95,7 @@ struct CasePlan: Sendable {
                     steps.append(.clock(time))
                     clock = time
                     continue
-                case .given, .delete: steps.append(try records(step, &line))
+                case .given, .delete: steps.append(try records(step, &line, clock: clock ?? Self.firstClock))
                 case .expect:
                     steps.append(.expect(try expectation(step, &line)))
                     line = step.line
@@ -143,8 +144,8 @@ struct CasePlan: Sendable {
 
     // MARK: Records
 
-    private func records(_ step: CaseFile.Step, _ line: inout Int) throws -> Step {
-        guard let table: TableSchema = relation(step.subject)?.schema else {
+    private func records(_ step: CaseFile.Step, _ line: inout Int, clock: Int64) throws -> Step {
+        guard let subject: Relation = relation(step.subject), let table: TableSchema = subject.schema else {
             let names: String = catalog.ordered.filter { $0.schema != nil }.map(\.name).joined(separator: ", ")
             throw CommandFailure("the pipeline has no table \"\(step.subject)\", only \(names)")
         }
@@ -165,6 +166,7 @@ struct CasePlan: Sendable {
             let bytes: [UInt8] = try Self.record(of: table, cells)
             records.append(key: step.kind == .delete ? bytes : nil, value: step.kind == .delete ? nil : bytes)
         }
+        records = InputRules(of: subject, catalog.state).screened(records, clock: clock) ?? records
         if let name: String = step.origin {
             records = records.marked(
                 only: Array(repeating: try Ingest.origin(named: name, [table]), count: records.count))

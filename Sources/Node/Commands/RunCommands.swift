@@ -42,7 +42,7 @@ struct DevCommand: AsyncParsableCommand {
         var settings = try await node.settings(serve, project: source.project)
         if settings.archive == nil, watch || source.isProject { try settings.useArchive(settings.ownArchive) }
         try settings.checkDeployable()
-        let pipeline = try Pipeline(PipelineText(source))
+        let pipeline = try Pipeline(PipelineText(source), isLastCheck: node.check)
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
         let (json, replace, force) = (node.json, change.replace || watch, change.force)
@@ -168,7 +168,7 @@ struct RunCommand: AsyncParsableCommand {
         // Nobody goes on from the middle of a job.
         settings.snapshotInterval = nil
         try settings.checkDeployable()
-        let pipeline = try Pipeline(PipelineText(source))
+        let pipeline = try Pipeline(PipelineText(source), isLastCheck: node.check)
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
         let started = ContinuousClock.now

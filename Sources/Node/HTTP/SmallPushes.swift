@@ -85,12 +85,16 @@ final class SmallPushes: Sendable {
         }
         let receipt: AppendReceipt
         do throws(CoordinationError) {
-            receipt = try await coordinator.append(topic: topic, records: records, requests: requests)
+            receipt = try await coordinator.push(records, to: topic, requests: requests)
         } catch {
+            // A foreign key refuses only the pushes that delete. The route takes them one by one.
+            if error.code == .notWritable, taken.count > 1 { return Self.send(taken.map { ($0.push, .declined) }) }
             return Self.send(taken.map { ($0.push, .failed(Failure(error))) })
         }
         let answer: @Sendable () -> Void = { [taken, forecast = coordinator.lateForecast] in
-            Self.answer(taken, records, receipt, topic, tables) { $0.outlook(forecast, receipt, requests) }
+            Self.answer(taken, receipt.screened ?? records, receipt, topic, tables) {
+                $0.outlook(forecast, receipt, requests)
+            }
         }
         // The next group is written meanwhile, unless the forecast must see this one first.
         let isAlone: Bool = group.count == 1 && waiting.withLock { $0[topic]?.isEmpty != false }
@@ -125,8 +129,12 @@ final class SmallPushes: Sendable {
                 let own = AppendReceipt(
                     topic: topic, tag: receipt.tag, locations: Array(rest.prefix(count)), appendTime: time)
                 defer { rest = rest.dropFirst(count) }
-                var verdict: Verdict =
-                    all.ofAccepted(count: count) ?? Verdict(ingest.records, tables: tables, appendTime: time)
+                var stored: RecordSet {
+                    let offsets: Range<Int64> = Int64(rest.startIndex)..<Int64(rest.startIndex + count)
+                    return RecordBatch(firstOffset: 0, appendTime: time, records: records).slice(offsets)?.records
+                        ?? RecordSet()
+                }
+                var verdict: Verdict = all.ofAccepted(count: count) ?? Verdict(stored, tables: tables, appendTime: time)
                 verdict.add(outlook, from: rest.startIndex)
                 return (push, .stored(ingest.answer(own, verdict, isJudged: false).line))
             })

@@ -28,7 +28,9 @@ struct Pipeline: Sendable {
     var statementCount: Int { draft.statements.count }
 
     /// Checks the statements. Each may use those before it.
-    init(_ text: PipelineText) throws(CommandFailure) {
+    ///
+    /// - Parameter isLastCheck: whether no node will check them again, so that all tables must count as new.
+    init(_ text: PipelineText, isLastCheck: Bool = false) throws(CommandFailure) {
         self.text = text
         var whole: Catalog?
         do throws(SQLError) {
@@ -36,6 +38,7 @@ struct Pipeline: Sendable {
             let connectors: [ConnectorDescription] = ConnectorRegistry.shared.descriptions
             var (catalog, checked): (Catalog, ReleaseDraft) = (.forFiles, draft)
             catalog.state.numbersIDs = true
+            catalog.mayLackStoredTables = !isLastCheck
             // Only a node asks sources for their columns. So the check ends before the first source that must be asked.
             var last: SQLError?
             for (place, statement) in draft.lackingColumns.sorted(by: { $0.key < $1.key }) {

@@ -74,7 +74,7 @@ package struct ConnectorOption: Sendable {
         ).kept(as: nil),
         ConnectorOption(
             "lateness", .interval(orNone: false),
-            "How far a record may be behind the highest time of its [origin](ideas.md#origins).", standard: "0 seconds"
+            "How far a record may be behind the highest time of its [origin](ideas.md#origins). A table with an `event_time` must state it."
         ).kept(as: nil),
         ConnectorOption(
             "idle_timeout", .interval(orNone: false),

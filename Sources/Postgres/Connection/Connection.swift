@@ -50,8 +50,7 @@ actor Connection {
             server: (channel.localAddress?.ipAddress, channel.localAddress?.port), isEncrypted: link.isEncrypted
         ) { [weak self] in self?.take($0) }
         var settings: SessionSettings = SessionSettings()
-        (settings.emptiesNewTables, settings.statementLimit) = (true, SessionSettings.noLimit)
-        settings.replacesRows = false
+        settings.statementLimit = SessionSettings.noLimit
         let session: SQLSession = server.sessions.open(settings, for: greeting.entry.client, as: open, on: executor)
         await session.useImplicitTransactions()
         try await session.start(with: greeting.settings)

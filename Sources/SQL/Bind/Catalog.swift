@@ -23,6 +23,9 @@ package struct Catalog: CatalogView, Equatable {
     package var searchPath: [String] = [Namespace.standard]
     /// Whether a new table leaves out the records of a former one.
     package var emptiesNewTables: Bool = false
+    /// Whether a file is checked without its node, which may have these tables from an earlier release. The rules that
+    /// hold only for new tables are then left to the node.
+    package var mayLackStoredTables: Bool = false
 
     /// The relation of which a new version is compiled.
     package var replaced: RelationID?

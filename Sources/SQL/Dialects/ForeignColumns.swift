@@ -43,7 +43,7 @@ struct ForeignColumns {
         var rest: ForeignText.Tokens = item
         if text.take("watermark for", from: &rest), let column: Token = rest.first {
             options["event_time"] = text.value(column)
-            options["lateness"] = text.after("- interval", in: rest).map(text.length)
+            options["lateness"] = text.after("- interval", in: rest).map(text.length) ?? "0 seconds"
             isForeign = true
         } else if text.take("primary key", from: &rest) {
             lines.append("PRIMARY KEY (\(text.text(rest.bracketed)))")

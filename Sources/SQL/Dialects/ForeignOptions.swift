@@ -152,6 +152,7 @@ struct ForeignOptions {
         }
         values["group_id"] = take("properties.group.id")
         values["event_time"] = take("timestamp")?.lowercased()
+        if values["event_time"] != nil { values["lateness"] = "1 minute" }
         guard let mode: String = rest["scan.startup.mode"]?.lowercased(),
             let start: String = ["earliest", "latest"].first(where: mode.hasPrefix)
         else { return }

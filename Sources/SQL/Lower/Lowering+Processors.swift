@@ -22,7 +22,8 @@ extension Lowering {
             guard let proof: EventTimeColumn = input.eventTime(process.time) else {
                 throw Failure(
                     .invalidTableDefinition, "\(name) needs an event time, and \(time) is none",
-                    at: nil, hint: "Create the table WITH (event_time = '…'), and pass that column as it is.")
+                    at: nil,
+                    hint: "Create the table WITH (event_time = '…', lateness = '…'), and pass that column as it is.")
             }
             (process.delay, times) = (proof.offset, [proof])
             inputs.append(watermark(of: Set(proof.sources).sorted()))

@@ -4,7 +4,7 @@ extension Catalog {
     /// What to tell the client who makes these operations.
     package func notice(of operations: [CatalogOperation]) -> String? {
         switch (operations.first, operations.last) {
-        case (_, .index(_, _, let index?)?): return index.notice
+        case (_, .index(let id, _, let index?)?): return self[id].flatMap(index.notice)
         case (.drop?, .drop?), (.drop?, .dropSchema?), (.dropSchema?, .dropSchema?):
             var whole: Set<RelationID> = []
             var schemas: Set<String> = []
@@ -18,8 +18,13 @@ extension Catalog {
             return notices.isEmpty ? nil : notices.joined(separator: "; ")
         default: break
         }
-        let added: [Constraint] = operations.compactMap { if case .addConstraint(_, let new) = $0 { new } else { nil } }
-        return operations.resyncNotice ?? added.notice
+        let added: [String] = operations.compactMap { operation in
+            guard case .addConstraint(let id, let new) = operation, var table: Relation = self[id], !table.isTemporary
+            else { return nil }
+            table.constraints = [new]
+            return table.notice(ofNew: [new])
+        }
+        return operations.resyncNotice ?? added.first
             ?? operations.deployments.last { $0.relation.kind == .sink }?.notice
     }
 

@@ -2,10 +2,13 @@ internal import Dataflow
 
 extension RelationIndex {
     /// What it does not do, although PostgreSQL's would. nil if there is nothing.
-    var notice: String? {
+    func notice(on relation: Relation) -> String? {
         var parts: [String] = []
         if isUnique, !coversKey {
-            parts.append("refuses equal values only in the rows that statements write to a table")
+            parts.append(
+                relation.schema == nil
+                    ? "refuses no equal values, because a view follows its inputs: use an expectation"
+                    : "can be checked only by statements, so the table takes no pushes")
         }
         if !isKept {
             parts.append(

@@ -42,10 +42,23 @@ struct CreateText {
             guard let word: String = parser.relationKind() else { return nil }
             _ = parser.take("IF NOT EXISTS")
             (kind, name) = (word.uppercased(), try parser.name(allowsKeywords: true))
-            body = Self.words(parser.rest, in: text)
+            let words: [String] = Self.words(parser.rest, in: text)
+            body = kind == "TABLE" ? Self.withoutZeroLateness(words) : words
         } catch {
             return nil
         }
+    }
+
+    /// A stored table that does not state its lateness has one of 0. So stating that value is no change of the table.
+    private static func withoutZeroLateness(_ words: [String]) -> [String] {
+        let found: Int? = words.indices.dropFirst().dropLast(3).last { place in
+            words[place] == "lateness" && words[place + 1] == "="
+                && OptionType.microseconds(words[place + 2].filter { $0 != "'" }) == 0
+        }
+        guard let found else { return words }
+        var rest: [String] = words
+        rest.removeSubrange(words[found - 1] == "," ? found - 1...found + 2 : found...found + 3)
+        return rest
     }
 
     static func words(_ tokens: ArraySlice<Token>, in text: [UInt8]) -> [String] {

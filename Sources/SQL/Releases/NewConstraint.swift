@@ -1,6 +1,6 @@
 package import Dataflow
 
-/// A constraint or a unique index that a pipeline file gives to a table that has rows already.
+/// A constraint or a unique index that a release gives to a table that has rows already.
 package struct NewConstraint: Sendable {
     /// The versions that serve, of the tables that the check reads.
     package let tables: [Relation]
@@ -9,9 +9,10 @@ package struct NewConstraint: Sendable {
     /// Those that come with the operations of a release. Their queries are for the catalog before these.
     package static func all(of release: Release, _ operations: [CatalogOperation], _ before: Catalog) -> [NewConstraint]
     {
-        // That statement has checked its rows.
-        guard !operations.isEmpty, release.file != nil || !release.source.hasPrefix("ALTER ") else { return [] }
-        var ids: Set<RelationID> = Set(release.members.filter { $0.change == .changed }.compactMap(\.new?.id))
+        guard !operations.isEmpty else { return [] }
+        // A rollback brings back the constraints of the old versions.
+        let changed: [Release.Member] = release.members.filter { $0.change == .changed }
+        var ids: Set<RelationID> = Set(changed.compactMap(\.new?.id) + changed.compactMap(\.old?.id))
         for case .index(let id, _, _) in operations { ids.insert(id) }
         let tables: [Relation] = before.relations(among: ids).filter { $0.schema != nil }
         guard !tables.isEmpty else { return [] }

@@ -98,6 +98,9 @@ struct CreateIndex: OwnStatement {
             do { _ = try TableKey(index, of: target) } catch {
                 throw Failure(error.code, error.message, hint: error.hint)
             }
+            if !index.coversKey {
+                try binder.catalog.refuseBypass(ofConstraint: chosen, on: target, binder.connectors, at: location)
+            }
         }
         return .change([.index(target.id, name: chosen, index)], tag: "CREATE INDEX")
     }

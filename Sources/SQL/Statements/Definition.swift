@@ -125,6 +125,9 @@ struct Definition {
         var options: [(String, String)] = written.filter {
             $0.name != "topic" && $0.name != "dead_letters" && !StorageParameters.has($0)
         }.map { ($0.name, $0.value) }
+        if relation.schema?.eventTime?.lateness == 0, !options.contains(where: { $0.0 == "lateness" }) {
+            options.append(("lateness", "0 seconds"))
+        }
         if let name: String = relation.schema?.options["kafka_topic"],
             !options.contains(where: { $0.0 == "kafka_topic" })
         {

@@ -61,7 +61,8 @@ package struct TableAlteration: Sendable {
         guard table.kind.word == "table" else {
             throw Failure(.wrongObjectType, "\"\(name.text)\" is not a table", at: name.location)
         }
-        var constraints: ConstraintBinder = ConstraintBinder(table: table, catalog: binder.catalog, text: binder.text)
+        var constraints = ConstraintBinder(
+            table: table, catalog: binder.catalog, connectors: binder.connectors, text: binder.text)
         var (operations, notices): ([CatalogOperation], [String]) = ([], [])
         for step in steps {
             switch step {

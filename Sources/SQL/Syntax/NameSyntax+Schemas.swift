@@ -121,19 +121,12 @@ extension Constraint {
     }
 }
 
-extension [Constraint] {
-    /// Names those that are not enforced for all rows. nil if all are.
-    package var notice: String? {
-        func about(_ remark: String, where holds: (Constraint) -> Bool) -> [String] {
-            let named: [String] = filter(holds).map { "\($0.kind.rawValue) \"\($0.name)\"" }
-            return named.isEmpty
-                ? [] : ["\(named.joined(separator: ", ")) \(named.count == 1 ? "is" : "are") \(remark)"]
+extension Relation {
+    /// Tells the client who adds these constraints which pushes they refuse. nil if they refuse none.
+    func notice(ofNew constraints: [Constraint]) -> String? {
+        let names: Set<String> = Set(constraints.map(\.name))
+        return ownRules.first { $0.kind == .key && names.contains($0.name) }.map {
+            "only statements can check constraint \"\($0.name)\", so \"\(name)\" takes no pushes"
         }
-        let parts: [String] =
-            about("recorded, but not enforced") { !$0.isChecked }
-            + about("enforced for the rows that statements write from now on, but not for pushes") {
-                $0.kind != .primaryKey && $0.isChecked
-            }
-        return parts.isEmpty ? nil : parts.joined(separator: "; ")
     }
 }

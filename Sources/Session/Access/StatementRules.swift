@@ -7,13 +7,13 @@ package import SQL
 extension Caller {
     /// Refuses a statement that is not allowed. Returns it with the owners of what it creates, and what it has needed.
     package func permit(
-        _ bound: BoundStatement, _ rights: Rights, _ catalog: Catalog, replacesRows: Bool
+        _ bound: BoundStatement, _ rights: Rights, _ catalog: Catalog
     ) async throws(SessionError) -> (BoundStatement, [Demand]) {
         var (bound, demands, action): (BoundStatement, [Demand], String) = (bound, [], "statement")
         switch bound {
         case .query, .analyze, .explain, .show, .nothing: break
         case .write(var plan):
-            demands = plan.targets.flatMap { Self.write(plan, to: $0, replacesRows && !plan.isUnderPolicies) }
+            demands = plan.targets.flatMap { Self.write(plan, to: $0) }
             for place in plan.operations.indices {
                 demands += try await change(&plan.operations[place], rights, catalog)
             }
@@ -46,7 +46,7 @@ extension Caller {
         return (bound, demands)
     }
 
-    private static func write(_ plan: WritePlan, to target: WriteTarget, _ replacesRows: Bool) -> [Demand] {
+    private static func write(_ plan: WritePlan, to target: WriteTarget) -> [Demand] {
         var rights: [Right]
         switch plan.verb {
         case .create: return []
@@ -57,9 +57,6 @@ extension Caller {
         // Its records may do something else to the other tables of the topic.
         if target.tables.count > 1 { return [.write(topic: target.schema.topic, deletes: rights != [.insert])] }
         if case .update = plan.conflict { rights.append(.update) }
-        if rights == [.insert], replacesRows, plan.conflict == nil, !target.schema.primaryKey.isEmpty {
-            rights.append(.update)
-        }
         var demands: [Demand] = rights.map { .change(target.schema.id, $0) }
         if rights == [.insert] || rights == [.update], let assigned: [Int] = plan.rewrite?.assigned {
             demands = [.changeColumns(target.schema.id, rights[0], assigned.map { target.schema.columns[$0].name })]

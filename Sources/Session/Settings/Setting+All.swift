@@ -41,15 +41,6 @@ extension Setting {
             return true
         },
         Setting(
-            name: "duplicate_keys", summary: "What an INSERT does if a row has its key already.", kind: .enum,
-            choices: ["replace", "error"]
-        ) {
-            $0.replacesRows ? "replace" : "error"
-        } change: { settings, text in
-            settings.replacesRows = text.lowercased() == "replace"
-            return settings.replacesRows || text.lowercased() == "error"
-        },
-        Setting(
             name: "accept_loss",
             summary: "Whether an amendment or a sink's new input may lose what came of deleted records.",
             kind: .enum,
@@ -59,15 +50,6 @@ extension Setting {
         } change: { settings, text in
             settings.acceptsLoss = ["on", "true"].contains(text.lowercased())
             return settings.acceptsLoss || ["off", "false"].contains(text.lowercased())
-        },
-        Setting(
-            name: "recreated_tables", summary: "What a table has that is dropped and created again.", kind: .enum,
-            choices: ["restored", "empty"]
-        ) {
-            $0.emptiesNewTables ? "empty" : "restored"
-        } change: { settings, text in
-            settings.emptiesNewTables = text.lowercased() == "empty"
-            return settings.emptiesNewTables || text.lowercased() == "restored"
         },
         choice(
             "client_min_messages",
@@ -200,6 +182,8 @@ extension Setting {
             choice(
                 "synchronous_commit", ["on", "off", "local", "remote_write", "remote_apply"],
                 "Has no effect: a commit is always durable."),
+            choice("duplicate_keys", ["error"], "An INSERT of an existing key fails. ON CONFLICT replaces the row."),
+            choice("recreated_tables", ["empty"], "A table that is dropped and created again is empty."),
             choice("default_with_oids", ["off"], "Rows have no OIDs."),
             choice("transaction_timeout", ["0"], "There is no such limit. pg_dump 17 turns it off."),
             choice("transform_null_equals", ["off"], "A comparison with NULL is never true."),

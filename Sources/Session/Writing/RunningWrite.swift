@@ -32,8 +32,8 @@ final class RunningWrite {
         var records: RecordSet = RecordSet()
         /// If it is there, it takes the place of ``records``.
         var packed: PackedRecords?
-        var refusedCount: Int = 0
         var problem: Verdict.Problem?
+        var earliestTime: Int64?
     }
 
     let plan: WritePlan
@@ -42,8 +42,6 @@ final class RunningWrite {
     let open: Transaction
     /// Its place among the transaction's writes, from 1.
     let number: Int32
-    /// Whether it is an INSERT as earlier releases had it: it replaces rows, and warns of those that are refused.
-    let isPush: Bool
     /// nil if it need not know which keys are there.
     var keys: OwnTable?
     /// The unique and foreign keys whose values it may change, and the keys in which ON CONFLICT looks.
@@ -59,7 +57,6 @@ final class RunningWrite {
     /// What RETURNING is given.
     var returned: [Delta] = []
     var returnedBytes: Int = 0
-    private(set) var refused: (count: Int, first: Verdict.Problem?) = (0, nil)
     private var waiting: [Batch] = []
     private var waitingBytes: Int = 0
     /// The oldest first.
@@ -69,11 +66,9 @@ final class RunningWrite {
     private static let taskBytes: Int = 512 << 10
     private static let tasksMax: Int = 3
 
-    init(_ plan: WritePlan, _ target: WriteTarget, of statement: RunningStatement, replaces: Bool) throws(SessionError)
-    {
+    init(_ plan: WritePlan, _ target: WriteTarget, of statement: RunningStatement) throws(SessionError) {
         (self.plan, self.target, self.statement) = (plan, target, statement)
         (open, number) = (statement.open, statement.number)
-        isPush = replaces && plan.verb == .insert && plan.conflict == nil && plan.returning == nil
         func changes(_ index: Int) -> Bool {
             guard plan.verb == .update, case .column(index, _)? = plan.rewrite?.row[index] else { return true }
             return false
@@ -144,15 +139,7 @@ final class RunningWrite {
 
     /// Adds records to the transaction.
     func take(_ encoded: Encoded) throws(SessionError) {
-        if let problem: Verdict.Problem = encoded.problem, !isPush {
-            let code: SQLState =
-                problem.code == "too_large"
-                ? .programLimitExceeded : problem.code == "skew" ? .checkViolation : .dataException
-            throw SessionError(
-                .statement, code, "table \"\(table.name)\" refuses a row: \(problem.message)",
-                hint: Remedy.text(problem.code))
-        }
-        refused = (refused.count + encoded.refusedCount, refused.first ?? encoded.problem)
+        if let problem: Verdict.Problem = encoded.problem { throw problem.error(ofTable: table.name) }
         guard encoded.packed != nil || encoded.records.count > 0 else { return }
         var rows: TransactionWork.Rows = open.work.topics.removeValue(forKey: table.topic) ?? TransactionWork.Rows()
         if let packed: PackedRecords = encoded.packed {
@@ -161,7 +148,7 @@ final class RunningWrite {
             rows.records.append(encoded.records)
         }
         rows.tables.insert(table.id)
-        rows.refusedCount += encoded.refusedCount
+        if let time: Int64 = encoded.earliestTime { rows.earliestTime = min(rows.earliestTime ?? time, time) }
         if target.relation.isUncommittedVersion { rows.isOfNewVersion = true }
         rows.needsTurn = rows.needsTurn || target.tables.contains { !$0.primaryKey.isEmpty }
         open.work.topics[table.topic] = rows
@@ -181,7 +168,8 @@ final class RunningWrite {
         var encoded: Encoded = isLarge ? Encoded(packed: PackedRecords(records)) : Encoded(records: records)
         guard !isLarge || mayRefuse(table, records) else { return encoded }
         let verdict: Verdict = Verdict(records, tables: [table], appendTime: WallClock.microseconds)
-        (encoded.refusedCount, encoded.problem) = (verdict.counts.refused, verdict.firsts.first)
+        encoded.problem = verdict.firsts.first
+        encoded.earliestTime = verdict.earliestTime
         return encoded
     }
 

@@ -3,7 +3,6 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 internal import SQL
-internal import Synchronization
 
 /// COMMIT. All that can refuse it comes first. Then one step commits it: an append if it has only rows, and otherwise a change
 /// of the catalog.
@@ -17,7 +16,9 @@ extension SQLSession {
         }
         for name in Array(advisoryLocks.keys) { try await confirmLock(name) }
         ended.ownTables = [:]
-        try await takeLastTurns(of: ended)
+        var gate: String? = await enterGate(for: ended)
+        defer { if let gate { platform.coordinator.leaveGate(of: gate, at: nil) } }
+        if gate == nil { try await takeLastTurns(of: ended) }
         let newest: Catalog = await platform.catalog().0
         for id in ended.work.topics.values.flatMap(\.tables) where newest[id] == nil && ended.work.created[id] == nil {
             // A single statement does not fail because another has given the table a new version.
@@ -30,7 +31,7 @@ extension SQLSession {
         try checkRows(of: ended, newest)
         var holder: TableTurn?
         defer { holder?.releasePushes() }
-        try await checkUpdates(of: ended, newest, holder: &holder)
+        if gate == nil { try await checkAgainstOtherInput(ended, newest, holder: &holder) }
         let context: Action.Context = try await platform.context()
         if !ended.work.grants.isEmpty {
             let own: Catalog = ended.work.catalog ?? newest
@@ -54,9 +55,7 @@ extension SQLSession {
         let lostGrants: SessionError? = await makeGrants(of: ended.work, done: work, context)
         if !work.topics.isEmpty {
             do throws(SessionError) {
-                let (frontier, late): (Frontier, Verdict.Lateness) = try await append(work, commit, in: ended.turn)
-                (result.frontier, ended.lateCount) = (frontier, late.count)
-                notices.append(late.warning)
+                result.frontier = try await append(work, commit, in: ended.turn)
             } catch var error {
                 guard commit != nil || !work.operations.isEmpty || !amended.isEmpty || !work.grants.isEmpty else {
                     throw error
@@ -69,15 +68,19 @@ extension SQLSession {
                 throw error
             }
         }
+        if let topic: String = gate.take() { platform.coordinator.leaveGate(of: topic, at: result.frontier) }
+        // Every node must know the new constraints before it lets the next push through.
+        if !ended.work.addedRules.isEmpty {
+            _ = await platform.coordinator.spread(Frontier(), created: [], until: deadline)
+        }
         holder.take()?.releasePushes()
         for new in work.created.values {
             notices.append(await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true))
         }
         await ended.turn?.release()
         notices.append(await handOverNumbers(of: work))
-        if work.awaitsReaders || !settings.replacesRows,
-            await !platform.coordinator.spread(
-                result.frontier ?? Frontier(), created: Array(work.created.keys), until: deadline)
+        if await !platform.coordinator.spread(
+            result.frontier ?? Frontier(), created: Array(work.created.keys), until: deadline)
         {
             notices.append("The transaction is committed, but other sessions may not see it yet.")
         }
@@ -98,15 +101,28 @@ extension SQLSession {
             hint: "Run the transaction again.")
     }
 
+    /// A transaction that only adds rows to one table without a key needs no turn, so many can commit at once. It passes
+    /// the topic's gate as a push does. Returns the topic whose gate it has entered, or nil if it needs turns.
+    private func enterGate(for ended: Transaction) async -> String? {
+        let work: TransactionWork = ended.work
+        guard ended.turn == nil, ended.read.isEmpty, work.operations.isEmpty, work.amendments.isEmpty,
+            work.topics.count == 1, let (topic, rows) = work.topics.first, !rows.needsTurn
+        else { return nil }
+        await platform.coordinator.enterGate(of: topic)
+        guard rows.earliestTime != nil, !rows.tablesThatMayFindThemLate(await platform.catalog().0).isEmpty else {
+            return topic
+        }
+        platform.coordinator.leaveGate(of: topic, at: nil)
+        return nil
+    }
+
     /// Rows that were written without reading any need their turn only now. So do tables that SERIALIZABLE has read.
     private func takeLastTurns(of ended: Transaction) async throws(SessionError) {
-        for (topic, rows) in ended.work.topics.sorted(by: { $0.key < $1.key }) where rows.needsTurn {
-            do throws(SessionError) {
-                _ = try await takeTurn(ofTopic: topic, named: topic, in: ended)
-            } catch {
-                // With a driver of an older build, no statement reads rows to change them.
-                guard error.origin == .node(.refused), !ended.work.awaitsReaders else { throw error }
-            }
+        for topic in ended.work.topics.keys.sorted() {
+            _ = try await takeTurn(ofTopic: topic, named: topic, in: ended)
+        }
+        for amendment in ended.work.amendments where !amendment.replacements.isEmpty {
+            try await takeTurn(ofRulesOf: amendment.table, in: ended)
         }
         guard !ended.work.topics.isEmpty else { return }
         let catalog: Catalog = await platform.catalog().0
@@ -209,7 +225,7 @@ extension SQLSession {
                 work.add(operations, of: statement, then, catalog, version)
             }
         }
-        (work.topics, work.awaitsReaders) = (former.topics, former.awaitsReaders)
+        work.topics = former.topics
         for (id, numbers) in former.numbers where former.created[id] == nil { work.numbers[id] = numbers }
         for (id, deployment) in former.created {
             if deployment.relation.isSequence, let name: String = former.catalog?[id]?.name,
@@ -232,29 +248,15 @@ extension SQLSession {
 
     /// A cancel does not end the append, because nobody would know its outcome then.
     private func append(_ work: TransactionWork, _ commit: PendingCommit?, in turn: TableTurn?)
-        async throws(SessionError) -> (
-            Frontier, Verdict.Lateness
-        )
+        async throws(SessionError) -> Frontier
     {
         let (coordinator, writes): (Coordinator, [String: TopicRecords]) = (
             platform.coordinator, work.topics.mapValues(\.records)
         )
-        let appending: Task<Result<(Frontier, Verdict.Lateness), CoordinationError>, Never> = Task { @concurrent in
-            let late: Mutex<Verdict.Lateness> = Mutex(Verdict.Lateness())
-            @Sendable func judge(_ tables: [TableSchema], _ records: RecordSet, _ receipt: AppendReceipt) {
-                // Each statement has told what else is wrong with its rows.
-                var verdict: Verdict = Verdict(records, tables: tables, appendTime: receipt.appendTime ?? 0)
-                verdict.add(verdict.outlook(coordinator.lateForecast, receipt, [AppendRequest(count: records.count)]))
-                late.withLock { $0.add(verdict) }
-            }
+        let appending: Task<Result<Frontier, CoordinationError>, Never> = Task { @concurrent in
             do throws(CoordinationError) {
-                let frontier: Frontier =
-                    if let commit {
-                        try await coordinator.complete(commit, writes, judge: judge)
-                    } else {
-                        try await coordinator.append(writes, in: turn, judge: judge)
-                    }
-                return .success((frontier, late.withLock { $0 }))
+                if let commit { return .success(try await coordinator.complete(commit, writes)) }
+                return .success(try await coordinator.append(writes, in: turn))
             } catch { return .failure(error) }
         }
         do throws(CoordinationError) { return try await appending.value.get() } catch { throw SessionError(error) }
@@ -299,7 +301,7 @@ extension TransactionWork {
 
 extension Catalog {
     /// The version that recent releases have put in the place of one that is gone.
-    fileprivate func heir(of gone: RelationID) -> Relation? {
+    func heir(of gone: RelationID) -> Relation? {
         let id: RelationID = releases.all.filter { $0.state == .switched }.reduce(gone) { id, release in
             release.members.first { $0.old?.id == id }?.new?.id ?? id
         }

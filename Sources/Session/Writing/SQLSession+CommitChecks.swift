@@ -7,16 +7,16 @@ internal import SQL
 extension SQLSession {
     func checkRows(of ended: Transaction, _ catalog: Catalog) throws(SessionError) {
         for (id, known) in ended.work.rules {
-            var added: Set<String> = catalog.rules(of: catalog.serving(for: id)).subtracting(known)
+            var added: Set<TableRule> = catalog.rules(of: catalog.serving(for: id)).subtracting(known)
             for operation in ended.work.operations {
                 switch operation {
-                case .dropConstraint(_, let name), .index(_, let name, _): added.remove(name)
+                case .dropConstraint(_, let name), .index(_, let name, _): added = added.filter { $0.name != name }
                 case .drop(let ids): for gone in ids { added.subtract(catalog.rules(of: gone)) }
                 case .standBy(let gone, _): added.subtract(catalog.rules(of: gone))
                 default: break
                 }
             }
-            if let name: String = added.min() { throw Self.concurrent("constraint \"\(name)\" was added") }
+            if let name: String = added.map(\.name).min() { throw Self.concurrent("constraint \"\(name)\" was added") }
         }
         for (topic, rows) in ended.work.topics where !rows.isOfNewVersion {
             try checkVersions(of: rows, topic, catalog)
@@ -34,44 +34,76 @@ extension SQLSession {
             guard var schema: TableSchema = table.schema else { continue }
             // These rows will lie behind the records of former versions.
             schema.lineage?.eras = []
-            var refused: (count: Int, first: Verdict.Problem?) = (0, nil)
+            var refused: Verdict.Problem?
             do throws(CoordinationError) {
                 try rows.records.forEachPart { part in
-                    let verdict: Verdict = Verdict(part, tables: [schema], appendTime: WallClock.microseconds)
-                    refused = (refused.count + verdict.counts.refused, refused.first ?? verdict.firsts.first)
+                    refused =
+                        refused ?? Verdict(part, tables: [schema], appendTime: WallClock.microseconds).firsts.first
                 }
             } catch { throw SessionError(error) }
-            guard refused.count > rows.refusedCount else { continue }
+            guard let refused else { continue }
             var error: SessionError = Self.concurrent(
                 "table \"\(catalog.name(of: catalog.serving(for: table.id)))\" was altered")
-            error.detail = refused.first.map { "It refuses a row: \($0.message)" }
+            error.detail = "It refuses a row: \(refused.message)"
             throw error
         }
     }
 
-    /// A push may have replaced or deleted a row since it was read. So later pushes are held back, and the rows are looked up
-    /// again. `holder` is set to what holds them.
-    func checkUpdates(of ended: Transaction, _ catalog: Catalog, holder: inout TableTurn?) async throws(SessionError) {
-        let tables: [TableSchema] = ended.work.topics.compactMap { topic, rows in
+    /// Input that takes no turn may have changed a row that the transaction has read, may break a constraint that it adds,
+    /// or may make its rows late. So further input is held back, and these things are checked against all earlier input.
+    /// `holder` is set to what holds the input back.
+    func checkAgainstOtherInput(
+        _ ended: Transaction, _ catalog: Catalog, holder: inout TableTurn?
+    ) async throws(SessionError) {
+        let updated: [TableSchema] = ended.work.topics.compactMap { topic, rows in
             guard let read: Delta = rows.updated.first,
                 let table: TableSchema = catalog.servingTable(of: topic)?.schema,
                 table.primaryKey.map({ table.columns[$0].type }) == read.columns.dropLast().map(\.type)
             else { return nil }
             return table
         }
-        guard !tables.isEmpty else { return }
+        let timed: [TableSchema] = ended.work.topics.values.flatMap {
+            $0.tablesThatMayFindThemLate(ended.work.catalog ?? catalog)
+        }
+        let constrained: [TableSchema] = ended.work.addedRules.flatMap(\.tables)
+        guard !updated.isEmpty || !timed.isEmpty || !constrained.isEmpty else { return }
+        // The workers catch up first, so that pushes are held back only for a moment.
+        for table in timed { try await awaitReading(of: table, upTo: ended.turn?.frontier(of: table.topic), in: ended) }
         holder = ended.turn
-        let pushed: Frontier = await holder?.holdPushes(to: tables.map(\.topic)) ?? Frontier()
+        let ends: [String: Frontier] = try await holdInput(
+            of: updated + timed + constrained, in: ended, onEveryNode: !constrained.isEmpty)
+        for table in updated {
+            guard let end: Frontier = ends[table.topic] else { continue }
+            seen = seen.merging(await platform.coordinator.lasting(end, isOneAppend: false))
+            try await giveWay(toPushesOf: table, in: ended)
+        }
+        for rule in ended.work.addedRules { try await validate(again: rule, upTo: ends, in: ended) }
+        for table in timed {
+            try await awaitReading(of: table, upTo: ends[table.topic], in: ended)
+            try await refuseLateRows(of: table, in: ended)
+        }
+    }
+
+    /// Holds back the pushes to these tables, and the commits that take no turn, until the transaction lets them go on or ends.
+    /// Returns the ends of the topics that have got records since the transaction has taken their turns.
+    ///
+    /// - Parameter onEveryNode: whether it is an error that a node does not answer.
+    func holdInput(
+        of tables: [TableSchema], in open: Transaction, onEveryNode: Bool
+    ) async throws(SessionError) -> [String: Frontier] {
+        guard let turn: TableTurn = open.turn, !tables.isEmpty else { return [:] }
+        let (pushed, isComplete) = await turn.holdPushes(to: Set(tables.map(\.topic)).sorted())
         if Task.isCancelled { throw .cancelled }
+        guard isComplete || !onEveryNode else { throw Self.concurrent("a node has stopped answering") }
+        var ends: [String: Frontier] = [:]
         for table in tables {
             var end: Frontier = pushed.part(of: [table.topic])
             do throws(CoordinationError) { end = end.merging(try await platform.coordinator.end(of: table)) } catch {
                 throw SessionError(error)
             }
-            guard ended.turn?.frontier(of: table.topic)?.covers(end) != true else { continue }
-            seen = seen.merging(await platform.coordinator.lasting(end, isOneAppend: false))
-            try await giveWay(toPushesOf: table, in: ended)
+            if turn.frontier(of: table.topic)?.covers(end) != true { ends[table.topic] = end }
         }
+        return ends
     }
 
     /// Outside `BEGIN`, a statement leaves the pushed rows as they are, as if it had come first. A transaction fails.

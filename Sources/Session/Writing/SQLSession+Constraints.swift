@@ -21,6 +21,16 @@ struct KeyCheck {
     }
 }
 
+/// A constraint or a unique index that a transaction has added to a table which other sessions can write.
+struct AddedRule {
+    let topic: String
+    let name: String
+    /// The tables whose rows its check reads.
+    let tables: [TableSchema]
+    /// Whether the rows were checked after the transaction had taken the turns of these tables.
+    let isValidated: Bool
+}
+
 /// Unique and foreign keys. Whoever changes either side of a foreign key has the turn of the table that refers.
 extension SQLSession {
     /// Does the actions of foreign keys, which may cause more, and then checks all keys.
@@ -123,44 +133,78 @@ extension SQLSession {
 
     /// Fails if rows break a constraint or a unique index that these operations have added.
     func validate(_ operations: [CatalogOperation], in open: Transaction) async throws(SessionError) {
-        // A release checks its rows itself.
-        guard operations.deployments.isEmpty else { return }
         let catalog: Catalog = await catalogForRows()
-        for operation in operations {
-            let (id, name): (RelationID, String)
-            switch operation {
-            case .addConstraint(let table, let constraint): (id, name) = (table, constraint.name)
-            case .index(let table, _, let index?): (id, name) = (table, index.name)
-            default: continue
+        // A release has checked its rows itself, but without keeping writers out.
+        let isRelease: Bool = !operations.deployments.isEmpty
+        for (id, name) in await namesOfRules(addedBy: operations) {
+            guard let table: Relation = catalog[catalog.serving(for: id)], let schema: TableSchema = table.schema else {
+                continue
             }
-            guard let table: Relation = catalog[catalog.serving(for: id)], table.schema != nil,
-                let check: ReleaseDraft.Check = table.check(of: name, catalog)
-            else { continue }
             let parent: Relation? = table.constraints?.first { $0.name == name }?.target.flatMap { catalog[$0] }
-            for case let read? in [parent, table] { try await takeTurn(toCheck: read, in: open) }
-            if let schema: TableSchema = table.schema, table.key.isEmpty {
-                open.work.validated.append((schema, operation))
+            let read: [Relation] = [parent, table].compactMap { $0 }.filter { !isPrivate($0.id, in: open) }
+            for relation in read {
+                try await takeTurn(toCheck: relation, in: open)
+                try await takeTurn(ofRulesOf: relation, in: open)
             }
-            guard let found: Delta = try await first(check.query, []) else { continue }
-            var error: SessionError = SessionError(.statement, check.code, check.message)
-            error.detail = "Failing row contains (\(WriteTarget.text(found.columns, 0)))."
-            (error.schema, error.table, error.constraint) = (table.schemaName, table.localName, name)
-            throw error
+            if !read.isEmpty {
+                open.work.addedRules.append(
+                    AddedRule(
+                        topic: schema.topic, name: name, tables: read.compactMap(\.schema), isValidated: !isRelease))
+            }
+            if !isRelease { try await requireValid(name, of: table, catalog) }
         }
     }
 
-    /// Writers of a table without a key take no turn. So COMMIT checks its new constraints again if rows have come.
-    func validateAgain(in open: Transaction) async throws(SessionError) {
-        for (table, operation) in exchange(&open.work.validated, with: []) {
-            guard let held: Frontier = open.turn?.frontier(of: table.topic) else { continue }
-            let end: Frontier
-            do throws(CoordinationError) { end = try await platform.coordinator.end(of: table) } catch {
-                throw SessionError(error)
+    /// The constraints and indexes that the operations add to tables, also those that come with a table's new version.
+    private func namesOfRules(addedBy operations: [CatalogOperation]) async -> [(table: RelationID, name: String)] {
+        guard operations.deployments.isEmpty else {
+            let committed: Catalog = await platform.catalog().0
+            return operations.deployments.map(\.relation).flatMap { version -> [(table: RelationID, name: String)] in
+                guard let former: Relation = version.inheritance.flatMap({ committed[$0.from] }) else { return [] }
+                let added: Set<String> = Set(version.ownRules.map(\.name)).subtracting(former.ownRules.map(\.name))
+                return added.sorted().map { (version.id, $0) }
             }
-            guard !held.covers(end) else { continue }
-            try await see(table.id, upTo: end)
-            try await validate([operation], in: open)
         }
+        return operations.compactMap { operation in
+            switch operation {
+            case .addConstraint(let table, let constraint) where constraint.isChecked: (table, constraint.name)
+            case .index(let table, _, let index?) where index.isUnique && !index.coversKey: (table, index.name)
+            default: nil
+            }
+        }
+    }
+
+    /// An UPDATE of a table without a key takes no turn of the table, because its amendment may take long. This turn keeps
+    /// it apart from a transaction that adds a constraint.
+    func takeTurn(ofRulesOf table: Relation, in open: Transaction) async throws(SessionError) {
+        guard let schema: TableSchema = table.schema, schema.primaryKey.isEmpty else { return }
+        _ = try await takeTurn(ofTopic: "\(schema.topic)/rules", named: table.name, in: open)
+    }
+
+    /// Checks a new constraint at COMMIT if rows have come since it was checked. `ends` has the topics that have got some.
+    func validate(again rule: AddedRule, upTo ends: [String: Frontier], in open: Transaction) async throws(SessionError)
+    {
+        guard !rule.isValidated || rule.tables.contains(where: { ends[$0.topic] != nil }) else { return }
+        try await see(rule.tables, upTo: ends)
+        let catalog: Catalog = await catalogForRows()
+        for table in catalog.entries(with: .topic(rule.topic)) { try await requireValid(rule.name, of: table, catalog) }
+    }
+
+    /// Later reads of the tables cover these ends of their topics.
+    func see(_ tables: [TableSchema], upTo ends: [String: Frontier]) async throws(SessionError) {
+        for table in tables {
+            if let end: Frontier = ends[table.topic] { try await see(table.id, upTo: end) }
+        }
+    }
+
+    private func requireValid(_ name: String, of table: Relation, _ catalog: Catalog) async throws(SessionError) {
+        guard let check: ReleaseDraft.Check = table.check(of: name, catalog),
+            let found: Delta = try await first(check.query, [])
+        else { return }
+        var error: SessionError = SessionError(.statement, check.code, check.message)
+        error.detail = "Failing row contains (\(WriteTarget.text(found.columns, 0)))."
+        (error.schema, error.table, error.constraint) = (table.schemaName, table.localName, name)
+        throw error
     }
 
     // MARK: The session's own statements

@@ -110,7 +110,6 @@ extension SQLSession {
         async throws(SessionError) -> RunningWrite
     {
         let open: Transaction = statement.open
-        let replaces: Bool = settings.replacesRows && statement.before == nil && !given.isUnderPolicies
         if target.relation.isTemporary {
             borrow(temporary: target.schema, for: open)
         } else {
@@ -125,8 +124,7 @@ extension SQLSession {
         } plans: {
             $0.at(clock: clock)
         }
-        let write: RunningWrite = try RunningWrite(plan, target, of: statement, replaces: replaces)
-        if !write.isPush { open.work.awaitsReaders = true }
+        let write = try RunningWrite(plan, target, of: statement)
         if !write.checked.isEmpty || !write.arbiters.isEmpty, isPushed(target.schema) {
             try await takeTurn(on: target.schema, in: open, readsRows: !target.uniques.isEmpty)
         }
@@ -142,9 +140,7 @@ extension SQLSession {
             plan.rewrite?.query?.relations.contains {
                 $0 == target.schema.id || $0 == target.relation.inheritance?.from
             } == true
-        guard !onlyAdds || !replaces || readsTable else { return write }
         try await takeTurn(on: target.schema, in: open, readsRows: readsTable || !onlyAdds && plan.verb != .truncate)
-        guard !onlyAdds || !replaces else { return write }
         write.keys = try await ownTable(target.schema, in: open)
         try write.keys?.index(open.work.topics[target.schema.topic]?.records ?? TopicRecords())
         return write
@@ -171,10 +167,9 @@ extension SQLSession {
         try await settle(write, isEnding: true)
         write.keys?.indexedCount = write.open.work.topics[write.table.topic]?.records.count ?? 0
         write.handOverKeys()
-        let (verb, count): (WritePlan.Verb, Int) = (write.plan.verb, write.count - write.refused.count)
+        let verb: WritePlan.Verb = write.plan.verb
         var result: StatementResult = StatementResult(
-            verb == .insert ? .inserted(count) : .wrote(verb == .create ? "SELECT" : verb.rawValue, count),
-            notice: Verdict.refusal(write.refused.first, write.refused.count))
+            verb == .insert ? .inserted(write.count) : .wrote(verb == .create ? "SELECT" : verb.rawValue, write.count))
         result.returned = returned
         return result
     }
@@ -216,7 +211,6 @@ extension SQLSession {
         -> StatementResult
     {
         let open: Transaction = statement.open
-        open.work.awaitsReaders = true
         let catalog: Catalog = await catalogForRows()
         let tables: [Relation] = plan.targets.map(\.relation) + plan.operations.deployments.map(\.relation)
         for target in plan.targets where !target.references.isEmpty {

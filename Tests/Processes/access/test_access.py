@@ -187,14 +187,16 @@ def test_every_statement_has_a_rule(admin, users, folder):
 
 def test_a_reader_s_foreign_key_does_not_bind_the_owner(admin):
     admin.sql("CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1); GRANT SELECT ON p TO ada; GRANT CREATE ON SCHEMA public TO ada")
-    admin.token("FOR ada").sql("CREATE TABLE c (p int REFERENCES p); INSERT INTO c VALUES (1)")
+    ada = admin.token("FOR ada")
+    assert ada.status("CREATE TABLE c (p int REFERENCES p)") == 403
+    ada.sql("CREATE TABLE c (p int REFERENCES p NOT ENFORCED); INSERT INTO c VALUES (1)")
     assert admin.sql("DELETE FROM p RETURNING id") == [{"id": 1}]
 
 
 def test_each_write_needs_its_own_right(admin):
     ada = admin.token("FOR ada")
-    writes = {"INSERT": "SET duplicate_keys = 'error'; INSERT INTO staff VALUES (7)", "UPDATE": "UPDATE staff SET team = ''",
-              "DELETE": "DELETE FROM staff", "INSERT, UPDATE": "INSERT INTO staff VALUES (7)",
+    writes = {"INSERT": "INSERT INTO staff VALUES (7)", "UPDATE": "UPDATE staff SET team = ''",
+              "DELETE": "DELETE FROM staff",
               "UPDATE, INSERT": "INSERT INTO staff VALUES (7) ON CONFLICT (id) DO UPDATE SET team = ''"}
     for right, allowed in list(writes.items())[:3]:
         admin.sql(f"REVOKE ALL ON staff FROM ada; GRANT SELECT, {right} ON staff TO ada")
@@ -293,7 +295,7 @@ def test_a_table_cannot_reach_the_records_of_others(admin):
     bob.refusal("CREATE SOURCE x WITH (connector = 'generator', kind = 'bid', count = 1, topic = 'teams#3')")
     ada.sql("BEGIN; DROP TABLE notes; CREATE TABLE notes (a int, b int); COMMIT; DROP TABLE notes")
     assert "somebody else" in bob.refusal("CREATE TABLE notes (a int)")
-    assert ada.sql("CREATE TABLE notes (a int); TABLE notes")[-1] == {"a": 1}
+    assert ada.sql("CREATE TABLE notes (a int) WITH (topic = 'notes'); TABLE notes")[-1] == {"a": 1}
 
 
 def test_files_addresses_and_secrets_are_rights_of_their_own(admin, folder):

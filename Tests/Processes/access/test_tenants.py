@@ -132,7 +132,6 @@ def test_a_tenant_writes_its_own_rows(admin, db):
                  "INSERT INTO orders (id, tenant) VALUES (2, 'a') ON CONFLICT (id) DO UPDATE SET tenant = 'a' WHERE orders.secret::int > 0"):
         with pytest.raises(Denied):
             db.execute(text)
-    db.execute("SET duplicate_keys = replace")
     with pytest.raises(psycopg.errors.UniqueViolation):
         db.execute("INSERT INTO orders (id, tenant) VALUES (2, 'a')")
     db.execute("DELETE FROM orders WHERE id < 3")

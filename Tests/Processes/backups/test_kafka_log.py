@@ -78,6 +78,25 @@ def test_a_topic_of_others_is_kept_until_it_is_adopted(site):
     node.sql("ALTER TABLE orders SET (retention = '1 second')")
 
 
+def test_a_table_is_refused_on_a_topic_that_deletes_records(site):
+    node = site.start("a")
+    keeping = {"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete", "message.timestamp.type": "LogAppendTime"}
+    for number, (key, value) in enumerate([("retention.ms", "604800000"), ("retention.bytes", "1000000"), ("cleanup.policy", "compact")]):
+        site.neighbour(f"a.t{number}", f"admin.create_topics([NewTopic(topic, 1, 1, config={keeping | {key: value}})])[topic].result()")
+        for statement in (f"CREATE TABLE t{number} (id int)", f"CREATE TABLE named (id int) WITH (topic = 't{number}')"):
+            with pytest.raises(Refused, match=f"{key}={value}, so Kafka would delete"):
+                node.sql(statement)
+    site.neighbour("a.kept", f"admin.create_topics([NewTopic(topic, 1, 1, config={keeping})])[topic].result()")
+    with pytest.raises(Refused, match="belongs to another system"):
+        node.sql("CREATE TABLE kept (id int CHECK (id > 0))")
+    node.sql("CREATE TABLE kept (id int); INSERT INTO kept VALUES (1); DROP TABLE kept; CREATE TABLE kept (id int)")
+    assert node.sql("TABLE kept") == []
+    with pytest.raises(Refused, match="belongs to another system"):
+        node.sql("ALTER TABLE kept ADD UNIQUE (id)")
+    # Dropping the table has deleted nothing of the other system's topic.
+    assert node.sql("CREATE TABLE whole (id int) WITH (topic = 'kept'); TABLE whole") == [{"id": 1}]
+
+
 def test_added_partitions_raise_the_alert(site):
     node = site.start("a")
     node.sql(SHOP.format(""))

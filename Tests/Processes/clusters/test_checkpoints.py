@@ -102,7 +102,7 @@ def test_a_partial_replay_waits_for_a_view_that_no_snapshot_has(cluster):
     [a] = cluster.start(1, "--snapshot-interval", "3600")
     [b] = cluster.start(1, "--snapshot-interval", "3600")
     slow_view(a)
-    a.sql("INSERT INTO notes VALUES (0, 0, 'late', '2026-03-01')")
+    a.append("notes", [{"id": 0, "g": 0, "note": "late", "at": "2026-03-01"}])
     a.sql("BACKFILL notes FROM '2026-03-01' TO '2026-03-02'", timeout=600)
     with ThreadPoolExecutor() as pool:
         pool.submit(b.sql, "REPLAY sums WHERE g > 0", timeout=600)

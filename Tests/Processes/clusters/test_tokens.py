@@ -101,7 +101,7 @@ def test_dropped_tables_leave_the_frontier_and_come_back_with_their_records(bare
     bare.sql("DROP TABLE " + ", ".join(names))
     until("a frontier without them", lambda: topics(bare) == {"kept"})
     for _ in range(2):
-        assert bare.sql("CREATE TABLE t3 (id int PRIMARY KEY); SELECT count(*) AS n FROM t3") == [{"n": 40}]
+        assert bare.sql("CREATE TABLE t3 (id int PRIMARY KEY) WITH (topic = 't3'); SELECT count(*) AS n FROM t3") == [{"n": 40}]
         bare.kill()
         assert bare.start().sql("SELECT count(*) AS n FROM t3") == [{"n": 40}]
         assert topics(bare) == {"kept", "t3"}

@@ -108,9 +108,8 @@ def test_a_dismissed_letter_never_counts(bare, db):
     assert db.execute("DISMISS DEAD LETTERS OF sales WHERE _offset = 0").statusmessage == "DISMISS 1"
     assert letters(db) == ["malformed"]
     assert db.execute("DISMISS DEAD LETTERS OF sales WHERE _offset = 0").statusmessage == "DISMISS 0"
-    db.execute("SET recreated_tables = restored")
     db.execute("DROP TABLE sales")
-    db.execute(f"CREATE TABLE sales (shop int, amount numeric, at timestamp) {OPTIONS}")
+    db.execute(f"CREATE TABLE sales (shop int, amount numeric, at timestamp) {OPTIONS.removesuffix(')')}, topic = 'sales')")
     assert rows(db, "SELECT amount FROM sales") == [(2,)]
     bare.kill()
     with connect(bare.start()) as again:

@@ -154,7 +154,7 @@ def test_each_operator(bare: Bare) -> None:
         CREATE TABLE rates (id int, customer int PRIMARY KEY, rate int, at timestamp) WITH (event_time = 'at', lateness = '0 seconds', partitions = 1)""")
     node.append("spread", [{"id": id} for id in (4, 2, 6, 1, 5, 3)])
     for id, time in enumerate(["09:00", "10:10", "12:00"]):
-        node.sql(f"INSERT INTO rates VALUES ({id}, 1, {id}, '2024-01-01 {time}')")
+        node.append("rates", [{"id": id, "customer": 1, "rate": id, "at": f"2024-01-01 {time}"}])
     node.sql(";".join(f"CREATE MATERIALIZED VIEW v{n} AS {case[0]}" for n, case in enumerate(OPERATORS)))
     node.sql("SELECT now() FROM revenue")
     for n, (query, condition, records, drops) in enumerate(OPERATORS):

@@ -27,7 +27,7 @@ def test_renamed_relations_keep_rows_readers_and_files(cluster, folder):
     node.append("t", [{"a": 1}, {"a": 2}, {"a": 0}, {"a": "x"}])
     node.sql("""ALTER TABLE t RENAME TO u; ALTER MATERIALIZED VIEW v RENAME TO "Sums";
         ALTER VIEW big RENAME TO large; ALTER SINK out RENAME TO export""")
-    assert "has kept the topic" in refusal(node, "CREATE TABLE t (b text)")
+    assert "has kept the topic" in refusal(node, "APPLY RELEASE $$ CREATE TABLE t (b text) $$")
     assert "has kept its former name" in refusal(node, f"CREATE SINK out FROM u WITH (connector = 'file', path = '{out}')")
     # Other relations take the old names, and change nothing for those that were written with them.
     node.sql("CREATE TABLE t (b text) WITH (topic = 'other'); CREATE MATERIALIZED VIEW v AS SELECT b FROM t")

@@ -329,7 +329,7 @@ def test_a_new_table_says_that_its_first_records_are_gone(bare, db):
     db.execute("CREATE TABLE t (id int) WITH (retention = '1 second'); INSERT INTO t VALUES (1)")
     expire(bare, db)
     bare.sql("DROP TABLE t")
-    assert "lacks the first records" in str(bare.sql("CREATE TABLE t (id int)"))
+    assert "lacks the first records" in str(bare.sql("CREATE TABLE t (id int) WITH (topic = 't')"))
 
 
 def test_a_dropped_constraint_stays_dropped_after_an_amendment(db):
@@ -375,14 +375,14 @@ def test_deleted_rows_stay_deleted_however_many_tables_are_dropped(bare):
     bare.start().sql(f"{create.format('oldest')}; INSERT INTO oldest VALUES (1), (2); DELETE FROM oldest WHERE id = 1; DROP TABLE oldest")
     for pattern in (create, "INSERT INTO {} VALUES (1)", "DELETE FROM {} WHERE id = 1", "DROP TABLE {} CASCADE"):
         for_all(pattern)
-    assert bare.sql(f"{create.format('oldest')}; TABLE oldest") == [{"id": 2}]
+    assert bare.sql("CREATE TABLE oldest (id int) WITH (topic = 'oldest'); TABLE oldest") == [{"id": 2}]
 
 
 def test_deleted_rows_stay_deleted_if_another_version_outlives_their_table(bare):
     bare.start().sql("CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2); DELETE FROM t WHERE id = 1")
     bare.sql("APPLY RELEASE $$ CREATE TABLE t (id int, more int) $$")
     bare.sql("DROP TABLE t")
-    assert bare.sql("CREATE TABLE t (id int); TABLE t") == [{"id": 2}]
+    assert bare.sql("CREATE TABLE t (id int) WITH (topic = 't'); TABLE t") == [{"id": 2}]
 
 
 def test_a_staged_version_never_goes_to_the_table_that_takes_its_name(db):

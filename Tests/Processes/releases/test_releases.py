@@ -125,7 +125,7 @@ def test_what_was_renamed_is_renamed_again_and_keeps_its_topic_to_itself(bare):
     effects = step(bare, "apply", text("t3", "v4", "a int, email text"), file="f.sql")["effects"]
     assert {"rename:t3.b=email", "drop:t3.c"} <= {effect["id"] for effect in effects}
     assert changes("t4", "v5", "a int, email text") == changes("t5", "v6", "a int, email text") == ["renamed"] * 2
-    assert "has kept the topic" in refusal(bare, "CREATE TABLE t (q int)")
+    assert "has kept the topic" in refusal(bare, "APPLY RELEASE $$ CREATE TABLE t (q int) $$")
     assert bare.sql("TABLE v6") == [{"n": 1}]
 
 

@@ -237,10 +237,8 @@ def test_what_is_not_enforced_is_told(db):
         db.execute("CREATE UNLOGGED TABLE t (a int UNIQUE CHECK (a > 0)) WITH (fillfactor = 50)")
         db.execute("ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES plain NOT ENFORCED")
     assert notices == [
-        'UNIQUE "t_a_key", CHECK "t_a_check" are enforced for the rows that statements write from now on, '
-        "but not for pushes; PostgreSQL's storage parameters have no effect: fillfactor; "
-        "UNLOGGED has no effect: the records of every table are in the log",
-        'FOREIGN KEY "t_a_fkey" is recorded, but not enforced']
+        'only statements can check constraint "t_a_key", so "t" takes no pushes; '
+        "PostgreSQL's storage parameters have no effect: fillfactor; UNLOGGED has no effect: the records of every table are in the log"]
     for text in ["CREATE TEMP TABLE u (a int) WITH (topic = 't')", "ALTER TABLE plain DROP CONSTRAINT named"]:
         assert outcome(db, text) == "0A000", text
 
@@ -260,7 +258,7 @@ def test_pgbench_makes_its_tables_twice_and_runs(bare):
         assert db.execute("SELECT count(*), sum(delta) = (SELECT sum(tbalance) FROM pgbench_tellers) FROM pgbench_history").fetchone() == (3, True)
 
 
-def test_a_table_that_is_created_again_is_empty_on_this_port(bare, db):
+def test_a_table_that_is_created_again_is_empty(bare, db):
     def rows(name="t"):
         return [a for a, in db.execute(f"SELECT a FROM {name} ORDER BY a")]
 
@@ -285,15 +283,11 @@ def test_a_table_that_is_created_again_is_empty_on_this_port(bare, db):
 
     db.execute("DROP TABLE k, old CASCADE")
     bare.sql("CREATE TABLE k (a int PRIMARY KEY)")
-    assert rows("k") == [1, 3]
-    bare.sql("SET recreated_tables = 'empty'; DROP TABLE k; CREATE TABLE k (a int PRIMARY KEY)")
     assert rows("k") == []
     db.execute("CREATE TABLE named (a int) WITH (topic = 't')")
     assert rows("named") == [1, 2]
-    for text, expected in [("SET recreated_tables = 'restored'", [1, 3]), ("RESET ALL", [])]:
-        db.execute(text)
-        db.execute("DROP TABLE k; CREATE TABLE k (a int PRIMARY KEY)")
-        assert rows("k") == expected
+    db.execute("DROP TABLE k; CREATE TABLE k (a int PRIMARY KEY) WITH (topic = 'k')")
+    assert rows("k") == [1, 3]
 
 
 @pytest.mark.parametrize("key", ["", " PRIMARY KEY"], ids=["plain", "keyed"])

@@ -154,8 +154,8 @@ def test_indexes_say_what_they_do_not_do(db):
         db.execute("CREATE TABLE t (id int PRIMARY KEY, a text, j json); CREATE UNIQUE INDEX one ON t (a, id); CREATE TABLE log (a int)")
         db.execute("CREATE INDEX CONCURRENTLY ON t (a) INCLUDE (j) WHERE id > 0; CREATE INDEX ON t (a); CREATE VIEW v AS TABLE log")
     assert notices == []
-    for statement, said in (("CREATE UNIQUE INDEX u ON t (a)", "only in the rows that statements write"),
-                            ("CREATE UNIQUE INDEX p ON t (a) WHERE id > 0", "only in the rows"), ("CREATE INDEX l ON log (a)", "without a key"),
+    for statement, said in (("CREATE UNIQUE INDEX u ON t (a)", "takes no pushes"),
+                            ("CREATE UNIQUE INDEX p ON t (a) WHERE id > 0", "takes no pushes"), ("CREATE INDEX l ON log (a)", "without a key"),
                             ("CREATE INDEX e ON t (lower(a))", "plain columns"), ("CREATE INDEX IF NOT EXISTS one ON t (a)", "already exists"),
                             ("DROP INDEX IF EXISTS two", "does not exist")):
         db.execute(statement)

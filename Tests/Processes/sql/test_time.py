@@ -199,18 +199,6 @@ def test_no_node_calls_a_late_record_accepted_without_a_word(cluster):
         assert answer.get("late", 0) + answer.get("may_be_late", 0) == 1
 
 
-def test_a_late_insert_gets_a_warning(node):
-    node.deploy(TABLE.format(", partitions = 1"))
-
-    def insert(text):
-        return until("an answer", lambda: (answer := node.request("POST", "/sql", text.encode()))[0] == 200 and answer[2].decode())
-
-    assert "late" not in insert("INSERT INTO t VALUES (1, '2026-03-02')")
-    answer = insert("INSERT INTO t VALUES (2, '2026-03-01')")
-    assert "INSERT 0 0" in answer and "lateness" in answer
-    assert "lateness" in insert("BEGIN; INSERT INTO t VALUES (3, '2026-03-01'); COMMIT")
-
-
 def test_an_older_row_does_not_replace_a_newer_one(node):
     node.deploy("CREATE TABLE t (id int PRIMARY KEY, version int, what text) WITH (newest_by = 'version');"
                 "CREATE MATERIALIZED VIEW states AS SELECT id, what FROM t;")

@@ -429,12 +429,8 @@ def test_what_only_dataprism_has(bare, db):
     def state(text):
         return outcome(db.pgconn.exec_(text.encode()))
 
-    bare.sql("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a'), (1, 'b')")
-    assert bare.sql("INSERT INTO t VALUES (1, 'c'); TABLE t") == [{"id": 1, "v": "c"}]
+    bare.sql("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'c')")
     assert bare.sql("UPDATE t SET v = v || 'd' RETURNING v") == [{"v": "cd"}]
-    with pytest.raises(Refused, match="23505"):
-        bare.sql("SET duplicate_keys = 'error'; INSERT INTO t VALUES (1, 'e')")
-    assert state("SET LOCAL duplicate_keys = 'replace'; INSERT INTO t VALUES (1, 'f'); TABLE t") == [("1", "f")]
     assert state("INSERT INTO t VALUES (2, repeat('x', 1100000))") == "54000"
 
     db.execute("CREATE TABLE versions (id int PRIMARY KEY, version int) WITH (newest_by = 'version'); INSERT INTO versions VALUES (1, 5)")
@@ -455,13 +451,11 @@ def test_what_only_dataprism_has(bare, db):
     assert state("INSERT INTO t VALUES (3, 'g'); SELECT id FROM ids ORDER BY id") == [("1",), ("3",)]
     assert [state(text) for text in ("UPDATE ids SET id = 4", "DELETE FROM ids WHERE id = 1", "TABLE t")] == ["0A000", "DELETE 1", [("3", "g")]]
 
-    notices = []
-    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     db.execute("CREATE TABLE events (at timestamp) WITH (event_time = 'at', lateness = '1 minute', partitions = '1')")
     assert [state(text) for text in ("INSERT INTO events VALUES (NULL)", "INSERT INTO events VALUES ('2200-01-01')", "UPDATE events SET at = at",
                                      "DELETE FROM events")] == ["23502", "23514", "UPDATE 0", "DELETE 0"]
-    db.execute("INSERT INTO events VALUES ('2020-01-02'), ('2020-01-01')")
-    assert "1 row was refused" in notices[0] and state("SELECT count(*) FROM events") == [("1",)]
+    assert state("INSERT INTO events VALUES ('2020-01-02'), ('2020-01-01')") == "23514"
+    assert state("SELECT count(*) FROM events") == [("0",)]
 
     db.execute("CREATE MATERIALIZED VIEW m AS TABLE events")
     assert [state(f"{verb} m") for verb in ("DELETE FROM", "TRUNCATE")] == ["42809", "42809"]

@@ -126,6 +126,8 @@ private struct Letters {
         let open: OffsetSet = offsets(
             rows.map { batch in batch.kept { kind == .retry || batch.columns[2].datum(at: $0) == .text("late") } })
         var (places, earliest): ([Delta], Int64?) = ([], nil)
+        let rules: InputRules = try await context.rules(of: table, before: kind.rawValue.uppercased(), deletes: false)
+        var violation: String?
         try await context.services.forEachRow(of: table.id, at: open) { all in
             guard let time: Int = schema.eventTime?.column else { return }
             all.columns[time].withValues(as: Int64.self) { times in
@@ -134,8 +136,11 @@ private struct Letters {
                 }
                 let own: Delta = Delta(columns: Array(all.columns[schema.columns.count...].prefix(2)), count: all.count)
                 places.append(own.kept { times[$0] >= from && times[$0] < to })
+                let wanted: Delta = all.kept { times[$0] >= from && times[$0] < to }
+                violation = violation ?? rules.firstViolation(in: wanted)
             }
         }
+        if let violation { throw InputRules.refusal(of: kind.rawValue.uppercased(), because: violation) }
         let admitted: OffsetSet = offsets(places.filter { $0.count > 0 })
         var notices: [String] = []
         if !admitted.isEmpty {
@@ -155,6 +160,7 @@ private struct Letters {
         var pending: PendingAmendment = PendingAmendment(table: table, kind: .correct, void: offsets(rows))
         var lenient: TableSchema = schema
         lenient.eventTime?.lateness = .max
+        let rules: InputRules = try await context.rules(of: table, before: "CORRECT", deletes: false)
         for batch in rows {
             for (row, place) in batch.places(at: 0).enumerated()
             where pending.void.contains(place.offset, in: place.partition) {
@@ -172,6 +178,11 @@ private struct Letters {
                         .statement, .dataException,
                         "the correction of offset \(place.offset) in partition \(place.partition) is refused too: \(reason)",
                         hint: "Nothing has changed. Write the record as \(schema.format.rawValue.uppercased()).")
+                }
+                if let violation: String = rules.firstViolation(in: made.rows) {
+                    throw InputRules.refusal(
+                        of: "the correction of offset \(place.offset) in partition \(place.partition)",
+                        because: violation)
                 }
                 try pending.add(made.rows, replacing: [place], from: records.records[0].value)
             }
@@ -197,6 +208,41 @@ private struct Letters {
         _ = try await context.services.read(
             [], for: nil, after: receipt.frontier, needsClock: false, timeout: .seconds(30))
         return try await dismiss()
+    }
+}
+
+/// These statements change a table's rows without writing them, so the checks of a write do not see them.
+extension Action.Context {
+    /// Refuses the statement if it could break a unique or a foreign key. Returns the rules for checking its rows.
+    fileprivate func rules(of table: Relation, before statement: String, deletes: Bool) async throws -> InputRules {
+        let rules = InputRules(of: table, await services.catalog().0.state)
+        guard let key: String = rules.bypassedKey(ifItDeletes: deletes) else { return rules }
+        throw SessionError(
+            .statement, .objectNotInPrerequisiteState,
+            "\(statement) could break constraint \"\(key)\" of table \"\(table.name)\"",
+            hint: "Write the rows with INSERT or UPDATE. Or drop the constraint, and add it again afterwards.")
+    }
+
+    fileprivate func checkConstraints(of table: Relation, undoing amendment: Amendment) async throws {
+        // Dismissed letters come back as letters, and not as rows.
+        guard amendment.kind != .dismiss, !(await services.catalog().0.rules(of: table.id).isEmpty) else { return }
+        let rules: InputRules = try await rules(of: table, before: "UNDO AMENDMENT", deletes: true)
+        guard amendment.kind != .correct else { return }
+        var violation: String?
+        try await services.forEachRow(of: table.id, at: amendment.void) {
+            violation = violation ?? rules.firstViolation(in: $0)
+        }
+        if let violation { throw InputRules.refusal(of: "UNDO AMENDMENT", because: violation) }
+    }
+}
+
+extension InputRules {
+    fileprivate func firstViolation(in rows: Delta) -> String? {
+        rows.count == 0 ? nil : violations(in: rows, clock: WallClock.microseconds).min { $0.key < $1.key }?.value
+    }
+
+    fileprivate static func refusal(of subject: String, because violation: String) -> SessionError {
+        SessionError(.statement, .checkViolation, "\(subject) is refused: \(violation)", hint: "Nothing has changed.")
     }
 }
 
@@ -268,6 +314,7 @@ struct UndoAmendment: OwnStatement {
         let found: LetterOrder.Found = LetterOrder.Found()
         var action: Action = Action(name: "UNDO AMENDMENT", needs: [.own(table.id)], isReadOnly: false) {
             [number] context in
+            try await context.checkConstraints(of: table, undoing: undone)
             var changed: Amendment = undone
             if changed.kind == .truncate, table.cut != nil { changed.kind = .delete }
             var mark: Amendment = Amendment(.undo, time: WallClock.microseconds)

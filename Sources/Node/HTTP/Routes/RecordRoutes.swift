@@ -75,13 +75,14 @@ struct RecordRoutes {
         let requests: [AppendRequest] = [AppendRequest(count: ingest.records.count, origin: origin)]
         let receipt: AppendReceipt
         do throws(CoordinationError) {
-            receipt = try await coordinator.append(
-                topic: topic, records: ingest.records, requests: requests, idempotency: key)
+            receipt = try await coordinator.push(
+                ingest.records, to: topic, requests: requests, idempotency: key)
         } catch {
             throw Failure(error)
         }
         var verdict = Verdict(
-            ingest.records, tables: tables, appendTime: receipt.appendTime ?? WallClock.microseconds,
+            receipt.screened ?? ingest.records, tables: tables,
+            appendTime: receipt.appendTime ?? WallClock.microseconds,
             parsed: receipt.parsed)
         let outlook: Verdict.Outlook = verdict.outlook(coordinator.lateForecast, receipt, requests)
         var notice: JSON = [:]

@@ -5,6 +5,7 @@ struct ConstraintBinder {
     /// With the constraints that it has so far.
     private(set) var table: Relation
     let catalog: Catalog
+    let connectors: [ConnectorDescription]
     /// The statement.
     let text: String
     /// The columns of the UNIQUE constraints in its CREATE TABLE, which may come after a foreign key to them.
@@ -14,10 +15,12 @@ struct ConstraintBinder {
 
     /// Adds the constraints of CREATE TABLE.
     static func add(
-        _ create: CreateTableSyntax, to deployment: inout Deployment, _ text: String, _ catalog: Catalog
+        _ create: CreateTableSyntax, to deployment: inout Deployment, _ text: String, _ catalog: Catalog,
+        _ connectors: [ConnectorDescription]
     ) throws(Failure) {
         deployment.relation.schemaName = create.name.qualifier ?? Namespace.standard
-        var binder: ConstraintBinder = ConstraintBinder(table: deployment.relation, catalog: catalog, text: text)
+        var binder = ConstraintBinder(
+            table: deployment.relation, catalog: catalog, connectors: connectors, text: text)
         binder.declared = create.constraints.filter { $0.constraint.kind == .unique }.map { Set($0.columns) }
         if var key: Constraint = create.constraints.first(where: { $0.constraint.kind == .primaryKey })?.constraint,
             !key.name.isEmpty, key.name != binder.table.primaryKeyName
@@ -28,7 +31,7 @@ struct ConstraintBinder {
         for syntax in create.constraints where syntax.constraint.kind != .primaryKey { try binder.add(syntax) }
         deployment.relation = binder.table
         let notices: [String] = [
-            binder.table.constraints?.filter { !binder.table.isTemporary || !$0.isChecked }.notice,
+            binder.table.isTemporary ? nil : binder.table.notice(ofNew: binder.table.constraints ?? []),
             StorageParameters.notice(create.options),
             create.isUnlogged ? "UNLOGGED has no effect: the records of every table are in the log" : nil,
         ].compactMap { $0 }
@@ -77,8 +80,27 @@ struct ConstraintBinder {
             }
         }
         table.constraints = (table.constraints ?? []) + [new]
+        try refuseBypass(of: new, at: syntax.location)
         return new
     }
+
+    private func refuseBypass(of new: Constraint, at location: Int) throws(Failure) {
+        // A new version keeps the constraints that its table has.
+        let former: [TableRule] = catalog.replaced.flatMap { catalog[$0] }?.ownRules ?? []
+        guard table.ownRules.contains(where: { $0.name == new.name }),
+            !former.contains(where: { DerivedName.fitting($0.name) == new.name })
+        else { return }
+        guard let target: RelationID = new.target else {
+            return try catalog.refuseBypass(ofConstraint: new.name, on: table, connectors, at: location)
+        }
+        for case let side? in [table, target == table.id ? nil : catalog[target]] {
+            try catalog.refuseBypass(
+                ofConstraint: new.name, on: side, connectors, at: location, remedy: Self.notEnforcedHint)
+        }
+    }
+
+    private static let notEnforcedHint: String =
+        "Add NOT ENFORCED to only document the foreign key. CREATE EXPECTATION can report the rows that break it."
 
     mutating func remove(_ name: String) { table.constraints?.removeAll { $0.name == name } }
 
@@ -138,12 +160,8 @@ struct ConstraintBinder {
                 .invalidTableDefinition, "a foreign key cannot join a temporary and a permanent table",
                 at: syntax.location)
         }
-        let areComparable: Bool = zip(key.columns, key.targetColumns).allSatisfy { own, other in
-            let (first, second): (DataType, DataType) = (table.columns[own].type, target.columns[other].type)
-            return first != .json
-                && (Coercion.isPossible(from: first, to: second) || Coercion.isPossible(from: second, to: first))
-        }
-        guard areComparable, syntax.isEnforceable, !saysNotEnforced(syntax) else { return }
+        guard !saysNotEnforced(syntax), !catalog.mayLackStoredTables else { return }
+        var wasEnforced: Bool = false
         if let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
             let same: Constraint = old.constraints?.first(where: { [name = key.name] own in
                 own.kind == .foreignKey
@@ -152,15 +170,44 @@ struct ConstraintBinder {
                         : DerivedName.fitting(own.name) == name)
             })
         {
-            key.isEnforced = same.isEnforced
-            return
+            // Early releases enforced no foreign keys, and their statements do not say so.
+            guard same.isEnforced == true || CreateText(old.statement)?.body.contains("enforced") == true else {
+                return
+            }
+            wasEnforced = same.isEnforced == true
         }
+        guard syntax.isEnforceable else {
+            throw .unsupported(
+                "a foreign key with MATCH FULL, or with an action that names columns,", at: syntax.location,
+                hint: Self.notEnforcedHint)
+        }
+        for (own, other) in zip(key.columns, key.targetColumns) {
+            let first: ColumnSchema = table.columns[own]
+            let second: ColumnSchema = target.columns[other]
+            guard
+                first.type == .json
+                    || !Coercion.isPossible(from: first.type, to: second.type)
+                        && !Coercion.isPossible(from: second.type, to: first.type)
+            else { continue }
+            throw Failure(
+                .datatypeMismatch,
+                "the foreign key cannot be implemented: columns \"\(first.name)\" and \"\(second.name)\" are of incompatible types: \(first.type.name) and \(second.type.name)",
+                at: syntax.location, hint: Self.notEnforcedHint)
+        }
+        key.isEnforced = true
+        guard !wasEnforced else { return }
         let wanted: Set<Int?> = Set(key.targetColumns.map { $0 })
         let isUnique: Bool =
             target.uniqueKeys.contains { $0.predicate == nil && Set($0.expressions.map(\.columnIndex)) == wanted }
             || isOwn && declared.contains(Set(syntax.targetColumns))
+        guard isUnique else {
+            throw Failure(
+                .invalidForeignKey,
+                "there is no unique constraint matching given keys for referenced table \"\(name.name)\"",
+                at: syntax.location, hint: Self.notEnforcedHint)
+        }
         // It keeps others from deleting, so the right to read is not enough.
-        if isUnique, isOwn || catalog.refusal?(.write, target.id) == nil { key.isEnforced = true }
+        if !isOwn { try catalog.check(.write, target.id, at: name.location) }
     }
 
     private func saysNotEnforced(_ syntax: ConstraintSyntax) -> Bool {

@@ -17,11 +17,13 @@ enum TableBinder {
             throw Failure(.invalidTableDefinition, "table \"\(name)\" has no columns", at: create.name.location)
         }
         let primaryKey = try self.primaryKey(create, &columns)
-        let time = try eventTime(options, columns, create)
+        let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
+        // Tables were once created without a lateness, and their later versions keep its former default.
+        let needsLateness: Bool = old?.schema?.eventTime?.lateness != 0 && !catalog.mayLackStoredTables
+        let time = try eventTime(options, columns, needsLateness: needsLateness)
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
         let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
-        let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
         let topic: String =
             create.formerTopic.flatMap { catalog.relations(with: .topic($0)).isEmpty ? $0 : nil }
             ?? TopicName.of(create.name, options, columns, after: old?.schema, catalog)
@@ -82,7 +84,7 @@ enum TableBinder {
         {
             deployment.beginsEmpty = true
         }
-        try ConstraintBinder.add(create, to: &deployment, statement, catalog)
+        try ConstraintBinder.add(create, to: &deployment, statement, catalog, connectors)
         for case let notice? in [notice, TopicName.notice(ofNew: schema, catalog)] {
             deployment.notice = deployment.notice.map { "\($0); \(notice)" } ?? notice
         }
@@ -278,7 +280,7 @@ enum TableBinder {
     }
 
     private static func eventTime(
-        _ options: TableOptions, _ columns: [ColumnSchema], _ create: CreateTableSyntax
+        _ options: TableOptions, _ columns: [ColumnSchema], needsLateness: Bool
     ) throws(Failure) -> TableSchema.EventTime? {
         guard let (name, location) = options.eventTime else { return nil }
         guard let index = columns.firstIndex(where: { $0.name == name }) else {
@@ -293,7 +295,14 @@ enum TableBinder {
                 "the event-time column \"\(name)\" must be type \(DataType.timestamp.name) or \(DataType.timestamptz.name), not type \(columns[index].type.name)",
                 at: location)
         }
-        return TableSchema.EventTime(column: index, lateness: options.lateness, skew: options.skew)
+        guard options.lateness != nil || !needsLateness else {
+            throw Failure(
+                .invalidParameterValue, "option \"event_time\" needs option \"lateness\"", at: location,
+                hint:
+                    "Add lateness = '1 minute' to accept records that arrive up to a minute out of order. Windows close that much later. Choose '0 seconds' only if all records arrive in order."
+            )
+        }
+        return TableSchema.EventTime(column: index, lateness: options.lateness ?? 0, skew: options.skew)
     }
 
     /// Checks that tables of one topic agree about the topic.
@@ -353,6 +362,7 @@ enum TableBinder {
                         + "Tables over one topic share its source. Give both the same, or create a view of the first."
                 )
             }
+            try catalog.refuseSharing(topicOf: relation, at: location)
         }
     }
 

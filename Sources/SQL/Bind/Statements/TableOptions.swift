@@ -11,7 +11,8 @@ struct TableOptions {
     var format: FormatDescription?
     var logForm = TableSchema.Format.json
     var eventTime: (column: String, location: Int)?
-    var lateness: Int64 = 0
+    /// nil if the statement does not state it.
+    var lateness: Int64?
     /// nil for no limit.
     var skew: Int64? = 3600 * Timestamp.microsecondsPerSecond
     /// The options for the connector, under the names that the table stores.
@@ -57,7 +58,7 @@ struct TableOptions {
                     hint: "Name the timestamp column: event_time = 'ts'.")
             }
             let value = OptionType.microseconds(option.value)
-            if name == "lateness" { lateness = value ?? 0 } else if name == "skew" { skew = value }
+            if name == "lateness" { lateness = value } else if name == "skew" { skew = value }
         }
     }
 

@@ -25,8 +25,13 @@ enum TopicName {
         // That topic is in another system, which knows no schemas.
         if options.connector == "kafka" { return table.name }
         let name: String = valid(table.text)
-        let wantsOwn: Bool = catalog.emptiesNewTables && options.source.isPushed || name != table.name
-        guard wantsOwn, !catalog.relations(with: .topic(name)).isEmpty else { return name }
+        let others: [Relation] = catalog.relations(with: .topic(name))
+        // Pushes to the new table's name would reach a user who has chosen that topic. `TableBinder` refuses the table then.
+        let isClaimed: Bool = others.contains { other in
+            other.owner != nil && other.schema.map { valid($0.lineage?.first?.label ?? $0.name) } != name
+        }
+        let wantsOwn: Bool = catalog.emptiesNewTables && options.source.isPushed && !isClaimed || name != table.name
+        guard wantsOwn, !others.isEmpty else { return name }
         return "\(name)-\(catalog.nextOperator)"
     }
 

@@ -87,21 +87,9 @@ package struct ForeignKey: Sendable {
     }
 }
 
-extension Constraint {
-    /// Whether statements enforce it.
-    package var isChecked: Bool { kind != .foreignKey || isEnforced == true }
-}
-
 extension Catalog {
-    /// The names of the constraints and unique indexes that a write to the table must know.
-    package func rules(of id: RelationID) -> Set<String> {
-        let referring: [Constraint] = entries(with: .refers(id)).flatMap {
-            $0.constraints ?? []
-        }.filter { $0.target == id }
-        let constraints: [Constraint] = referring + (self[id]?.constraints ?? [])
-        return Set(constraints.filter(\.isChecked).map(\.name)).union(
-            (self[id]?.indexes ?? []).filter(\.isUnique).map(\.name))
-    }
+    /// The constraints and unique indexes that a write to the table must know.
+    package func rules(of id: RelationID) -> Set<TableRule> { state.rules(of: id) }
 
     /// The foreign keys that refer to a table.
     func foreignKeys(to id: RelationID) -> [ForeignKey] {

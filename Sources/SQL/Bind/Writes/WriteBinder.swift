@@ -307,9 +307,7 @@ struct WriteBinder {
             }
             (own.name, own.ifNotExists) = (table.name, table.ifNotExists)
             (own.onCommit, own.formerTopic) = (table.onCommit, table.formerTopic)
-            var emptying: Catalog = catalog
-            emptying.emptiesNewTables = true
-            created = try StatementBinder(catalog: emptying, connectors: statement.connectors, text: text).create(own)
+            created = try StatementBinder(catalog: catalog, connectors: statement.connectors, text: text).create(own)
         } catch {
             throw Failure(error.code, error.message, hint: error.hint, detail: error.detail)
         }

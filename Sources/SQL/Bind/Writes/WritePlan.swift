@@ -130,7 +130,7 @@ package struct WriteTarget: Sendable {
     package var references: [ForeignKey] = []
     package var referrers: [ForeignKey] = []
     /// See ``Catalog/rules(of:)``.
-    package var rules: Set<String> = []
+    package var rules: Set<TableRule> = []
 
     /// Its rows, or the first ones.
     package func rows(_ catalog: Catalog, limit: Int32? = nil) throws(SQLError) -> WritePlan.Query {

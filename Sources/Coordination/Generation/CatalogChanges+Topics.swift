@@ -1,0 +1,70 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Whether a topic that exists already can keep what a table declares.
+extension CatalogChanges {
+    func checkTopics(for operations: [CatalogOperation]) async throws(CoordinationError) {
+        let new: [Deployment] = operations.deployments.filter {
+            guard let table: TableSchema = $0.relation.schema else { return false }
+            return table.lineage == nil && $0.succeeds == nil && table.options["storage"] != "virtual"
+        }
+        if let log: any StoredLog = context.stored, !new.isEmpty {
+            let topics: [String] = new.compactMap(\.relation.schema?.topic)
+            try await context.once { () async throws(LogError) in try await log.checkKeepsRecords(topics: topics) }
+        }
+        for deployment in new {
+            try await checkOnlyWriter(of: deployment.relation)
+            if deployment.beginsEmpty != true { try await checkNoRecords(under: deployment.relation) }
+        }
+        // A release drops and adds foreign keys in order to point them to new versions.
+        guard !operations.switchVersions else { return }
+        for operation in operations {
+            guard var table: Relation = operation.tableWithNewRule.flatMap({ state.catalog[$0] }) else { continue }
+            table.constraints = nil
+            table.indexes = nil
+            if case .addConstraint(_, let constraint) = operation { table.constraints = [constraint] }
+            if case .index(_, _, let index?) = operation { table.indexes = [index] }
+            try await checkOnlyWriter(of: table)
+        }
+    }
+
+    /// The programs that write to another system's topic know no constraints.
+    private func checkOnlyWriter(of table: Relation) async throws(CoordinationError) {
+        guard let rule: TableRule = table.ownRules.first, let topic: String = table.schema?.topic else { return }
+        let reason: String? = try await context.once { () async throws(LogError) in
+            try await context.stored?.reasonToKeep(topic: topic)
+        }
+        guard reason != nil else { return }
+        throw CoordinationError(
+            .refused,
+            "constraint \"\(rule.name)\" cannot be enforced, because topic \"\(topic)\" belongs to another system. "
+                + "Use an expectation instead. If nothing else writes to the topic, first run ADOPT TOPIC \"\(topic)\"")
+    }
+
+    /// Nobody has checked the records that a new table finds in its topic.
+    private func checkNoRecords(under table: Relation) async throws(CoordinationError) {
+        guard let rule: TableRule = table.ownRules.first, let topic: String = table.schema?.topic else { return }
+        let all: [TopicDescription] = try await context.once { () async throws(LogError) in
+            try await context.log.topics()
+        }
+        let count: Int = all.first { $0.name == topic }?.configuration.partitions ?? 0
+        let bounds = try await context.bounds((0..<count).map { TopicPartition(topic, $0) })
+        guard bounds.values.contains(where: { $0.end > $0.earliest }) else { return }
+        throw CoordinationError(
+            .refused,
+            "topic \"\(topic)\" has records that may break constraint \"\(rule.name)\" of the new table \"\(table.name)\". "
+                + "Create the table without the constraint and add it afterwards, which checks the rows. "
+                + "To begin without these records, first run DROP TOPIC \"\(topic)\"")
+    }
+}
+
+extension CatalogOperation {
+    /// The table to which it adds a constraint or an index. nil for other operations.
+    fileprivate var tableWithNewRule: RelationID? {
+        switch self {
+        case .addConstraint(let id, _), .index(let id, _, _?): id
+        default: nil
+        }
+    }
+}

@@ -1,0 +1,46 @@
+package import Dataflow
+
+/// A constraint is enforced where statements and pushes write a table. It is refused if rows can come by another way.
+extension Catalog {
+    /// Refuses a constraint that needs the rows of `table`, if these come from a connector or through another table.
+    ///
+    /// - Parameter remedy: what the user can declare instead.
+    func refuseBypass(
+        ofConstraint name: String, on table: Relation, _ connectors: [ConnectorDescription], at location: Int,
+        remedy: String =
+            "Leave the constraint out, and use CREATE EXPECTATION to report or exclude the rows that break it."
+    ) throws(Failure) {
+        guard let schema: TableSchema = table.schema, !table.isTemporary, !mayLackStoredTables else { return }
+        let reason: String
+        if connectors.contains(where: { $0.name == schema.connector && $0.source?.isPushed == false }) {
+            reason = "the rows of \"\(table.name)\" come from connector \"\(schema.connector)\""
+        } else if entries(with: .topic(schema.topic)).contains(where: { $0.id != table.id && $0.id != replaced }) {
+            reason = "\"\(table.name)\" shares topic \"\(schema.topic)\" with another table"
+        } else {
+            return
+        }
+        throw Failure(
+            .featureNotSupported, "constraint \"\(name)\" cannot be enforced, because \(reason)", at: location,
+            hint: remedy)
+    }
+
+    /// Refuses a new table on the topic of a table that has constraints. Writes to the new table would bypass them.
+    func refuseSharing(topicOf other: Relation, at location: Int) throws(Failure) {
+        guard other.standby == nil, !mayLackStoredTables, let rule: String = rules(of: other.id).map(\.name).min(),
+            let topic: String = other.schema?.topic, replaced.flatMap({ self[$0] })?.schema?.topic != topic
+        else { return }
+        throw Failure(
+            .featureNotSupported,
+            "a second table on topic \"\(topic)\" could bypass constraint \"\(rule)\" of table \"\(other.name)\"",
+            at: location, hint: "Create a view of that table instead, or drop the constraint.")
+    }
+}
+
+extension Relation {
+    /// The condition of a `CHECK` for input that has no session, and so has the standard time zone and date style.
+    package func standardCondition(ofCheck text: String) -> Expression? {
+        do throws(Failure) {
+            return try DeepStack.run { () throws(Failure) in TextStyle.standard.apply { condition(ofCheck: text) } }
+        } catch { return nil }
+    }
+}

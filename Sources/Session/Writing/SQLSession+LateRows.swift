@@ -1,0 +1,82 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import Reading
+internal import SQL
+
+/// A late record becomes a dead letter, but a statement must fail instead. So COMMIT judges its rows before it appends them.
+extension SQLSession {
+    /// Waits until the workers have read the table up to `end`, so that their reports cover these records.
+    func awaitReading(of table: TableSchema, upTo end: Frontier?, in ended: Transaction) async throws(SessionError) {
+        guard let end, !isPrivate(table.id, in: ended) else { return }
+        _ = try await platform.read(
+            [], for: nil, after: end, needsClock: false, timeout: min(settings.waitLimit, deadline - .now), watched: nil
+        )
+    }
+
+    /// Chooses the partition for the transaction's rows, and fails if one of them would be late there.
+    /// The workers must have read the topic to its end, and other input must be held back.
+    func refuseLateRows(of table: TableSchema, in ended: Transaction) async throws(SessionError) {
+        guard var records: TopicRecords = ended.work.topics[table.topic]?.records else { return }
+        var problem: Verdict.Problem?
+        do throws(CoordinationError) {
+            var partitions: [Origins] =
+                isPrivate(table.id, in: ended)
+                ? [] : try await platform.coordinator.origins(of: ended.work.firstVersion(of: table.id))
+            // The driver may have to append the rows of a transaction that changes the catalog, and chooses for itself then.
+            if ended.work.operations.isEmpty, ended.work.amendments.isEmpty, records.partition == nil {
+                records.partition = try await platform.coordinator.choosePartition(of: table.topic)
+            }
+            if let chosen: Int = records.partition, chosen < partitions.count { partitions = [partitions[chosen]] }
+            for origins in partitions.isEmpty ? [Origins()] : partitions where problem == nil {
+                problem = try records.firstRefusal(by: table, after: origins)
+            }
+        } catch { throw SessionError(error) }
+        if let problem { throw problem.error(ofTable: await catalogForRows().name(of: table.id)) }
+        ended.work.topics[table.topic]?.records = records
+    }
+}
+
+extension TransactionWork.Rows {
+    /// Rows are not judged if they would still be in time after so many microseconds, whatever others append until then.
+    private static let safetyMargin: Int64 = 30_000_000
+
+    /// The tables that statements have written these rows to, unless the clock shows that no row can be late in them.
+    func tablesThatMayFindThemLate(_ catalog: Catalog) -> [TableSchema] {
+        guard let earliestTime else { return [] }
+        let appendTime: Int64 = WallClock.microseconds + Self.safetyMargin
+        let written: [TableSchema] = tables.sorted().compactMap {
+            (catalog[catalog.serving(for: $0)] ?? catalog.heir(of: $0))?.schema
+        }
+        return written.filter { table in
+            table.lateTime.map { earliestTime < $0.earliest(after: table.highestTimeMax(at: appendTime)) } == true
+        }
+    }
+}
+
+extension TopicRecords {
+    /// The first record that the table would refuse in a partition whose earlier records have left these `origins`.
+    fileprivate func firstRefusal(
+        by table: TableSchema, after origins: Origins
+    ) throws(CoordinationError) -> Verdict.Problem? {
+        let decoder = SourceDecoder(schema: table.present, partition: 0, origins: origins)
+        decoder.needs = table.sourceColumns.map { _ in .nothing }
+        var offset: Int64 = 0
+        var problem: Verdict.Problem?
+        try forEachPart { part in
+            // A record raises the highest event time at most to its append time, and the append is still to come.
+            part.forEachBatch(from: offset, appendTime: WallClock.microseconds + 1_000_000) { raw in
+                guard problem == nil else { return }
+                let dead: Delta = decoder.decode(raw).dead
+                guard dead.count > 0, case .text(let code) = dead.columns[4].datum(at: 0),
+                    case .text(let reason) = dead.columns[5].datum(at: 0)
+                else { return }
+                let record: String = WriteTarget.text([dead.columns[6]], 0)
+                problem = Verdict.Problem(record: 0, code: code, message: "\(reason): \(record)")
+            }
+            offset += Int64(part.count)
+        }
+        return problem
+    }
+}
