@@ -85,7 +85,9 @@ def test_new_tables_need_their_owners_rights_and_no_sink_feeds_itself(bare: Bare
     for name in "bc":
         add(shop, name)
         until("the next copy", lambda name=name: shop(f"SELECT to_regclass('copy_{name}')")[0][0])
-    admin.sql("REVOKE USAGE ON CONNECTION shop FROM ada")
+    # Another owner's table keeps the capture running, so ada's tables cannot pause, and are closed instead.
+    admin.sql("CREATE SCHEMA kept; CREATE SOURCE kept.own WITH (connection = 'shop', table = 'a'); REVOKE USAGE ON CONNECTION shop FROM ada")
+    assert "lacks USAGE ON CONNECTION shop" in ada.refusal("TABLE a")
     add(shop, "d")
     until("a refusal", lambda: "USAGE ON CONNECTION" in str(admin.sql("SELECT * FROM dataprism.audit WHERE outcome = 'refused'")))
     assert sources(ada, "public") == set("abc")
