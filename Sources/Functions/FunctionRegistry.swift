@@ -10,11 +10,10 @@ package enum FunctionRegistry {
         + TimeCasts.all
         + TimeZoneFunctions.all + TextCasts.all + ModifierFunctions.all + RowCheckFunctions.all + RangeFunctions.all
 
-    /// Those for types that are held in texts. No name finds them, and earlier releases lack them.
-    package static let ofOwnTypes: [ScalarFunction] = EnumFunctions.all + SearchFunctions.all + newest
-    /// Those of them that nodes of the last release lack.
-    package static let newest: [ScalarFunction] =
-        SketchFunctions.all + NetworkFunctions.all + RecordFunctions.all + VectorFunctions.all
+    /// Functions that no name finds: those for types that are held in texts, and the planner's own.
+    package static let ofOwnTypes: [ScalarFunction] =
+        EnumFunctions.all + SearchFunctions.all + SketchFunctions.all + NetworkFunctions.all + RecordFunctions.all
+        + VectorFunctions.all + TimeShift.all
 
     /// Functions with many signatures.
     package static let templates: [FunctionTemplate] =

@@ -406,16 +406,16 @@ struct PlanTests {
             plan: """
                 View v (auction, url)
                   Project: auction, url
-                    Join on window_start = window_start where (at >= ts) AND (at <= (ts + '00:01:00')); left state until click pass window_start + 00:02:00, right state until bid pass window_start + 00:01:05
-                      Exchange by (window_start)
-                        Project: auction, ts, tumble_start(ts, '00:01:00')
+                    Join on pane = pane where (at >= ts) AND (at <= (ts + '00:01:00')); left state until click pass pane + 00:02:00, right state until bid pass pane + 00:01:05
+                      Exchange by (pane)
+                        Project: auction, ts, tumble_pane(ts, '00:01:00')
                           Read bid
-                      Exchange by (window_start)
+                      Exchange by (pane)
                         Union all
-                          Project: url, at, tumble_start(at + '-00:01:00', '00:01:00')
+                          Project: url, at, tumble_pane(time_shift(at, '-00:01:00'), '00:01:00')
                             Read click
-                          Project: url, at, tumble_start(at, '00:01:00')
-                            Filter: tumble_start(at + '-00:01:00', '00:01:00') <> tumble_start(at, '00:01:00')
+                          Project: url, at, tumble_pane(at, '00:01:00')
+                            Filter: tumble_pane(time_shift(at, '-00:01:00'), '00:01:00') <> tumble_pane(at, '00:01:00')
                               Read click
                 """),
         Case(

@@ -48,16 +48,23 @@ struct JoinSpans {
         }
         guard upper != nil || lower != nil else { return nil }
         let isBoundary: Bool = join.range == nil && !join.kind.isWide && rest.isEmpty && (upper == nil || lower == nil)
-        func side(_ low: Expression?, _ high: Expression?, isBoundary: Bool) throws(GraphError) -> JoinSpans {
-            JoinSpans(
+        /// `start` is where the side's columns begin in a pair.
+        func side(_ low: Expression?, _ high: Expression?, from start: Int, isBoundary: Bool) throws(GraphError)
+            -> JoinSpans
+        {
+            let limits: [Expression] = [low, high].compactMap(\.self)
+            let columns: Set<Int> = limits.reduce(into: []) { $0.formUnion($1.columns) }
+            let mayFailBesideNull: Bool =
+                !limits.allSatisfy(\.isNullOnlyByColumns)
+                || columns.contains { column in !rest.allSatisfy { $0.cannotFail(whereNull: column + start) } }
+            return JoinSpans(
                 low: try low.map(CompiledExpression.init), high: try high.map(CompiledExpression.init),
-                columns: (low?.columns ?? []).union(high?.columns ?? []).sorted(),
-                isNullOpen: !rest.allSatisfy(\.onlyCompares),
+                columns: columns.sorted(), isNullOpen: !rest.allSatisfy(\.onlyCompares) && mayFailBesideNull,
                 isPlanned: join.range != nil, isBoundary: isBoundary)
         }
         return (
-            try side(upper?.left, lower?.left, isBoundary: false),
-            try side(lower?.right, upper?.right, isBoundary: isBoundary)
+            try side(upper?.left, lower?.left, from: 0, isBoundary: false),
+            try side(lower?.right, upper?.right, from: left.count, isBoundary: isBoundary)
         )
     }
 
@@ -144,6 +151,41 @@ struct JoinSpans {
             }
             if weight == 0 { for index in start..<end { probes[index].span = hull } }
             start = end
+        }
+    }
+}
+
+extension Expression {
+    /// Whether it is a sum of columns and constants, which is NULL only where one of its columns is.
+    fileprivate var isNullOnlyByColumns: Bool {
+        switch self {
+        case .column: true
+        case .literal(let value, _): !value.isNull
+        case .call(let key, let operands, _):
+            (["+", "-", TimeShift.name].contains(key.functionName) || widensInteger)
+                && operands.allSatisfy(\.isNullOnlyByColumns)
+        default: false
+        }
+    }
+
+    private var widensInteger: Bool {
+        guard case .call(let key, let operands, let type) = self, key.hasPrefix("cast_") else { return false }
+        return self != unwidened || type == .numeric && [.smallint, .integer, .bigint].contains(operands[0].type)
+    }
+
+    /// Whether no row fails in which this column is NULL.
+    fileprivate func cannotFail(whereNull column: Int) -> Bool {
+        guard children.allSatisfy({ $0.cannotFail(whereNull: column) }) else { return false }
+        guard case .call = self else { return true }
+        return onlyCompares || widensInteger || passesOnNull(of: column)
+    }
+
+    private func passesOnNull(of column: Int) -> Bool {
+        switch self {
+        case .column(let index, _): index == column
+        case .call(let key, let operands, _):
+            operands.contains { $0.passesOnNull(of: column) } && FunctionRegistry.function(key: key)?.isStrict == true
+        default: false
         }
     }
 }

@@ -211,9 +211,9 @@ extension Expression {
         }
     }
 
-    /// Functions that give no more than a part or another case of what they are given.
+    /// Functions that give no more than a part or another case of what they are given, and the planner's own for times.
     private static let safeNames: Set<String> = [
-        "->", "->>", "#>", "#>>", "upper", "lower", "length", "btrim", "ltrim", "rtrim",
+        "->", "->>", "#>", "#>>", "upper", "lower", "length", "btrim", "ltrim", "rtrim", TimeShift.name, "tumble_pane",
     ]
 
     /// LIKE and its like. They fail where a match reaches an escape character at the pattern's end.

@@ -48,7 +48,7 @@ enum BandJoin {
             .interval(Interval(microseconds: max(high - low, 1))), type: .interval)
         func window(_ time: Expression, moved: Int64) -> Expression {
             .call(
-                "tumble_start(\(pair.type.name),interval)", [time.moved(by: moved, as: pair.type), size],
+                "tumble_pane(\(pair.type.name),interval)", [time.moved(by: moved, as: pair.type), size],
                 type: pair.type)
         }
         let (leftWidth, rightWidth) = (left.types.count, right.types.count)

@@ -123,14 +123,29 @@ enum ClockForm {
             next.value = try .formula(text, sides.value, other)
             return next
         }
+        /// Moves a term to the other side. If that gives NaN or an infinity, the clock makes no difference. The written
+        /// comparison then decides, and gives a limit that the clock always or never meets.
+        func moved(_ sum: String, withoutClock term: String) throws(Failure) -> Sides {
+            let (always, never): (String, String) =
+                next.symbol.hasPrefix("<") ? ("Infinity", "-Infinity") : ("-Infinity", "Infinity")
+            return try value(
+                """
+                CASE WHEN abs(\(sum)) < 'Infinity' THEN \(sum) WHEN \(term) \(sides.symbol) a::numeric THEN '\(always)' \
+                WHEN \(sum) IS NOT NULL THEN '\(never)' END
+                """)
+        }
         if name == "-", place == 1 { next.symbol = Expression.mirrored[sides.symbol] ?? sides.symbol }
         // What rounds the value without changing the result.
         let rounding: String? = ["<": "ceil", ">=": "ceil", "<=": "floor", ">": "floor"][sides.symbol]
         switch (name, operands.count) {
-        case ("+", 2) where type.isNumeric: return try value("a::numeric - b::numeric")
+        case ("+", 2) where type.isNumeric: return try moved("a::numeric - b::numeric", withoutClock: "b::numeric")
         case ("-", 2) where type.isNumeric && other.type.isNumeric:
-            return try value(place == 0 ? "a::numeric + b::numeric" : "b::numeric - a::numeric")
-        case ("*", 2) where type.isNumeric && other.isPositive: return try value("a::numeric(60, 20) / b::numeric")
+            return place == 0
+                ? try moved("a::numeric + b::numeric", withoutClock: "0 - b::numeric")
+                : try moved("b::numeric - a::numeric", withoutClock: "b::numeric")
+        case ("*", 2) where type.isNumeric && other.isPositive:
+            return try value(
+                "CASE WHEN abs(a::numeric) < 'Infinity' THEN a::numeric(60, 20) / b::numeric ELSE a::numeric END")
         case ("/", 2) where [.numeric, .double].contains(type) && place == 0 && other.isPositive:
             return try value("a::numeric * b::numeric")
         case (_, 1)
@@ -178,7 +193,10 @@ enum ClockForm {
 }
 
 extension Expression {
-    fileprivate var isPositive: Bool { literalValue.flatMap { Double(TextFormat.string($0)) } ?? 0 > 0 }
+    fileprivate var isPositive: Bool {
+        guard let number: Double = literalValue.flatMap({ Double(TextFormat.string($0)) }) else { return false }
+        return number > 0 && number.isFinite
+    }
 
     /// Whether it is an interval that has the same length at all times.
     fileprivate func isOfFixedLength(hasDays: Bool) -> Bool {

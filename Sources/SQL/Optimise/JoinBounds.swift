@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// Rule: a limit on the distance between two sides of a join gets its normal form, `f(a) <= g(b) + distance`. All later
-/// rules and the join's own search read only that form.
+/// Rule: a limit on the distance between two sides of a join gets a bound in normal form, `f(a) <= g(b) + distance`. All
+/// later rules and the join's own search read only that form.
 ///
-/// If the distance is only a safe estimate, the written condition stays behind it.
+/// A bound only narrows the search. It is true for each pair that the written condition accepts, also with NaN and
+/// infinite values. The written condition stays behind it, and decides.
 enum JoinBounds {
     static func apply(_ plan: Plan) -> Plan {
         let plan: Plan = plan.with(inputs: plan.inputs.map(apply))
@@ -11,26 +12,63 @@ enum JoinBounds {
             return plan
         }
         let pairs: Plan = .cross(left, right, location: -1)
-        let normal: [Expression] = condition.conjuncts.flatMap { forms(of: $0, over: pairs, width: left.types.count) }
-        if normal != condition.conjuncts { join.condition = Plan.conjunction(normal) }
+        let width: Int = left.types.count
+        var conjuncts: [Expression] = []
+        // A search uses no limit behind a condition that may fail. So conditions that have bounds wait behind further
+        // limits, but not behind anything else whose errors they may guard against.
+        var waiting: [Expression] = []
+        for written in withoutNegations(condition, width: width) {
+            let bounds: [Expression] = bounds(of: written, over: pairs, width: width)
+            if !bounds.isEmpty {
+                conjuncts += bounds
+                waiting.append(written)
+                continue
+            }
+            if written.mayFail, !isLimit(written) { conjuncts += exchange(&waiting, with: []) }
+            conjuncts.append(written)
+        }
+        conjuncts += waiting
+        if conjuncts != condition.conjuncts { join.condition = Plan.conjunction(conjuncts) }
         return .join(left, right, join)
     }
 
-    private static func forms(of condition: Expression, over pairs: Plan, width: Int) -> [Expression] {
-        func readsBothSides(_ part: Expression) -> Bool { Set(part.columnsUsed.map { $0 < width }).count == 2 }
-        guard readsBothSides(condition), !condition.readsClock, !condition.isVolatile else { return [condition] }
-        if case .not(let inner) = condition, let parts: [Expression] = opposites(of: inner) {
-            return parts.flatMap { forms(of: $0, over: pairs, width: width) }
+    /// The conjuncts of a join's condition, with `a >= b` in the place of `NOT a < b`. The left side has `width` columns.
+    static func withoutNegations(_ condition: Expression, width: Int) -> [Expression] {
+        condition.conjuncts.flatMap { conjunct -> [Expression] in
+            guard case .not(let inner) = conjunct, isBetweenSides(conjunct, width: width) else { return [conjunct] }
+            return opposites(of: inner) ?? [conjunct]
         }
-        let types: [DataType] = pairs.types
-        if TimeBound.all(in: condition).isEmpty, case let bounds = implied(by: condition, over: pairs), !bounds.isEmpty
-        {
-            return bounds.map { $0.comparison(over: types, alone: $0.earlier) } + [condition]
+    }
+
+    /// Whether an expression reads both sides, and gives the same value each time.
+    private static func isBetweenSides(_ part: Expression, width: Int) -> Bool {
+        Set(part.columnsUsed.map { $0 < width }).count == 2 && !part.readsClock && !part.isVolatile
+    }
+
+    /// Whether it is an inequality that can fail only by an overflow of a sum, as in `a.x <= b.x + 1`.
+    private static func isLimit(_ condition: Expression) -> Bool {
+        func isSum(_ value: Expression) -> Bool {
+            guard case .call(let key, let operands, _) = value, ["+", "-"].contains(key.functionName) else {
+                return !value.mayFail || TimeSum(value) != nil
+            }
+            return operands.allSatisfy(isSum)
         }
-        guard condition.children.contains(where: readsBothSides) else { return [condition] }
-        let bounds: [TimeBound] = TimeBound.all(in: condition)
-        guard !bounds.isEmpty else { return numbers(condition, readsBothSides) ?? [condition] }
-        return bounds.map { $0.comparison(over: types, alone: $0.earlier) } + (bounds[0].isExact ? [] : [condition])
+        return condition.inequality != nil && condition.children.allSatisfy(isSum)
+    }
+
+    /// Empty if the condition has no bounds, or is in normal form already.
+    private static func bounds(of condition: Expression, over pairs: Plan, width: Int) -> [Expression] {
+        func readsBothSides(_ part: Expression) -> Bool { isBetweenSides(part, width: width) }
+        guard readsBothSides(condition) else { return [] }
+        var times: [TimeBound] = TimeBound.all(in: condition)
+        let mixesSides: Bool = condition.children.contains(where: readsBothSides)
+        if times.isEmpty {
+            times = implied(by: condition, over: pairs)
+        } else if !mixesSides {
+            return []
+        }
+        guard times.isEmpty else { return times.map { $0.comparison(over: pairs.types, alone: $0.earlier) } }
+        return mixesSides ? numbers(condition, readsBothSides) : []
     }
 
     /// The comparisons that all hold if an inequality, or each of several, is false.
@@ -46,22 +84,28 @@ enum JoinBounds {
         return [.call("\(isStrict ? "<=" : "<")(\(more.type.name),\(less.type.name))", [more, less], type: .boolean)]
     }
 
-    /// For `a - b < c` and `abs(a - b) < c` with exact numbers, in a type in which they cannot overflow.
-    private static func numbers(_ condition: Expression, _ readsBothSides: (Expression) -> Bool) -> [Expression]? {
-        guard let (less, more, isStrict) = condition.inequality, less.isConstant != more.isConstant else { return nil }
+    /// The bounds of `a - b < c` and `abs(a - b) < c` with exact numbers, in a type in which they cannot overflow.
+    ///
+    /// They include their limit, because a difference of equal infinities is NaN, which is greater than all numbers.
+    private static func numbers(_ condition: Expression, _ readsBothSides: (Expression) -> Bool) -> [Expression] {
+        guard let (less, more, _) = condition.inequality, less.isConstant != more.isConstant else { return [] }
         let (value, limit): (Expression, Expression) = less.isConstant ? (more, less) : (less.underAbs ?? less, more)
         guard case .call(let key, let operands, let type) = value, key.functionName == "-", operands.count == 2,
             operands.allSatisfy({ [.smallint, .integer, .bigint, .numeric].contains($0.type) && !readsBothSides($0) }),
             [.smallint, .integer, .bigint, .numeric].contains(limit.type)
-        else { return nil }
-        let wide: String = Set([type, limit.type]).isSubset(of: [.smallint, .integer]) ? "bigint" : "numeric"
-        let text: String = "a::\(wide) \(less.isConstant ? ">" : "<")\(isStrict ? "" : "=") b::\(wide) + c::\(wide)"
+        else { return [] }
+        let types: Set<DataType> = [type, limit.type]
+        let wide: String = types.isSubset(of: [.smallint, .integer]) ? "bigint" : "numeric"
+        var sum: String = "b::\(wide) + c::\(wide)"
+        // If the sum is NaN, the difference may be above the limit for any `a`.
+        if less.isConstant, types.contains(.numeric) {
+            sum = "CASE WHEN \(sum) = 'NaN' THEN '-Infinity' ELSE \(sum) END"
+        }
+        let text: String = "a::\(wide) \(less.isConstant ? ">=" : "<=") \(sum)"
+        let orders: [[Expression]] = less.underAbs == nil ? [operands] : [operands, operands.reversed()]
         do throws(Failure) {
-            return try (less.underAbs == nil ? [operands] : [operands, operands.reversed()]).map {
-                own throws(Failure) in
-                try .formula(text, own[0], own[1], limit)
-            }
-        } catch { return nil }
+            return try orders.map { own throws(Failure) in try .formula(text, own[0], own[1], limit) }
+        } catch { return [] }
     }
 
     /// The bounds that hold wherever a condition is true.

@@ -57,17 +57,18 @@ enum NearestRow {
         var own: Side = Side(plan: left, keys: join.leftKeys, columns: 0..<width)
         var other: Side = Side(plan: right, keys: join.rightKeys, columns: width..<core.types.count)
         if time < width { swap(&own, &other) }
-        var near: [(comparison: OperatorKind.AsOf.Comparison, limit: Expression)] = []
+        var near: [Limit] = []
         var rest: [Expression] = []
-        for condition in join.condition?.conjuncts ?? [] {
-            let found = Self.limit(of: time, in: condition, over: core.types)
-            guard (found?.limit ?? condition).columnsUsed.allSatisfy(own.columns.contains), !condition.isVolatile
-            else { return nil }
-            if let found, found.comparison.looksBack == orderBy[0].descending {
-                near.append(found)
-            } else {
-                rest.append(condition)
+        for condition in join.condition.map({ JoinBounds.withoutNegations($0, width: width) }) ?? [] {
+            let limits: [Limit] = Self.limits(of: time, in: condition, over: core.types)
+            let read: [Expression] = limits.isEmpty ? [condition] : limits.map(\.limit)
+            guard read.allSatisfy({ $0.columnsUsed.allSatisfy(own.columns.contains) }), !condition.isVolatile else {
+                return nil
             }
+            let nearLimits: [Limit] = limits.filter { $0.comparison.looksBack == orderBy[0].descending }
+            near += nearLimits
+            // Only a comparison that the join makes as it is written need not be checked again.
+            if nearLimits.isEmpty || Self.limit(of: time, in: condition) == nil { rest.append(condition) }
         }
         guard near.count == 1, case let (comparison, limit) = near[0] else { return nil }
         // Each partition must have just one row of the own side.
@@ -100,17 +101,23 @@ enum NearestRow {
         )
     }
 
-    /// The value that a condition compares the column with, and how that value compares with it.
-    private static func limit(of time: Int, in condition: Expression, over types: [DataType])
-        -> (comparison: OperatorKind.AsOf.Comparison, limit: Expression)?
-    {
+    /// The value that a condition compares a column with, and how that value compares with the column.
+    private typealias Limit = (comparison: OperatorKind.AsOf.Comparison, limit: Expression)
+
+    /// nil unless the column stands alone on its side of an inequality.
+    private static func limit(of time: Int, in condition: Expression) -> Limit? {
         guard let (less, more, isStrict) = condition.inequality, less.type == more.type else { return nil }
         if less.columnIndex == time { return (isStrict ? .after : .atOrAfter, more) }
         if more.columnIndex == time { return (isStrict ? .before : .atOrBefore, less) }
-        guard case let bounds = TimeBound.all(in: condition), bounds.count == 1, bounds[0].isExact,
-            [bounds[0].earlier, bounds[0].later].contains(time)
-        else { return nil }
-        return limit(of: time, in: bounds[0].comparison(over: types, alone: time), over: types)
+        return nil
+    }
+
+    /// The limits that together say the same as the condition. Empty if there are none.
+    private static func limits(of time: Int, in condition: Expression, over types: [DataType]) -> [Limit] {
+        if let written: Limit = limit(of: time, in: condition) { return [written] }
+        let bounds: [TimeBound] = TimeBound.all(in: condition)
+        guard bounds.allSatisfy({ $0.isExact && [$0.earlier, $0.later].contains(time) }) else { return [] }
+        return bounds.compactMap { limit(of: time, in: $0.comparison(over: types, alone: time)) }
     }
 
     private struct Side {

@@ -12,9 +12,13 @@ enum Optimiser {
             }
         }
         try run("SharedPlans", SharedPlans.apply)
+        if WrittenPlan.isWanted {
+            try run("WrittenPlan") { plan throws(Failure) in try WrittenPlan.apply(plan, mode) }
+            return plan
+        }
         try run("FilterPushdown", FilterPushdown.apply)
-        try run("JoinBounds", JoinBounds.apply)
         try run("NearestRow", NearestRow.apply)
+        try run("JoinBounds", JoinBounds.apply)
         try run("ProductRule") { ProductRule.apply($0, mode) }
         if mode == .maintained { try run("TemporalFilters", TemporalFilters.apply) }
         try run("GroupKeyReduction", GroupKeyReduction.apply)

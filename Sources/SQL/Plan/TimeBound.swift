@@ -1,7 +1,7 @@
 internal import Dataflow
 
 /// What a condition says about two columns of times: `earlier <= later + distance`. The distance may be more than the
-/// condition allows, such as for a month, so the condition must still be checked.
+/// condition allows, such as for a month, and the condition may also reject a NULL or fail. So it must still be checked.
 struct TimeBound {
     let earlier: Int
     let later: Int
@@ -9,7 +9,7 @@ struct TimeBound {
     let distance: Int64
     /// Whether it is `<`.
     let isStrict: Bool
-    /// Whether the condition says no more than its bounds do.
+    /// Whether the condition agrees with its bounds for all rows in which it does not fail.
     let isExact: Bool
 
     /// Those that hold wherever a comparison is true, however it is spelled.
@@ -24,11 +24,14 @@ struct TimeBound {
             // It is not negative.
             let rest: TimeSum = second.adding(first, times: sign)
             guard rest.factors.count == 2, let later: Int = rest.factors.first(where: { $0.value == 1 })?.key,
-                let earlier: Int = rest.factors.first(where: { $0.value == -1 })?.key, rest.high.magnitude < 1 << 56
+                let earlier: Int = rest.factors.first(where: { $0.value == -1 })?.key, rest.high.magnitude < 1 << 56,
+                // An infinite time does not cancel out. It decides the comparison, whatever the other times are.
+                rest.repeated.isSubset(of: rest.finite)
             else { return nil }
+            // NaN is greater than any limit. It comes of two equal infinities, between which only `<=` holds.
             return TimeBound(
-                earlier: earlier, later: later, distance: Int64(rest.high), isStrict: isStrict,
-                isExact: rest.low == rest.high)
+                earlier: earlier, later: later, distance: Int64(rest.high), isStrict: isStrict && !rest.mayBeNaN,
+                isExact: rest.low == rest.high && rest.repeated.isEmpty && !rest.mayBeNaN)
         }
         return bounds.count == signs.count ? bounds : []
     }
@@ -47,7 +50,7 @@ struct TimeBound {
 
     private func hasSameColumns(as other: TimeBound) -> Bool { earlier == other.earlier && later == other.later }
 
-    /// As a comparison over these columns, with one of its two alone on its side.
+    /// As a comparison over these columns, with one of its two alone on its side. It never fails.
     func comparison(over types: [DataType], alone: Int) -> Expression {
         let type: DataType = types[alone]
         let other: Int = alone == earlier ? later : earlier
@@ -96,12 +99,12 @@ extension Expression {
         if case .call(let key, let operands, _) = self, key.functionName == "abs" { operands[0] } else { nil }
     }
 
-    /// A time so many microseconds later, in either type of timestamps. No time zone plays a part.
+    /// A time so many microseconds later, in either type of timestamps: see ``TimeShift``.
     func moved(by length: Int64, as target: DataType) -> Expression {
         let time: Expression =
             type == target ? self : .call("\(Cast.functionName(to: target))(\(type.name))", [self], type: target)
         guard length != 0 else { return time }
         let distance: Expression = .literal(.interval(Interval(microseconds: length)), type: .interval)
-        return .call("+(\(target.name),interval)", [time, distance], type: target)
+        return .call("\(TimeShift.name)(\(target.name),interval)", [time, distance], type: target)
     }
 }

@@ -5,6 +5,14 @@ struct TimeSum {
     private(set) var factors: [Int: Int64] = [:]
     private(set) var low: Int128 = 0
     private(set) var high: Int128 = 0
+    /// All columns that the expression reads, also those that cancel out.
+    private var read: Set<Int> = []
+    /// The columns that it reads more than once.
+    private(set) var repeated: Set<Int> = []
+    /// The columns that are finite wherever it has a value, because a difference of infinite times fails.
+    private(set) var finite: Set<Int> = []
+    /// Whether it adds up seconds of times that may be infinite. Opposite infinities then give NaN.
+    private(set) var mayBeNaN: Bool = false
 
     /// A date counts as its midnight.
     static let types: Set<DataType> = [.timestamp, .timestamptz, .date]
@@ -21,15 +29,19 @@ struct TimeSum {
         switch expression {
         case .column(let index, let type) where ClockTypes.all.contains(type) || type == .date && index < 0:
             factors = [index: 1]
+            read = [index]
         case .literal(.interval(let length), _):
             let fixed = Int128(length.days) * Self.day + Int128(length.microseconds)
             let months: [Int128] = [28, 31].map { Int128(length.months) * $0 * Self.day }
             low = fixed + min(months[0], months[1])
             high = fixed + max(months[0], months[1])
         case .literal(let value, let type) where type.isNumeric && !value.isNull:
-            guard let seconds = Double(TextFormat.string(value)), abs(seconds) < 1e9 else { return nil }
-            low = Int128((seconds * 1e6).rounded(.down))
-            high = Int128((seconds * 1e6).rounded(.up))
+            let text: String = TextFormat.string(value)
+            guard let seconds = Double(text), abs(seconds) < 1e9 else { return nil }
+            // A double may have lost the digits behind the microseconds.
+            let slack: Int128 = text.drop { $0 != "." }.count > 7 ? 1 : 0
+            low = Int128((seconds * 1e6).rounded(.down)) - slack
+            high = Int128((seconds * 1e6).rounded(.up)) + slack
         case .call(let key, let operands, _):
             guard let own: TimeSum = Self.call(key, operands) else { return nil }
             self = own
@@ -61,8 +73,13 @@ struct TimeSum {
         case ("cast_fraction", 2) where ClockTypes.all.contains(operands[0].type):
             return TimeSum(operands[0])?.widened(by: 500_000)
         case ("+", 2) where operands[1].type == .date: return call(key, operands.reversed())
-        case ("+", 2), ("-", 2):
-            let sum: TimeSum? = TimeSum(operands[0])?.adding(last, times: name == "+" ? 1 : -1)
+        case ("+", 2), ("-", 2), (TimeShift.name, 2):
+            guard let first = TimeSum(operands[0]) else { return nil }
+            var sum: TimeSum = first.adding(last, times: name == "-" ? -1 : 1)
+            if operands.allSatisfy({ ClockTypes.all.contains($0.type) }) { sum.finite = sum.read }
+            if operands[0].type.isNumeric, [first, last].allSatisfy({ !$0.read.isSubset(of: sum.finite) }) {
+                sum.mayBeNaN = true
+            }
             // The clocks may change in between.
             let isFixed: Bool = operands.contains {
                 if case .interval(let length) = $0.literalValue {
@@ -71,11 +88,11 @@ struct TimeSum {
                     false
                 }
             }
-            return sum?.widened(by: isFixed ? 0 : Int128(zoned?.zone.spread ?? 0))
+            return sum.widened(by: isFixed ? 0 : Int128(zoned?.zone.spread ?? 0))
         case ("extract", 2), ("date_part", 2):
             guard case .text(let unit)? = operands[0].literalValue, unit.lowercased() == "epoch" else { return nil }
-            // A double rounds the seconds since 1970.
-            return name == "extract" ? last : last.widened(by: 1)
+            // A double rounds the seconds since 1970. Those of the latest times are 2 ms apart.
+            return name == "extract" ? last : last.widened(by: 4_000)
         case ("cast_timestamp", 1), ("cast_timestamptz", 1):
             return zoned.map { last.moved(by: $0.zone, from: operands[0].type) } ?? last
         case ("timezone", 2): return operands[0].namedZone.map { last.moved(by: $0, from: operands[1].type) }
@@ -116,6 +133,10 @@ struct TimeSum {
         sum.factors = factors.merging(other.factors.mapValues { $0 * sign }, uniquingKeysWith: +).filter {
             $0.value != 0
         }
+        sum.repeated = repeated.union(other.repeated).union(read.intersection(other.read))
+        sum.read.formUnion(other.read)
+        sum.finite.formUnion(other.finite)
+        sum.mayBeNaN = mayBeNaN || other.mayBeNaN
         sum.low += sign > 0 ? other.low : -other.high
         sum.high += sign > 0 ? other.high : -other.low
         return sum

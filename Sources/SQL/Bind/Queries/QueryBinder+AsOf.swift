@@ -53,6 +53,13 @@ extension QueryBinder {
                 return nil
             }
         }
+
+        /// The comparison that says the same as one of a difference of times, such as `a.at - b.at >= INTERVAL '1 hour'`.
+        init?(solving condition: Expression, over types: [DataType], _ left: Side, _ right: Side) {
+            let bounds: [TimeBound] = TimeBound.all(in: condition)
+            guard bounds.count == 1, bounds[0].isExact else { return nil }
+            self.init(bounds[0].comparison(over: types, alone: max(bounds[0].earlier, bounds[0].later)), left, right)
+        }
     }
 
     private static let asOfHint: String =
@@ -69,13 +76,7 @@ extension QueryBinder {
         let marked: Source = isOuter ? Self.marked(second) : second
         var scope: Scope = try Self.combine(first.scope, marked.scope)
         var (left, right): (Side, Side) = (Side(first, from: 0), Side(marked, from: first.scope.columns.count))
-        let (given, common) = try self.conditions(syntax, first.scope, marked.scope, scope)
-        let conditions: [Expression] = given.map { condition in
-            guard Comparison(condition, left, right) == nil, case let bounds = TimeBound.all(in: condition),
-                bounds.count == 1, bounds[0].isExact
-            else { return condition }
-            return bounds[0].comparison(over: scope.columns.map(\.type), alone: max(bounds[0].earlier, bounds[0].later))
-        }
+        let (conditions, common) = try self.conditions(syntax, first.scope, marked.scope, scope)
         var (keys, rest): ([Comparison], [Expression]) = ([], [])
         var time: Comparison? = try syntax.time.map { (moment) throws(Failure) in
             guard let keyed, keyed.table.eventTime == nil else {
@@ -85,10 +86,17 @@ extension QueryBinder {
             return Comparison(
                 ">=", try lookupTime(moment, of: first, in: keyed.table), .column(since, type: .timestamp))
         }
+        // The written comparison of the times, if the join searches by another form of it.
+        var solved: [Expression] = []
         // In USING, the last column is the time.
         for (place, condition) in conditions.enumerated() {
             guard var found: Comparison = Comparison(condition, left, right) else {
-                rest.append(condition)
+                if time == nil, let own = Comparison(solving: condition, over: scope.columns.map(\.type), left, right) {
+                    time = own
+                    solved = [condition]
+                } else {
+                    rest.append(condition)
+                }
                 continue
             }
             if syntax.time == nil, place == common.count - 1 { found.symbol = ">=" }
@@ -128,7 +136,10 @@ extension QueryBinder {
                 throw Failure(
                     .invalidColumnReference,
                     "FOR SYSTEM_TIME AS OF needs an equality for column \"\(keyed.names[missing])\" of the primary key",
-                    at: location, hint: "Each key has its own versions. Compare the whole key in ON.")
+                    at: location,
+                    hint:
+                        "Each key has its own versions. Compare the whole key in ON. If the types differ, cast the other value to the key's type."
+                )
             }
         } else if syntax.time == nil {
             // These choose the rows among which the nearest is found. All others are checked on that row.
@@ -150,7 +161,8 @@ extension QueryBinder {
         for column in right.own where isOuter {
             (scope.columns[column].isNullable, scope.columns[column].isOptional) = (true, true)
         }
-        let plan: Plan = isOuter ? pairs.emptying(right.own, unless: rest) : .filtered(pairs, rest)
+        let checks: [Expression] = solved + rest
+        let plan: Plan = isOuter ? pairs.emptying(right.own, unless: checks) : .filtered(pairs, checks)
         // The two times differ, so a common column is the left one.
         return try merged(plan, scope, common, .left)
     }
@@ -182,7 +194,7 @@ extension QueryBinder {
                 .wrongObjectType, "FOR SYSTEM_TIME AS OF needs a table with an event_time or a primary key",
                 at: location,
                 hint:
-                    "Name the table itself, and create it WITH (event_time = '…') or with a primary key. Or use ASOF JOIN."
+                    "Name the table itself, and create it WITH (event_time = '…', lateness = '…') or with a primary key. Or use ASOF JOIN."
             )
         }
         let type: DataType = versions.types[column]

@@ -12,10 +12,21 @@ extension QueryBinder {
         var names: [String]
         var table: TableSchema
 
-        /// The column of the primary key that a value is, perhaps in another type.
+        /// For each type, the types to which a cast gives equal results exactly for equal values. The date of a timestamp
+        /// does not, so the versions of different keys would be taken for those of one.
+        private static let oneToOneCasts: [DataType: Set<DataType>] = [
+            .smallint: [.integer, .bigint, .numeric, .real, .double, .text],
+            .integer: [.smallint, .bigint, .numeric, .double, .text], .bigint: [.smallint, .integer, .numeric, .text],
+            .real: [.double], .boolean: [.integer, .text], .character: [.text], .uuid: [.text], .bytea: [.text],
+            .date: [.timestamp, .timestamptz, .text], .time: [.interval, .text], .timestamp: [.timestamptz, .text],
+            .timestamptz: [.timestamp, .text],
+        ]
+
+        /// The column of the primary key that a value is, perhaps in another type that tells all keys apart.
         func keyColumn(_ value: Expression) -> Int? {
             if case .call(let name, let operands, let type) = value, operands.count == 1,
-                FunctionRegistry.cast(from: operands[0].type, to: type)?.functionKey == name
+                FunctionRegistry.cast(from: operands[0].type, to: type)?.functionKey == name,
+                Self.oneToOneCasts[operands[0].type]?.contains(type) == true
             {
                 return keyColumn(operands[0])
             }
