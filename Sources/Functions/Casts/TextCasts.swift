@@ -77,9 +77,10 @@ enum TextCasts {
         return ScalarFunction(
             Cast.functionName(to: target), [.array(of: from)], target, "Each element as the type."
         ) { arguments, count, validity, errors in
+            // Texts are read in the style that holds already, which also has the order of day and month.
             let key: String =
                 TextStyle.current?.zone.map { ZonedFunctions.key(key, in: $0) }.flatMap {
-                    from == .timestamptz || to == .timestamptz ? $0 : nil
+                    from == .timestamptz || to == .timestamptz && from.storage != .bytes ? $0 : nil
                 } ?? key
             guard let function = FunctionRegistry.function(key: key) else {
                 preconditionFailure("there is no function \(key)")

@@ -1,10 +1,24 @@
 /// Functions whose values depend on a time zone. In the registry they work in UTC. A plan that was made in another zone
 /// calls them by a key that names that zone, so it gives the same rows wherever and whenever it runs.
+/// Likewise, a plan that was made with `DateStyle = DMY` has other keys for the casts that read dates.
 package enum ZonedFunctions {
     private static let prefix: String = "zone "
 
     /// `zone Europe/Berlin|date_trunc(text,timestamp with time zone)`.
     package static func key(_ key: String, in zone: TimeZone) -> String { "\(prefix)\(zone.name)|\(key)" }
+
+    /// Begins the key of a cast that reads `03/04/2026` as a day in April: `day first|cast_date(text)`. The rest of the key
+    /// may name a zone.
+    package static let dayFirstPrefix: String = "day first|"
+
+    /// Whether the order of day and month makes a difference to a function.
+    package static func dependsOnDateOrder(_ name: String, _ arguments: [DataType], _ result: DataType) -> Bool {
+        func hasDate(_ type: DataType) -> Bool {
+            [.date, .timestamp, .timestamptz].contains(type) || (type.element ?? type.bound).map(hasDate) == true
+        }
+        guard name.hasPrefix("cast_"), arguments.count == 1 else { return false }
+        return [.text, .character].contains(arguments[0].element ?? arguments[0]) && hasDate(result)
+    }
 
     /// nil if the key names no zone that this machine has.
     package static func split(_ key: String) -> (zone: TimeZone, key: String)? {
@@ -34,11 +48,14 @@ package enum ZonedFunctions {
     }
 
     static func function(key: String) -> ScalarFunction? {
-        guard let (zone, plain) = split(key), let base: ScalarFunction = FunctionRegistry.function(key: plain) else {
+        let readsDayFirst: Bool = key.hasPrefix(dayFirstPrefix)
+        let rest: String = readsDayFirst ? String(key.dropFirst(dayFirstPrefix.count)) : key
+        let zoned: (zone: TimeZone, key: String)? = split(rest)
+        guard readsDayFirst || zoned != nil, let base = FunctionRegistry.function(key: zoned?.key ?? rest) else {
             return nil
         }
-        let style: TextStyle = TextStyle(zone: zone)
-        let kernel: ScalarFunction.Kernel = kernel(of: base, in: zone)
+        let style = TextStyle(zone: zoned?.zone, readsDayFirst: readsDayFirst)
+        let kernel: ScalarFunction.Kernel = zoned.map { Self.kernel(of: base, in: $0.zone) } ?? base.kernel
         return ScalarFunction(base.name, base.arguments, base.result, isStrict: base.isStrict, base.documentation) {
             arguments, count, validity, errors in style.apply { kernel(arguments, count, validity, &errors) }
         }

@@ -59,9 +59,13 @@ struct AlteredTable {
     private var changesRows: Bool = false
     /// Whether a record may give other values than before.
     private var changesValues: Bool = false
+    /// Whether the statement writes a default or a generated column.
+    private var addsExpression: Bool = false
     private var skipped: [String] = []
     /// Options whose values name columns.
     private static let columnOptions: [String] = ["event_time", "newest_by"]
+    /// The first words of a column's clauses that have an expression.
+    private static let expressionWords: [String] = ["default", "generated"]
 
     init(_ table: Relation, _ binder: StatementBinder) throws(Failure) {
         let definition: Definition = Definition(table, binder.catalog)
@@ -98,6 +102,9 @@ struct AlteredTable {
                 return skipped.append("\(subject(name)) already exists, skipping")
             }
             columns.append(Column(name, definition: qualified(definition), origin: nil))
+            if columns[columns.count - 1].clauses.contains(where: { Self.expressionWords.contains($0.word) }) {
+                addsExpression = true
+            }
             if columns[columns.count - 1].clauses.contains(where: { $0.word == "primary" }) {
                 throw .unsupported(
                     "adding a column as a primary key", at: nil, hint: "Add the column, and then the key.")
@@ -141,6 +148,7 @@ struct AlteredTable {
             }
             columns[place].clauses.removeAll { $0.word == word }
             if let text { columns[place].clauses.append((word, binder.catalog.withQualifiedTypes(text))) }
+            if text != nil, Self.expressionWords.contains(word) { addsExpression = true }
         case .constraint(let text): constraints.append(text)
         case .set(let given):
             if copiesKafka, given.contains(where: { $0.name == "start" }) { seeks = true }
@@ -234,7 +242,8 @@ struct AlteredTable {
         let text: String = create
         if !changesRows, !skipped.isEmpty { return .nothing(notice: skipped.joined(separator: "; ")) }
         if table.isTemporary { return try binder.replace(temporary: table, by: text, values: columns.map(source)) }
-        let (version, new): (Relation, TableSchema) = try compile(text)
+        let readsDayFirst: Bool = try newVersionReadsDayFirst()
+        let (version, new): (Relation, TableSchema) = try compile(text, readsDayFirst: readsDayFirst)
         guard changesRows else {
             let keeps: [CatalogOperation] =
                 (new.retention == nil) == (table.schema?.retention == nil)
@@ -257,6 +266,7 @@ struct AlteredTable {
         let (id, fixed, names): (RelationID, ColumnChanges, [String: String]) = (table.id, changes, names)
         draft.prepare = { old, catalog in if old?.id == id { catalog.columnChanges = fixed } }
         draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
+        draft.statements[0].style = TextStyle(zone: table.style.zone, readsDayFirst: readsDayFirst)
         for reader in readers where !dropped.contains(reader.view.id) {
             guard let own: String = reader.statement(names, adding: columns.filter { $0.origin == nil }.map(\.name))
             else { continue }
@@ -313,6 +323,29 @@ struct AlteredTable {
         return Set(constraints.map(\.name) + keys.map(\.name)).sorted().compactMap {
             version.check(of: $0, binder.catalog, rows: rows)
         }
+    }
+
+    /// The order of day and month for the new definition, which is read as one text. What the table has must keep its
+    /// meaning, and what the statement adds must have that of the session.
+    private func newVersionReadsDayFirst() throws(Failure) -> Bool {
+        let stored: Bool = table.style.readsDayFirst
+        let session: Bool = TextStyle.current?.readsDayFirst == true
+        guard stored != session, addsExpression else { return stored }
+        let old = try AlteredTable(table, binder)
+        let kept: [ColumnSchema] = try old.compile(old.create, readsDayFirst: stored).1.columns
+        // A literal such as '25/04/2026' is a date in only one order.
+        let other = Result { () throws(Failure) in try old.compile(old.create, readsDayFirst: session).1.columns }
+        if case .success(kept) = other { return session }
+        let order: String = stored ? "DMY" : "MDY"
+        throw Failure(
+            .objectNotInPrerequisiteState,
+            "table \"\(table.localName)\" reads dates in the order \(order), and this session in the other order",
+            hint: "Run SET DateStyle = 'ISO, \(order)' first. Use to_date for a text in the other order.")
+    }
+
+    private func compile(_ text: String, readsDayFirst: Bool) throws(Failure) -> (Relation, TableSchema) {
+        let style = TextStyle(zone: TextStyle.current?.zone, readsDayFirst: readsDayFirst)
+        return try style.apply { () throws(Failure) in try compile(text) }
     }
 
     private func compile(_ text: String) throws(Failure) -> (Relation, TableSchema) {

@@ -34,12 +34,19 @@ extension Failure {
 }
 
 extension Expression {
-    /// A call in the zone of the statement, or of the view, that is being bound.
+    /// A call in the zone and the date style of the statement, or of the view, that is being bound.
     static func zoned(_ key: String, _ operands: [Expression], type: DataType) -> Expression {
         .call(zonedKey(key, operands, type), operands, type: type)
     }
 
     static func zonedKey(_ key: String, _ operands: [Expression], _ type: DataType) -> String {
+        let readsDayFirst: Bool =
+            TextStyle.current?.readsDayFirst == true
+            && ZonedFunctions.dependsOnDateOrder(key.functionName, operands.map(\.type), type)
+        return (readsDayFirst ? ZonedFunctions.dayFirstPrefix : "") + keyWithZone(key, operands, type)
+    }
+
+    private static func keyWithZone(_ key: String, _ operands: [Expression], _ type: DataType) -> String {
         guard let zone: TimeZone = TextStyle.current?.zone,
             ZonedFunctions.dependsOnZone(key.functionName, operands.map(\.type), type)
         else { return key }

@@ -156,6 +156,9 @@ package struct StatementBinder {
         if !isExplained { try catalog.checkApart(deployment.relation, at: name.location) }
         if deployment.relation.schema == nil || deployment.relation.alert != nil {
             deployment.relation.style = TextStyle.current ?? .standard
+        } else if TextStyle.current?.readsDayFirst == true {
+            // A new version of the table reads its defaults and generated columns again.
+            deployment.relation.readsDayFirst = true
         }
         if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {
             throw .volatile("a volatile function", at: nil)
