@@ -3,7 +3,8 @@ package enum NetworkFunctions {
     /// Begins their keys.
     package static let prefix: String = "network_"
 
-    static let all: [ScalarFunction] = forms + forms.map(ModifierFunctions.array) + parts + tests + arithmetic
+    static let all: [ScalarFunction] =
+        forms + forms.map(ModifierFunctions.array) + parts + tests + quantifiedTests + arithmetic
 
     private static func text(
         _ name: String, _ arguments: [DataType] = [.text],
@@ -89,6 +90,15 @@ package enum NetworkFunctions {
         test("above") { $0.contains($1) && $0.length < $1.length },
         test("overlaps") { $0.contains($1) || $1.contains($0) }, test("same_family") { $0.width == $1.width },
     ]
+
+    /// The tests of operators with ANY and ALL.
+    private static let quantifiedTests: [ScalarFunction] = tests.filter { $0.name != prefix + "same_family" }.flatMap {
+        test in
+        [false, true].map { isAll in
+            ArrayQuantifiers.quantified(
+                ArrayQuantifiers.name(test.name, isAll: isAll), [.text, .array(of: .text)], test, isAll)
+        }
+    }
 
     private static let outOfRange = RowFailure(.numericValueOutOfRange, "result is out of range")
 

@@ -7,6 +7,9 @@ package enum RecordFunctions {
     /// A text in the order of rows. The second argument has a letter for each field: see ``letter(for:)``.
     package static let rank: String = "record_rank"
 
+    /// The third argument if that row equals the first, and otherwise the first. The second is as for ``rank``.
+    package static let unify: String = "record_unify"
+
     private static let sorted: [DataType] = [.text, .numeric, .double, .timestamptz, .interval]
 
     /// Says as which type a field is compared. nil if it cannot be.
@@ -36,16 +39,30 @@ package enum RecordFunctions {
             }
             out.append([0x7B] + items.joined(separator: [0x2C]) + [0x7D])
         },
-        ranking, ModifierFunctions.array(ranking),
+        ranking, ModifierFunctions.array(ranking), ModifierFunctions.array(unifying),
     ]
 
     private static let ranking: ScalarFunction = RowKernels.bytes(rank, [.text, .text], "") {
         (row, out) throws(RowFailure) in
-        for (field, letter) in zip(split(row.text(0)), row.text(1)) {
-            var bytes: [UInt8] = [field == nil ? 1 : 0]
+        out.append(try rank(of: row.text(0), letters: row.text(1)))
+    }
+
+    private static let unifying: ScalarFunction = RowKernels.bytes(unify, [.text, .text, .text], "") {
+        (row, out) throws(RowFailure) in
+        let letters: UnsafeBufferPointer<UInt8> = row.text(1)
+        let areEqual: Bool = try rank(of: row.text(0), letters: letters) == rank(of: row.text(2), letters: letters)
+        out.append(row.text(areEqual ? 2 : 0))
+    }
+
+    private static func rank(of row: UnsafeBufferPointer<UInt8>, letters: UnsafeBufferPointer<UInt8>) throws(RowFailure)
+        -> [UInt8]
+    {
+        var bytes: [UInt8] = []
+        for (field, letter) in zip(split(row), letters) {
+            bytes.append(field == nil ? 1 : 0)
             if let field { bytes += try key(field, as: sorted[Int(letter - 0x30)]) }
-            out.append(bytes.flatMap { [0x41 + $0 >> 4, 0x41 + $0 & 15] })
         }
+        return bytes.flatMap { [0x41 + $0 >> 4, 0x41 + $0 & 15] }
     }
 
     private static func split(_ text: UnsafeBufferPointer<UInt8>) -> [[UInt8]?] {

@@ -45,6 +45,8 @@ package final class CompiledExpression {
         case shared(Int, Node)
         case sharing([Node], body: Node)
         case value(Int)
+        /// Whether the row of these operands is in the list.
+        case member([Node], ValueList)
     }
 
     /// A literal as a column. Shorter ones are the beginning of the longest one so far.
@@ -127,6 +129,28 @@ package final class CompiledExpression {
             return .shared(number, node)
         }
 
+        /// `x = ANY (array)` or `x <> ALL (array)` with a literal array. nil for other calls.
+        private mutating func valueLookup(_ key: String, _ operands: [Expression]) throws(GraphError) -> Node? {
+            let isNegated: Bool = key.hasPrefix("<> all(")
+            guard isNegated || key.hasPrefix("= any("), operands[0].type == operands[1].type.element,
+                let values: [Datum] = operands[1].literalElements
+            else { return nil }
+            let lookup: Node = .member([try compile(operands[0])], ValueList([(values, operands[0].type)]))
+            return isNegated ? .not(lookup) : lookup
+        }
+
+        /// See ``Expression/listKey``.
+        private mutating func rowLookup(_ operands: [Expression]) throws(GraphError) -> Node {
+            let subjects: [Expression] = Array(operands[..<(operands.count / 2)])
+            var fields: [(values: [Datum], type: DataType)] = []
+            for (subject, array) in zip(subjects, operands[subjects.count...]) {
+                // The compiler has folded each array that it could. This one fails, and so does each row with it.
+                guard let values: [Datum] = array.literalElements else { return .isNull(try compile(array)) }
+                fields.append((values, subject.type))
+            }
+            return .member(try list(subjects), ValueList(fields))
+        }
+
         private mutating func compileAlone(_ expression: Expression) throws(GraphError) -> Node {
             switch expression {
             case .column(let index, _): return .column(index)
@@ -143,7 +167,9 @@ package final class CompiledExpression {
                 inner.valueCount = valueCount + values.count
                 defer { sharedCount = inner.sharedCount }
                 return .sharing(values, body: try inner.compile(body))
+            case .call(Expression.listKey, let operands, _): return try rowLookup(operands)
             case .call(let key, let arguments, _):
+                if let lookup: Node = try valueLookup(key, arguments) { return lookup }
                 guard let function = FunctionRegistry.function(key: key) else {
                     throw GraphError("the graph calls \(key), which this build does not have")
                 }
@@ -199,6 +225,8 @@ package final class CompiledExpression {
             }
             let result = made.masked(by: validity)
             return result.masked(without: errors[before...])
+        case .member(let operands, let list):
+            return list.contains(operands.map { evaluate($0, columns, count, &errors) }, count: count)
         case .not(let operand): return BooleanKernels.not(evaluate(operand, columns, count, &errors), count)
         case .isNull(let operand): return BooleanKernels.isNull(evaluate(operand, columns, count, &errors), count)
         case .and(let operands): return logical(operands, columns, count, &errors, deciding: 0)

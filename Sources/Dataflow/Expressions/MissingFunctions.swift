@@ -28,7 +28,7 @@ extension GraphNode {
 
 extension Expression {
     /// What stands in for functions, and is none.
-    private static let others: Set<String> = [attemptKey, sharingKey, "now()"]
+    private static let others: Set<String> = [attemptKey, sharingKey, listKey, "now()"]
 
     /// The key of the first function that this build does not have; nil if there is none.
     package var missingFunction: String? {

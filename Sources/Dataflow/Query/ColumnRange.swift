@@ -81,7 +81,7 @@ struct RangeFinder {
             do { searches[key] = try SearchQuery(parsing: text.utf8) } catch { return }
         case .call(let key, let operands, _) where key.hasPrefix("= any("):
             guard let column: Int = column(operands[0]), let array: Column = Self.constant(operands[1]),
-                case .array(let elements, _, _) = array.datum(at: 0), array.type.element == operands[0].type
+                let elements: [Datum] = array.datum(at: 0).elements, array.type.element == operands[0].type
             else { return }
             let builder: ColumnBuilder = ColumnBuilder(type: operands[0].type, capacity: elements.count)
             for element in elements { builder.append(element) }

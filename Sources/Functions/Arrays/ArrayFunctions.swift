@@ -156,7 +156,7 @@ enum ArrayFunctions {
     private static let building: [FunctionTemplate] =
         [
             FunctionTemplate(
-                "{}", [.element], variadicMin: 0, result: "anyarray", argumentsMax: 10_000,
+                "{}", [.element], variadicMin: 0, result: "anyarray", argumentsMax: ArrayBytes.countMax,
                 "ARRAY[…]: an array of the values."
             ) {
                 types in

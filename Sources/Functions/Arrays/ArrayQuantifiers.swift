@@ -24,7 +24,8 @@ enum ArrayQuantifiers {
         }
     }
 
-    private static func quantified(
+    /// The function that applies a test of two values to each element of an array.
+    static func quantified(
         _ name: String, _ types: [DataType], _ function: ScalarFunction, _ isAll: Bool
     ) -> ScalarFunction {
         // For an empty array, the result is known even if the left side is NULL.

@@ -75,7 +75,8 @@ extension Expression {
 
     /// Whether it calls nothing but comparisons, so that it cannot fail.
     package var onlyCompares: Bool {
-        if case .call(let key, _, _) = self, !["=", "<>", "<", "<=", ">", ">="].contains(key.functionName) {
+        if case .call(let key, _, _) = self, list == nil, !["=", "<>", "<", "<=", ">", ">="].contains(key.functionName)
+        {
             return false
         }
         return children.allSatisfy(\.onlyCompares)

@@ -19,6 +19,14 @@ enum ExpressionText {
                 let values: [String] = operands.dropLast().enumerated().map { "shared #\($0) = \(inner($1))" }
                 return "(\(inner(operands[operands.count - 1])) WITH \(values.joined(separator: ", ")))"
             }
+            if key.hasPrefix(ZonedFunctions.dayFirstPrefix) {
+                let plain = String(key.dropFirst(ZonedFunctions.dayFirstPrefix.count))
+                return bracketed("\(inner(.call(plain, operands, type: type))) DAY FIRST")
+            }
+            if let (subjects, arrays) = expression.list, subjects.count > 1 {
+                let row: String = subjects.map(inner).joined(separator: ", ")
+                return bracketed("(\(row)) IN unnest(\(arrays.map(inner).joined(separator: ", ")))")
+            }
             if let (zone, plain) = ZonedFunctions.split(key) {
                 return bracketed("\(inner(.call(plain, operands, type: type))) IN ZONE \(quoted(zone.name))")
             }

@@ -13,6 +13,8 @@ enum ConstantFolding {
             guard arguments.allSatisfy({ $0.literalValue != nil }), !key.hasPrefix(PluginSignature.keyPrefix) else {
                 return expression
             }
+            // A list may be larger than the result of a function may be.
+            if expression.isArrayOfScalars { return .array(of: arguments, type: arguments[0].type) }
             return evaluate(expression) ?? expression
         case .not(let operand):
             if case .literal(.boolean(let value), _) = operand { return .literal(.boolean(!value), type: .boolean) }

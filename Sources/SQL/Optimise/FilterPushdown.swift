@@ -98,11 +98,9 @@ extension Expression {
         case .and, .or, .not, .isNull: children.allSatisfy(\.onlyCompares)
         case .call(let key, let operands, _):
             parameterIndex != nil
-                || (self != unwidened || Self.safeCalls.contains(key.prefix { $0 != "(" }))
+                || (self != unwidened || Self.comparisons.contains(key.functionName) || isArrayOfScalars)
                     && operands.allSatisfy { $0.onlyCompares }
         default: false
         }
     }
-
-    private static let safeCalls: Set<Substring> = ["=", "<>", "<", "<=", ">", ">=", "= any", "is_distinct"]
 }

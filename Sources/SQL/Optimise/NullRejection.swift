@@ -20,6 +20,10 @@ enum NullRejection {
         case .literal(.boolean(false), _): return .notTrue
         case .slot, .literal: return .unknown
         case .call(let key, let operands, _):
+            if let (subjects, arrays) = expression.list, subjects.contains(where: { value($0, columns) == .null }) {
+                // An empty list gives false, and so may the other fields of a row.
+                return subjects.count == 1 && arrays[0].literalElements?.isEmpty == false ? .null : .notTrue
+            }
             guard FunctionRegistry.function(key: key)?.isStrict == true else { return .unknown }
             return operands.contains { value($0, columns) == .null } ? .null : .unknown
         case .and(let operands): return operands.contains { value($0, columns) != .unknown } ? .notTrue : .unknown

@@ -32,8 +32,15 @@ struct RecordSearch: Sendable {
         let former: UInt64?
     }
 
-    private var conditions: [Expression] {
-        plan.graph.nodes.compactMap { if case .filter(let condition) = $0.kind { condition } else { nil } }
+    private var conditions: [Expression] { plan.filters }
+
+    /// The conditions as equalities and patterns, whose texts can be looked for in a record that cannot be decoded.
+    private let namingCondition: Expression
+
+    init(table: TableSchema, plan: QueryPlan) {
+        self.table = table
+        self.plan = plan
+        namingCondition = Expression.and(plan.filters).withListsWrittenOut
     }
 
     private static func number(_ rows: Delta, _ column: Int, _ row: Int) -> Int64 {
@@ -154,7 +161,7 @@ struct RecordSearch: Sendable {
     }
 
     /// Whether each record that passes has one of the condition's texts. A number alone says nothing in another table.
-    var namesText: Bool { Self.namesText(.and(conditions)) }
+    var namesText: Bool { Self.namesText(namingCondition) }
 
     private static func namesText(_ condition: Expression) -> Bool {
         switch condition {
@@ -176,7 +183,7 @@ struct RecordSearch: Sendable {
         try await services.forEachBatch(ofUnread: topic) { batch, partition in
             for (offset, record) in zip(batch.firstOffset..., batch.records.records) {
                 let text: String = Self.text(record).plainLowercase
-                guard fields.allSatisfy({ text.contains($0) }), isNamed(.and(conditions), in: text) == true else {
+                guard fields.allSatisfy({ text.contains($0) }), isNamed(namingCondition, in: text) == true else {
                     continue
                 }
                 found[partition, default: []].append(offset)
@@ -185,7 +192,7 @@ struct RecordSearch: Sendable {
         return OffsetSet(offsets: found)
     }
 
-    func isNamed(in text: String) -> Bool { isNamed(.and(conditions), in: text.plainLowercase) == true }
+    func isNamed(in text: String) -> Bool { isNamed(namingCondition, in: text.plainLowercase) == true }
 
     private static func text(_ record: Record) -> String {
         String(decoding: record.value ?? record.key ?? [], as: UTF8.self)
@@ -341,5 +348,11 @@ extension RowService {
             }
         }
         return found
+    }
+}
+
+extension QueryPlan {
+    fileprivate var filters: [Expression] {
+        graph.nodes.compactMap { if case .filter(let condition) = $0.kind { condition } else { nil } }
     }
 }

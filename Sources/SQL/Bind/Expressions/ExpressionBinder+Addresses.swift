@@ -79,33 +79,21 @@ extension ExpressionBinder {
         }
     }
 
-    /// `ip << ANY (networks)`, as one test for each network.
-    static func quantified(_ symbol: String, address: Bound, _ list: Bound, isAll: Bool, _ location: Int)
-        throws(Failure) -> Expression
+    /// `ip << ANY (networks)`. nil for other operators and types.
+    static func quantified(_ symbol: String, address: Bound, _ list: Bound, isAll: Bool) throws(Failure) -> Expression?
     {
-        guard list.expression.type.element == .text,
-            case .integer(let count) = ConstantFolding.foldAll(try .formula("cardinality(a)", list.expression))
-                .literalValue, count <= 1_000
-        else {
-            throw .unsupported(
-                "\(symbol) with ANY or ALL, except of up to 1000 constants", at: location,
-                hint: "Join with unnest of the array.")
-        }
-        let tests: [Expression] =
-            try (0..<count).map { index throws(Failure) in
-                let network = Bound(
-                    expression: ConstantFolding.foldAll(
-                        try .formula("a[array_lower(a, 1) + \(index)]", list.expression)), location: location,
-                    ownType: .cidr)
-                return try Self.address(symbol, [address, network], location)?.expression
-                    ?? .literal(.null, type: .boolean)
-            } + [.literal(.boolean(isAll), type: .boolean)]
-        return count == 0 ? tests[0] : isAll ? .and(tests) : .or(tests)
+        guard ["<<", "<<=", ">>", ">>=", "&&"].contains(symbol), let test = AddressSignature.byName[symbol]?.first,
+            address.ownType?.isAddress == true || address.isUnknown && list.ownType?.isAddress == true,
+            let value: Expression = try Coercion.coerce(address, to: .text, modifier: .inet),
+            let networks: Expression = try Coercion.coerce(list, to: .array(of: .text), modifier: .inet)
+        else { return nil }
+        return .network("\(test.function) \(isAll ? "all" : "any")", [value, networks], type: .boolean)
     }
 
     private static func address(_ name: String, _ operands: [Bound], _ location: Int) throws(Failure) -> Bound? {
-        // Other types have these operators too.
-        guard let candidates: [AddressSignature] = AddressSignature.byName[name],
+        // Other types have these operators too, such as arrays of addresses.
+        guard !operands.contains(where: { $0.type?.element != nil }),
+            let candidates: [AddressSignature] = AddressSignature.byName[name],
             name.count > 3 && name != "text" || operands.contains(where: { $0.ownType?.isAddress == true })
         else { return nil }
         for candidate in candidates {

@@ -119,12 +119,32 @@ extension ExpressionBinder {
         return .call(function.key, operands, type: function.result)
     }
 
+    /// `x = ANY (ARRAY(SELECT …))` as `x IN (SELECT …)`, which looks values up. nil for other expressions.
+    private func memberOfSubquery(
+        _ symbol: String, _ left: ExpressionSyntax, _ right: ExpressionSyntax, isAll: Bool, _ location: Int
+    ) throws(Failure) -> Expression? {
+        guard symbol == (isAll ? "<>" : "="), case .arrayOf(let query) = right.kind, left.rowFields == nil,
+            !WrittenPlan.isWanted
+        else { return nil }
+        do throws(Failure) {
+            return try Repeats.counting { () throws(Failure) in
+                try quantifiedSubquery(left, symbol, isAll: isAll, query, location)
+            }
+        } catch {
+            // The sub-query may give arrays, whose elements are meant.
+            guard error.code == .undefinedFunction else { throw error }
+            return nil
+        }
+    }
+
     /// `x op ANY (array)` and `x op ALL (array)`.
     func quantified(
         _ symbol: String, _ left: ExpressionSyntax, _ right: ExpressionSyntax, isAll: Bool, _ location: Int
     ) throws(Failure) -> Expression {
+        if let member: Expression = try memberOfSubquery(symbol, left, right, isAll: isAll, location) { return member }
         var operand = try bind(left)
         var list = try bind(right)
+        if let test: Expression = try Self.quantified(symbol, address: operand, list, isAll: isAll) { return test }
         if list.ownType == .vectorText { operand = try operand.asElement }
         if list.isUnknown {
             let type = DataType.array(of: operand.type ?? .text)
@@ -134,9 +154,6 @@ extension ExpressionBinder {
         }
         guard let element = list.expression.type.element else {
             throw Failure(.wrongObjectType, "op ANY/ALL (array) requires array on right side", at: location)
-        }
-        if operand.ownType?.isAddress == true, ["<<", "<<=", ">>", ">>=", "&&"].contains(symbol) {
-            return try Self.quantified(symbol, address: operand, list, isAll: isAll, location)
         }
         let sample = Bound(expression: .literal(.null, type: element), location: list.location, ownType: list.ownType)
         let plain = try operation(symbol, [operand, sample], location)

@@ -103,9 +103,7 @@ extension ExpressionBinder {
         }
         // The same address has another text as a cidr.
         let common: TypeModifier? = isAddress && operands.contains { $0.ownType != .cidr } ? .inet : own.ownType
-        let isTextEnough: Bool = operands.allSatisfy {
-            $0.ownType?.recordFields?.contains(where: \.type.hasSeveralEncodings) != true
-        }
+        let isTextEnough: Bool = operands.allSatisfy { $0.ownType?.isRowWithSeveralEncodings != true }
         return try operands.map { (operand) throws(Failure) in
             guard var value: Expression = try Coercion.coerce(operand, to: own.expression.type, modifier: common) else {
                 return operand

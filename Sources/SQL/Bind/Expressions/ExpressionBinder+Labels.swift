@@ -105,7 +105,11 @@ extension ExpressionBinder {
             case .column(nil, let table), .star(let table?): return label(ofColumn: name, in: table)
             default: return RecordCalls.field(name, of: base).map(label(of:)) ?? TypeLabel()
             }
-        case .call(let call): return label(of: call)
+        case .call(let call):
+            guard call.name.hasPrefix("array_"), let own: TypeModifier = operatorTypes[syntax.location] else {
+                return label(of: call)
+            }
+            return TypeLabel(modifier: own)
         default: return TypeLabel()
         }
     }

@@ -26,7 +26,7 @@ final class ExpressionBinder {
     /// The column names of scalar sub-queries, by their place.
     var subqueryNames: [Int: String] = [:]
     var subqueryLabels: [Int: TypeLabel] = [:]
-    /// The ``Bound/ownType`` that operators have given, by their places, and functions of full-text search, by their names.
+    /// The ``Bound/ownType`` that operators and functions of arrays have given, by their places, and functions of full-text search, by their names.
     var operatorTypes: [Int: TypeModifier] = [:]
     var searchTypes: [String: TypeModifier] = [:]
     /// That of the column whose default or new value is being bound.
@@ -226,7 +226,9 @@ final class ExpressionBinder {
     /// which cannot hold 1e300.
     func bind(_ syntax: ExpressionSyntax, for type: DataType) throws(Failure) -> Bound {
         guard type == .double || type == .real, case .number(let text) = syntax.kind else { return try bind(syntax) }
-        return .unknown(text, at: syntax.location)
+        // The number is a numeric by its type, and these have no negative zero.
+        let isZero: Bool = text.prefix { $0 != "e" && $0 != "E" }.allSatisfy("-0.".contains)
+        return .unknown(isZero ? "0" : text, at: syntax.location)
     }
 
     private static func isBeyondNumeric(_ syntax: ExpressionSyntax) -> Bool {
@@ -241,6 +243,7 @@ final class ExpressionBinder {
 
     private func typed(_ syntax: ExpressionSyntax) throws(Failure) -> Expression {
         if let cast: ExpressionSyntax = withRowIDs(syntax) { return try typed(cast) }
+        if let lookup: Expression = try longList(syntax) { return lookup }
         if let plain = try withoutWholeRows(syntax) { return try bind(plain).expression }
         if let fields = try RowValues.rewritten(syntax) {
             return try Repeats.counting { () throws(Failure) in try typed(fields) }
@@ -269,16 +272,7 @@ final class ExpressionBinder {
         case .and(let operands): return .and(try conditions(operands, "AND"))
         case .or(let operands): return .or(try conditions(operands, "OR"))
         case .not(let operand): return .not(try condition(operand, "NOT"))
-        case .isNull(let operand, let negated):
-            let value: Bound = try bind(operand)
-            if let fields = fields(ofRecord: operand, value), !fields.isEmpty {
-                return .and(
-                    try bindAll(fields.map(\.value)).map {
-                        negated ? .not(.isNull($0.expression)) : .isNull($0.expression)
-                    })
-            }
-            let test = ConstantFolding.fold(.isNull(value.expression))
-            return negated ? .not(test) : test
+        case .isNull(let operand, let negated): return try nullTest(operand, negated: negated)
         case .isTruth(let operand, let truth, let negated): return try truthTest(operand, truth, negated)
         case .isDistinct(let left, let right, let negated):
             let pair = try comparable("=", [try bind(left), try bind(right)], location)
@@ -510,7 +504,11 @@ final class ExpressionBinder {
                 expression: try array(elements, element: element, modifier: target.modifier, operand.location),
                 location: operand.location)
         } else {
-            bound = try bind(operand, for: target.type).leavingAddress(for: target.modifier)
+            bound = try bind(operand, for: target.type)
+            // An array that becomes one text is printed, and its elements are not cast.
+            if bound.type?.element == nil || target.type.element != nil {
+                bound = bound.leavingAddress(for: target.modifier)
+            }
             if (target.type.element ?? target.type) == .text { bound = try printed(bound, label(of: operand)) }
         }
         guard let value = try Coercion.coerce(bound, to: target.type, .explicit, modifier: target.modifier) else {
@@ -528,7 +526,7 @@ final class ExpressionBinder {
     }
 
     func operation(_ symbol: String, _ given: [Bound], _ location: Int) throws(Failure) -> Expression {
-        let own: [Bound] = try given.withElements(for: symbol)
+        let own: [Bound] = try withOwnElements(try given.withElements(for: symbol), for: symbol, at: location)
         if let found: Bound = try Self.ofOwnTypes(symbol, own, location) {
             operatorTypes[location] = found.ownType
             return found.expression

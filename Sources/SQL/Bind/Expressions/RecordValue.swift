@@ -40,6 +40,20 @@ struct RecordValue {
     /// Also of an array of rows.
     var rank: Expression {
         get throws(Failure) {
+            if text.type == .text, fields.contains(where: { $0.ownType != nil }) { return try rankByRanksOfFields }
+            return .call("\(RecordFunctions.rank)(\(text.type.name),text)", [text, try letters], type: text.type)
+        }
+    }
+
+    /// Of an array of rows: the same array, with the text of `row` for each element that equals `row`.
+    func unified(with row: Expression) throws(Failure) -> Expression {
+        let key: String = "\(RecordFunctions.unify)(\(text.type.name),text,text)"
+        return .coalesce([.call(key, [text, try letters, row], type: text.type), text], type: text.type)
+    }
+
+    /// The literal that says as which type each field is compared.
+    private var letters: Expression {
+        get throws(Failure) {
             let letters: [String] = try fields.map { field throws(Failure) in
                 guard field.ownType == nil,
                     let letter: String = RecordFunctions.letter(for: field.type == .character ? .text : field.type)
@@ -50,14 +64,30 @@ struct RecordValue {
                 }
                 return letter
             }
-            return .call(
-                "\(RecordFunctions.rank)(\(text.type.name),text)",
-                [text, .literal(.text(letters.joined()), type: .text)], type: text.type)
+            return .literal(.text(letters.joined()), type: .text)
+        }
+    }
+
+    /// For a row with a field that is a row, an address or an enum: the rank of a row that has that field's rank instead.
+    private var rankByRanksOfFields: Expression {
+        get throws(Failure) {
+            try .sharing([Bound(expression: text, location: -1)], uses: fields.count + 1) { row throws(Failure) in
+                let keys: [Bound] = try fields.indices.map { index throws(Failure) in
+                    let field: Bound = try RecordValue(row[0].expression, fields).field(index, at: -1)
+                    return Bound(expression: try field.sortKey, location: -1)
+                }
+                return try .formula("CASE WHEN a IS NOT NULL THEN b END", row[0].expression, try RecordValue(keys).rank)
+            }
         }
     }
 }
 
 extension TypeModifier {
+    /// Whether it is a row that may equal one with another text, as `(1.0)` equals `(1.00)`.
+    var isRowWithSeveralEncodings: Bool {
+        recordFields?.contains { $0.type.hasSeveralEncodings || $0.ownType?.isRowWithSeveralEncodings == true } == true
+    }
+
     /// The type for rows of all these types. nil unless all are rows with the same number of fields.
     static func common(ofRows types: [TypeModifier?]) -> TypeModifier? {
         guard var fields: [RecordField] = types.first??.recordFields,
@@ -77,21 +107,47 @@ extension TypeModifier {
 extension ExpressionBinder {
     /// `ROW(…)`, or a table's whole row.
     func record(_ syntax: ExpressionSyntax, of table: TableColumns? = nil) throws(Failure) -> Bound {
-        var items: [ExpressionSyntax] = []
-        for item in Self.fields(syntax, table) ?? [] {
-            if case .star = item.kind, let row: TableColumns = try wholeRow(item) {
-                items += Self.fields(row, item.location)
-            } else {
-                items.append(item)
-            }
-        }
-        let row = try RecordValue(try bindAll(items), names: table?.names)
+        let row = try RecordValue(try bindAll(try withoutStars(Self.fields(syntax, table) ?? [])), names: table?.names)
         var result = Bound(expression: row.text, location: syntax.location, ownType: .record(row.fields))
         rowTypes[syntax.location] = result.ownType
         if let table, let isThere: ExpressionSyntax = try presence(of: table, syntax.location) {
             result.expression = try .formula("CASE WHEN a THEN b END", try value(isThere), row.text)
         }
         return result
+    }
+
+    /// The fields of a row, with the columns of a table in the place of `t.*`.
+    private func withoutStars(_ fields: [ExpressionSyntax]) throws(Failure) -> [ExpressionSyntax] {
+        var items: [ExpressionSyntax] = []
+        for item in fields {
+            if case .star = item.kind, let row: TableColumns = try wholeRow(item) {
+                items += Self.fields(row, item.location)
+            } else {
+                items.append(item)
+            }
+        }
+        return items
+    }
+
+    /// `IS [NOT] NULL`. For a row, both tests apply to all its fields, but not to the fields of a row inside it.
+    func nullTest(_ operand: ExpressionSyntax, negated: Bool) throws(Failure) -> Expression {
+        var values: [Expression] = []
+        if let fields: [ExpressionSyntax] = operand.rowFields {
+            for field in try withoutStars(fields) {
+                // `ROW(…)` is never NULL itself.
+                values.append(field.rowFields == nil ? try value(field) : .literal(.boolean(true), type: .boolean))
+            }
+        } else {
+            let bound: Bound = try bind(operand)
+            let fields: [RecordField] = bound.type == .text ? bound.ownType?.recordFields ?? [] : []
+            let row = RecordValue(bound.expression, fields)
+            values = try fields.indices.map { index throws(Failure) in
+                try row.field(index, at: operand.location).expression
+            }
+            if values.isEmpty { values = [bound.expression] }
+        }
+        let tests: [Expression] = values.map { ConstantFolding.fold(.isNull($0)) }
+        return ConstantFolding.fold(.and(negated ? tests.map { ConstantFolding.fold(.not($0)) } : tests))
     }
 
     /// Of a value that has been bound: the expressions for its fields. nil if it is no row.

@@ -40,15 +40,6 @@ enum RowValues {
                     try compared("<=", most.left, most.right, location),
                 ], isAnd: true, location)
             return negated ? ExpressionSyntax(kind: .not(test), location: location) : test
-        case .isNull(let operand, let negated):
-            // For a row, both tests apply to all its fields.
-            guard case .row(let items) = operand.kind else { return nil }
-            return joined(
-                items.map { item in
-                    if case .row = item.kind { return ExpressionSyntax(kind: .boolean(negated), location: location) }
-                    return ExpressionSyntax(kind: .isNull(item, negated: negated), location: location)
-                }, isAnd: true,
-                location)
         default: return nil
         }
     }
@@ -68,7 +59,7 @@ enum RowValues {
         _ symbol: String, _ lefts: [ExpressionSyntax], _ rights: [ExpressionSyntax], _ location: Int
     ) throws(Failure) -> ExpressionSyntax {
         func test(_ symbol: String, _ index: Int) -> ExpressionSyntax {
-            ExpressionSyntax(kind: .binary(symbol, lefts[index], rights[index]), location: location)
+            ExpressionSyntax(kind: .binary(symbol, asValue(lefts[index]), asValue(rights[index])), location: location)
         }
         let last = lefts.count - 1
         switch symbol {
@@ -89,6 +80,11 @@ enum RowValues {
                 .featureNotSupported, "could not determine interpretation of row comparison operator \(symbol)",
                 at: location)
         }
+    }
+
+    /// A row inside a row is compared as one value, in which NULL equals NULL. Other fields stay as they are.
+    private static func asValue(_ field: ExpressionSyntax) -> ExpressionSyntax {
+        field.rowFields == nil ? field : ExpressionSyntax(kind: .coalesce([field]), location: field.location)
     }
 
     private static func joined(_ tests: [ExpressionSyntax], isAnd: Bool, _ location: Int) -> ExpressionSyntax {

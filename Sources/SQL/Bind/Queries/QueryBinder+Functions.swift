@@ -127,13 +127,27 @@ extension QueryBinder {
             calls[index].arguments = Array(rest.prefix(count))
             rest = rest.dropFirst(count)
         }
-        let isWhole = columns.count == 1 && !syntax.hasOrdinality && syntax.definition.isEmpty
-        let fields = try Self.fields(syntax.definition, record: plan.types.count)
-        if !fields.isEmpty { columns = fields.map(\.column) }
-        if syntax.hasOrdinality {
-            columns.append(Scope.Column(name: "ordinality", type: .bigint, isNullable: keepsEmpty))
+        let first: Int = plan.types.count
+        var fields: [RecordField] = []
+        var isWhole = columns.count == 1 && !syntax.hasOrdinality
+        if syntax.definition.isEmpty || Self.unnestsOneArray(syntax) {
+            for (place, column) in zip(first..., columns) {
+                if let ofRow: [RecordField] = try Self.fields(ofUnnested: column, at: place, syntax.definition) {
+                    fields += ofRow
+                    isWhole = false
+                } else {
+                    fields.append(RecordField(column: column, value: try Self.value(of: column, at: place)))
+                }
+            }
+        } else {
+            fields = try Self.fields(syntax.definition, record: first)
+            isWhole = false
         }
-        var right = try Self.scope(columns, alias, default: syntax.calls.first?.plainName, at: location)
+        if syntax.hasOrdinality {
+            let ordinality = Scope.Column(name: "ordinality", type: .bigint, isNullable: keepsEmpty)
+            fields.append(RecordField(column: ordinality, value: .column(first + columns.count, type: .bigint)))
+        }
+        var right = try Self.scope(fields.map(\.column), alias, default: syntax.calls.first?.plainName, at: location)
         if isWhole { right.columns[0].isWhole = true }
         for index in right.columns.indices { right.columns[index].isOptional = keepsEmpty }
         if syntax.hasOrdinality { right.columns[right.columns.count - 1].isFirm = true }
@@ -142,16 +156,16 @@ extension QueryBinder {
             .expand(
                 OperatorKind.Expand(functions: calls, keepsEmpty: keepsEmpty, hasOrdinality: syntax.hasOrdinality)))
         let scope = try Self.combine(left.scope, right)
-        let own = Array(left.scope.columns.indices)
-        guard fields.isEmpty else {
-            let kept = own.map { Expression.column($0, type: expanded.types[$0]) }
-            return (.project(expanded, kept + fields.map(\.value)), scope)
-        }
-        let rows: Plan = .selecting(expanded, own + (plan.types.count..<expanded.types.count).map { $0 })
-        let values: [Expression] = try zip(rows.columns, scope.columns).map { value, column throws(Failure) in
-            value.type == column.type
-                ? value : try Bound(expression: value, location: location, ownType: .vectorText).outOfArray.expression
-        }
-        return (values == rows.columns ? rows : .project(rows, values), scope)
+        let own: [Expression] = Array(expanded.columns.prefix(left.scope.columns.count))
+        let values: [Expression] = own + fields.map(\.value)
+        let places: [Int] = values.compactMap(\.columnIndex)
+        return (places.count == values.count ? .selecting(expanded, places) : .project(expanded, values), scope)
+    }
+
+    /// The value of a function's column. An array holds a vector as its text.
+    private static func value(of column: Scope.Column, at place: Int) throws(Failure) -> Expression {
+        guard column.label.ownType?.isVector == true else { return .column(place, type: column.type) }
+        return try Bound(expression: .column(place, type: .text), location: -1, ownType: .vectorText).outOfArray
+            .expression
     }
 }

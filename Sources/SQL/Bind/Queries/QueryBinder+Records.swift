@@ -21,7 +21,8 @@ extension QueryBinder {
                 .syntaxError, "a column definition list is required for functions returning \"record\"", at: location,
                 hint: "Name the columns and their types: AS t(id bigint, name text).")
         }
-        guard syntax.calls.count == 1, recordFunctions.contains(syntax.calls[0].name) else {
+        guard syntax.calls.count == 1, recordFunctions.contains(syntax.calls[0].name) || unnestsOneArray(syntax)
+        else {
             throw Failure(
                 .syntaxError, "a column definition list is only allowed for functions returning \"record\"",
                 at: first.location)
@@ -29,6 +30,51 @@ extension QueryBinder {
         if syntax.hasOrdinality {
             throw Failure(
                 .syntaxError, "WITH ORDINALITY cannot be used with a column definition list", at: first.location)
+        }
+    }
+
+    static func unnestsOneArray(_ syntax: TableFunctionSyntax) -> Bool {
+        syntax.calls.count == 1 && syntax.calls[0].name == "unnest" && syntax.calls[0].arguments.count == 1
+    }
+
+    /// The columns that a column of `unnest` stands for: the fields of its rows, if these have names of their own or from
+    /// a definition. nil if it stays one column.
+    static func fields(ofUnnested column: Scope.Column, at place: Int, _ definition: [ColumnSyntax]) throws(Failure)
+        -> [RecordField]?
+    {
+        guard let fields = column.label.ownType?.recordFields else {
+            guard let first: ColumnSyntax = definition.first else { return nil }
+            throw Failure(
+                .syntaxError, "a column definition list is only allowed for functions returning \"record\"",
+                at: first.location)
+        }
+        if definition.isEmpty, fields.map(\.name) == fields.indices.map({ "f\($0 + 1)" }) { return nil }
+        guard definition.isEmpty || definition.count == fields.count else {
+            throw Failure(
+                .datatypeMismatch, "the rows have \(fields.count) fields, but \(definition.count) columns are defined",
+                at: definition[0].location)
+        }
+        let row = RecordValue(.column(place, type: .text), fields)
+        return try fields.indices.map { index throws(Failure) in
+            let field: Bound = try row.field(index, at: -1)
+            guard !definition.isEmpty else {
+                let label = TypeLabel(modifier: field.ownType)
+                return RecordField(
+                    column: Scope.Column(
+                        name: fields[index].name, type: fields[index].type, isNullable: true, label: label),
+                    value: field.expression)
+            }
+            let target: SQLType = try TypeNames.resolve(definition[index].type)
+            guard let value: Expression = try Coercion.coerce(field, to: target.type, .explicit) else {
+                throw Failure(
+                    .datatypeMismatch,
+                    "field \(index + 1) of the rows has type \(field.typeName), not \(target.type.name)",
+                    at: definition[index].location)
+            }
+            let label = TypeLabel(modifier: target.modifier)
+            return RecordField(
+                column: Scope.Column(name: definition[index].name, type: target.type, isNullable: true, label: label),
+                value: Coercion.applying(target.modifier, to: value, isExplicit: false))
         }
     }
 
