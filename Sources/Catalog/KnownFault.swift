@@ -9,6 +9,11 @@ package enum KnownFault: CaseIterable, Sendable {
     case patternWithoutFailedRows
     case vectorWithBraces
     case groupWithoutAnswers
+    case joinWithoutWrittenCondition
+    case clockBesideNaN
+    case castWithMonthFirst
+    case lookupByPartOfKey
+    case rowsOrAddressesAsTexts
 
     /// The highest revision of all cases.
     package static let revision: Int = 1
@@ -24,6 +29,11 @@ package enum KnownFault: CaseIterable, Sendable {
         case .patternWithoutFailedRows: "its MATCH_RECOGNIZE leaves out the rows for which a measure fails"
         case .vectorWithBraces: "it writes a vector as text with braces instead of brackets"
         case .groupWithoutAnswers: "it shows groups or ranks that an awaited answer of a recorded function could change"
+        case .joinWithoutWrittenCondition: "its join has wrong pairs for rows with NULL, NaN or infinite values"
+        case .clockBesideNaN: "its comparison with the clock is wrong for rows with NaN or infinite numbers"
+        case .castWithMonthFirst: "it casts texts to dates with the month first, although its DateStyle is DMY"
+        case .lookupByPartOfKey: "its FOR SYSTEM_TIME AS OF takes the versions of several keys for those of one"
+        case .rowsOrAddressesAsTexts: "it tests rows, or searches arrays of rows or addresses, by their texts"
         }
     }
 
@@ -40,6 +50,11 @@ package enum KnownFault: CaseIterable, Sendable {
         case .patternWithoutFailedRows: plan.hasPatternOverComputedValues
         case .vectorWithBraces: plan.writesRealsAsText
         case .groupWithoutAnswers: plan.groupsAnswers
+        case .joinWithoutWrittenCondition: plan.joinsBySolvedCondition
+        case .clockBesideNaN: plan.comparesClockWithFractions
+        case .castWithMonthFirst: plan.castsTextToDate && plan.definitions.contains { $0.readsDayFirst == true }
+        case .lookupByPartOfKey: plan.looksUpByCast
+        case .rowsOrAddressesAsTexts: plan.hasRowValues || plan.searchesArraysOfAddresses
         }
     }
 }
@@ -73,7 +88,9 @@ extension StoredOperators {
     fileprivate var hasPatternOverComputedValues: Bool {
         nodes.contains { node in
             guard case .process(let process) = node.kind, process.pattern != nil else { return false }
-            return catalog.operators(upTo: Set(node.inputs)).contains { !$0.kind.expressions.allSatisfy(\.onlyCompares) }
+            return catalog.operators(upTo: Set(node.inputs)).contains {
+                !$0.kind.expressions.allSatisfy(\.onlyCompares)
+            }
         }
     }
 

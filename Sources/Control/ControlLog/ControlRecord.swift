@@ -68,6 +68,9 @@ package indirect enum ControlRecord: Hashable, Sendable {
             self.files = files
             if operations.needTopics { wire = WireVersions.topics }
             for case .job(.feature) in operations { wire = WireVersions.storedJobs }
+            if operations.deployments.contains(where: { $0.relation.schema?.computesWithNewFunctions == true }) {
+                wire = WireVersions.safeDefaults
+            }
             for case (let place, .order(let id, var orders)) in operations.enumerated()
             where orders.resetAt == SinkOrders.withThisChange {
                 orders.resetAt = after

@@ -27,7 +27,8 @@ extension ControlState {
         }
         for relation in relations {
             guard let schema: TableSchema = relation.schema else { continue }
-            if let key = schema.columns.lazy.compactMap({ $0.defaultValue?.missingFunction }).first {
+            let values: [Expression] = schema.columns.compactMap(\.defaultValue) + schema.computedValues
+            if let key = values.lazy.compactMap(\.missingFunction).first {
                 return "function \(key) of \"\(schema.name)\" is not known"
             }
             do throws(OptionError) {
@@ -53,5 +54,26 @@ extension ControlState {
     /// A member that would skip a change of this version. While there is one, the change does not count.
     package func member(below version: Int) -> NodeID? {
         cluster.lives.first { $0.description.wire.highest < version }?.node
+    }
+}
+
+extension TableSchema {
+    /// The expressions of its generated columns, and those that convert the records of its former versions.
+    fileprivate var computedValues: [Expression] {
+        columns.compactMap(\.generated) + (lineage?.eras.flatMap(\.values) ?? [])
+    }
+
+    /// Whether those call a function that came with ``WireVersions/safeDefaults``. A node of an earlier version does not
+    /// look for unknown functions there, so only the version of the change keeps it from accepting the table.
+    var computesWithNewFunctions: Bool {
+        func callsNewFunction(_ value: Expression) -> Bool {
+            if case .call(let key, _, _) = value {
+                let isQuantifiedTest: Bool = key.hasPrefix(NetworkFunctions.prefix) && key.functionName.contains(" ")
+                let prefixes: [String] = [ZonedFunctions.dayFirstPrefix, Expression.listKey, RecordFunctions.unify]
+                if isQuantifiedTest || prefixes.contains(where: key.hasPrefix) { return true }
+            }
+            return value.children.contains(where: callsNewFunction)
+        }
+        return computedValues.contains(where: callsNewFunction)
     }
 }
