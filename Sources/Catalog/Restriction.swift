@@ -62,10 +62,12 @@ package struct Restriction: Hashable, Sendable {
 extension Relation {
     /// For each of its columns that another version has too, the name there.
     package func columnNames(in other: Relation) -> [String: String] {
-        func first(_ name: String, _ version: Relation) -> String { version.schema?.lineage?.firstNames?[name] ?? name }
+        let ownFirstNames: [String: String] = schema?.lineage?.firstNames ?? [:]
+        let otherFirstNames: [String: String] = other.schema?.lineage?.firstNames ?? [:]
+        let heirsByFirstName = Dictionary(grouping: other.columns.map(\.name)) { otherFirstNames[$0] ?? $0 }
         var names: [String: String] = [:]
         for name in columns.map(\.name) {
-            let heirs: [String] = other.columns.map(\.name).filter { first($0, other) == first(name, self) }
+            let heirs: [String] = heirsByFirstName[ownFirstNames[name] ?? name] ?? []
             names[name] = heirs.contains(name) ? name : heirs.first
         }
         return names

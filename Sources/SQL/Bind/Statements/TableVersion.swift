@@ -142,10 +142,12 @@ struct TableVersion {
     private func follow(_ former: Lineage.Era, retired: [String]) -> Lineage.Era {
         var era: Lineage.Era = former
         let hasOnlyLines: Bool = was.format == .csv && former.fields.ofLines == nil
-        let uses: [Set<Int>] = values.map { $0.substituting(former.values).columns }
+        var useCounts: [Int: Int] = [:]
+        for column in values.flatMap({ $0.substituting(former.values).columns }) { useCounts[column, default: 0] += 1 }
+        let takenNames = Set(retired + former.columns.map(\.name))
         era.values = new.columns.enumerated().map { place, column in
             guard new.isField(place) else { return values[place] }
-            let isFree: Bool = !retired.contains(column.name) && !era.columns.contains { $0.name == column.name }
+            let isFree: Bool = !takenNames.contains(column.name)
             guard let origin: Int = origins[place] else {
                 guard isFree, !hasOnlyLines else { return values[place] }
                 era.columns.append(column)
@@ -154,7 +156,7 @@ struct TableVersion {
                 return .column(era.columns.count - 1, type: column.type)
             }
             guard rereads.contains(place), case .column(let own, _) = former.values[origin],
-                uses.count(where: { $0.contains(own) }) == 1
+                useCounts[own] == 1
             else { return values[place].substituting(former.values) }
             let read: ColumnSchema = era.columns[own]
             (era.columns[own].type, era.columns[own].modifier) = (column.type, column.modifier)
