@@ -112,7 +112,9 @@ final class QueryBinder {
     /// Elsewhere, LIMIT is a top-n.
     ///
     /// With `keepsOrder`, the columns of ORDER BY stay after the others, for readers that need the order.
-    func bind(_ query: QuerySyntax, isTop: Bool, keepsOrder: Bool = false) throws(Failure) -> BoundQuery {
+    func bind(_ query: QuerySyntax, isTop: Bool, keepsOrder: Bool = false, columnsMax: Int = Limits.columnsMax)
+        throws(Failure) -> BoundQuery
+    {
         commonTables.append([:])
         let outerLocking: (isOfAll: Bool, waits: Bool)? = exchange(&locking, with: query.locking ?? locking)
         defer {
@@ -165,8 +167,8 @@ final class QueryBinder {
             try result.orderByRank()
             result.scope = Scope()
         }
-        if result.columns.count > Limits.columnsMax {
-            throw Failure(.tooManyColumns, "target lists can have at most \(Limits.columnsMax) entries")
+        if result.columns.count > columnsMax {
+            throw Failure(.tooManyColumns, "target lists can have at most \(columnsMax) entries")
         }
         return try limited(result, query, isTop: isTop, keepsOrder: keepsOrder)
     }

@@ -30,7 +30,8 @@ extension QueryBinder {
     func query(
         _ syntax: QuerySyntax, _ change: (inout BoundQuery) throws(Failure) -> Void = { _ in }
     ) throws(Failure) -> (query: WritePlan.Query, scope: Scope) {
-        var bound: BoundQuery = try printed(try bind(syntax, isTop: true))
+        // An UPDATE selects the old row, its record's place, the rows of the other tables that it names, and the new values.
+        var bound: BoundQuery = try printed(try bind(syntax, isTop: true, columnsMax: 8 * Limits.columnsMax))
         try change(&bound)
         let (plan, relations, _): (QueryPlan, [RelationID], Lowering) = try ViewBinder.plan(bound, of: self)
         return (WritePlan.Query(plan: plan, relations: relations), bound.scope)
