@@ -193,6 +193,7 @@ class Drop(Step):
         relation = world.owned(self.user, self.name)
         gone = world.below([relation.tag])
         require(self.cascades or len(gone) == 1, "it has readers")
+        world.excuse(world.has_redirected and relation.kind == TABLE, "a sink may need its former input")
         world.disturb(gone, "a relation was dropped")
         for release in world.kept():
             if gone & set(release.others):
@@ -404,6 +405,7 @@ class RedirectSink(Step):
         sink, source = adjust(world, self.user, self.name), world.get(self.input)
         assume(sink.inputs != (source.tag,) and not world.has_lost([sink.tag, source.tag]))
         sink.inputs = attach(world, self.user, (self.input,))
+        world.has_redirected = True
         world.excuse(True, "the columns or the key may differ")
 
     def sql(self, world: World) -> str:

@@ -124,6 +124,8 @@ class World:
     archived: set[str] = field(default_factory=set)
     # The names of dropped views. A release that they have followed may still have a version of them.
     dropped: set[str] = field(default_factory=set)
+    # Whether a sink has got another input. It may need the tables of its former one until the next snapshot.
+    has_redirected: bool = False
     expiries: int = 0
     # Why the nodes may refuse the present step.
     excuses: list[str] = field(default_factory=list)

@@ -61,13 +61,31 @@ extension ControlState {
     /// - Parameter hasDeparted: whether a sink no longer needs its former input.
     package func obstacle(toDroppingTablesFor after: ControlState, hasDeparted: (Relation) -> Bool) -> String? {
         for sink in after.catalog.relations(with: .sink) {
-            guard let input = sink.history?.inputs.last, input.tables == nil, !hasDeparted(sink) else { continue }
-            let read = Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id))
-            guard let gone = nodes.first(where: { read.contains($0.id) && after.catalog[$0.owner] == nil }) else {
-                continue
+            guard let inputs: [SinkInput] = sink.history?.inputs, !hasDeparted(sink) else { continue }
+            // A restart goes back to the input that the newest snapshot has, however many have followed.
+            let oldest: Int64 = snapshots.last?.input(of: sink) ?? .min
+            for input in inputs where input.sequence >= oldest {
+                guard let table: String = missingTable(of: input, in: after) else { continue }
+                return
+                    "sink \"\(sink.name)\" needs \"\(table)\" to take back the rows of its former input; drop that table once a snapshot has the sink with its new input. \"dataprism snapshot create\" makes one now"
             }
-            return
-                "sink \"\(sink.name)\" needs \"\(catalog.name(of: gone.owner))\" to take back the rows of its former input; drop that table once the sink has written the difference and a snapshot has it"
+        }
+        return nil
+    }
+
+    /// The name of a table that a sink's former input reads now, and could no longer read in `after`. An input that keeps the
+    /// versions of its tables needs only their topics.
+    private func missingTable(of input: SinkInput, in after: ControlState) -> String? {
+        let read = Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id))
+        guard let tables: [SinkInput.Table] = input.tables else {
+            return nodes.first { read.contains($0.id) && after.catalog[$0.owner] == nil }.map {
+                catalog.name(of: $0.owner)
+            }
+        }
+        for topic in tables.compactMap(\.deployment.relation.schema?.topic) {
+            guard let present: Topic = topics[topic], after.topics[topic]?.createdVersion != present.createdVersion
+            else { continue }
+            return present.tables.first.map { catalog.name(of: $0.schema.id) }
         }
         return nil
     }

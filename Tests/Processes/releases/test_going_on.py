@@ -306,3 +306,27 @@ def test_exchange_is_refused_if_the_difference_cannot_be_written(cluster, folder
     assert "invalid value" in refusal(a, "ALTER MATERIALIZED VIEW low SET (memory = 'much')")
     a.sql("ALTER SINK plain RESTART")
     wrote(folder, "plain", [*first, (1, (29, 29))])
+
+
+@pytest.mark.parametrize("inputs", [["u"], ["between", "u"]], ids=["once", "twice"])
+@pytest.mark.parametrize("first", ["t", "low"])
+def test_a_former_input_stays_until_the_sink_can_do_without_it(cluster, folder, first, inputs):
+    a = start(cluster)
+    a.sql(f"""{VERSIONS}; CREATE TABLE u (k int, v int); CREATE TABLE between_rows (k int, v int);
+        CREATE MATERIALIZED VIEW of_between AS SELECT DISTINCT k, v FROM between_rows; CREATE MATERIALIZED VIEW of_u AS SELECT DISTINCT k, v FROM u;
+        CREATE SINK out FROM {first} WITH (connector = 'file', path = '{folder}', {OFTEN})""")
+    push(a, "t", ROWS[:5])
+    push(a, "u", ROWS[3:7])
+    wrote(folder, "out", before := added((k, k) for k in range(5)))
+    a.sql("ALTER SINK out PAUSE")
+    for name in inputs:
+        a.sql(f"ALTER SINK out SET FROM of_{name}")
+    try:
+        a.sql("DROP TABLE t CASCADE")
+    except Refused as refused:
+        assert b"to take back the rows of its former input" in refused.body
+        snapshots(a, 1)
+        a.sql("DROP TABLE t CASCADE")
+    restart(cluster, a)
+    a.sql("ALTER SINK out RESUME")
+    wrote(folder, "out", before + [(-1, (k, k)) for k in range(3)] + added([(5, 5), (6, 6)]))
