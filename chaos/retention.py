@@ -8,6 +8,7 @@ An exported snapshot saves a trimmed log whose snapshots are lost.
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -100,11 +101,11 @@ def replace(node):
     pathlib.Path(node.pipeline).write_text((PIPELINE + LATER).replace("FROM sales;", "FROM sales WHERE amount >= 0;", 1).replace("FROM stock;", "FROM stock WHERE true;"))
     command = [binary(), "dev", node.pipeline, "--data", node.data, "--http", f"127.0.0.1:{node.port}", "--replace"]
     refusal = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False).stderr
-    expect(refusal, 'dataprism: "all_sales" cannot be computed again' in refusal, True)
-    node.process = subprocess.Popen([*command, "--force"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    expect(refusal, '"all_sales" cannot be computed again' in refusal, True)
+    node.process = subprocess.Popen([*command, "--accept", re.search(r"--accept '(.*)'", refusal)[1]], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     node.wait_ready(120)
     totals(node, {"all_sales": (0, None), "later_sales": (1, 7), "later_stock": (49, 50)})
-    print("  --replace names what would be lost, and needs --force")
+    print("  --replace names what would be lost, and needs --accept")
 
 
 def exports(node, folder):

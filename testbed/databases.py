@@ -209,7 +209,7 @@ def check_releases(node: Node, db: Database) -> None:
         # Both columns have the same sum.
         node.sql(f"STAGE RELEASE {file('b bigint', f'GATE {name}_sum UNCHANGED;')}")
         assert rows(node, f"SELECT total FROM staged.{name}_sum") == [(300,)]
-        node.sql("SWITCH RELEASE")
+        node.sql(f"SWITCH RELEASE WITH (accept = 'drop:{name}.a')")
         if name == "captured":
             db("UPDATE t SET a = 2 WHERE id = 1", "UPDATE t SET a = 0 WHERE id = 2")
             same(node, db, "SELECT id, a FROM t ORDER BY id", "SELECT * FROM previous.captured ORDER BY id")
@@ -220,7 +220,8 @@ def check_releases(node: Node, db: Database) -> None:
 
     for number, (key, column) in enumerate((("id", "c"), ("k", "d"))):
         node.sql(f"""APPLY RELEASE $$ CREATE SOURCE captured ({key} int PRIMARY KEY, {column} bigint)
-            WITH (connection = 'shop', table = 't', chunk_rows = 20) $$ WITH (file = 'captured')""")
+            WITH (connection = 'shop', table = 't', chunk_rows = 20) $$
+            WITH (file = 'captured', accept = 'rename:captured.b=c,rename:captured.c=d,rename:captured.id=k')""")
         db("UPDATE t SET b = b + 1 WHERE id < 9", f"DELETE FROM t WHERE id = {number + 1}")
         for name in ("captured", "previous.captured"):
             same(node, db, "SELECT id, b FROM t ORDER BY id", f"SELECT * FROM {name} ORDER BY 1")
@@ -228,7 +229,7 @@ def check_releases(node: Node, db: Database) -> None:
     db("UPDATE t SET b = 7 WHERE id < 9", "DELETE FROM t WHERE id = 3")
     same(node, db, "SELECT id, b FROM t ORDER BY id", "SELECT * FROM captured ORDER BY 1")
 
-    node.sql("APPLY RELEASE $$ CREATE TABLE other (n int) $$ WITH (file = 'captured')")
+    node.sql("APPLY RELEASE $$ CREATE TABLE other (n int) $$ WITH (file = 'captured', accept = 'drop:captured')")
     node.sql("DROP SOURCE polled CASCADE")
     with pytest.raises(Refused, match=r"previous\.captured, which release \d+ keeps for its rollback"):
         node.sql("DROP CONNECTION shop")

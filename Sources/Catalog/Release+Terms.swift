@@ -1,11 +1,11 @@
 extension Release {
-    /// What the release of a file or a project holds besides relations, and what its user has agreed to.
+    /// What a release holds besides relations, and what its user has agreed to.
     package struct Terms: Hashable, Sendable, Codable {
-        /// Whether each harmful effect must be accepted. Otherwise most are only warned of.
-        package var needsConsent: Bool = false
+        /// With ``isForced``, this is the stored form of ``isOfStatement``. A node of 0.6.0 judges effects by these two.
+        private(set) var needsConsent: Bool = true
         /// The ids of effects, such as `drop:orders.email`.
         package var accepted: [String] = []
-        package var isForced: Bool = false
+        private var isForced: Bool = false
         /// Statements about roles, grants and policies. They take effect with the switch.
         package var rights: [String] = []
         /// Whether its relations have no other grants and policies than these.
@@ -21,6 +21,15 @@ extension Release {
 
         package init() {}
 
+        /// The terms of a single statement, such as `ALTER TABLE`, whose session has accepted these effects.
+        package init(ofStatementAccepting accepted: [String]) {
+            self.accepted = accepted
+            needsConsent = false
+            isForced = true
+        }
+
+        var isOfStatement: Bool { isForced && !needsConsent }
+
         /// What the user has said becomes of a relation or a column: its new name, or an empty text if it is dropped.
         package func fate(of name: String) -> String? {
             let start: String = "rename:\(name)="
@@ -33,18 +42,20 @@ extension Release {
     package struct Finding: Hashable, Sendable, Codable {
         package var id: String
         package var text: String
-        /// Whether it must be accepted even if the release asks for no consent.
-        package var blocks: Bool
+        /// Every finding must be accepted. A node of 0.6.0 reads that here.
+        private var blocks: Bool = true
         /// The name of a source, and the ``SchemaChange/token`` that it gets at the switch.
         package var source: String?
         package var token: String?
 
-        package init(_ id: String, _ text: String, blocks: Bool) {
+        package init(_ id: String, _ text: String) {
             self.id = id
             self.text = text
-            self.blocks = blocks
         }
     }
+
+    /// Whether a single statement has begun the release. Otherwise it comes from a pipeline's text or from a source.
+    package var isOfStatement: Bool { terms?.isOfStatement ?? (file == nil) }
 
     /// Whether it stands for changes of a source's other side that nobody has accepted yet. It has built nothing. Its digest
     /// is the source's topic, and it has a failure if the table gets no changes meanwhile.

@@ -94,6 +94,9 @@ package struct Release: Hashable, Sendable, Codable {
     package struct File: Hashable, Sendable, Codable {
         package var name: String
         package var relations: [String]
+        /// The ids of the effects that its settings have accepted for this release. While the settings keep such an id, it
+        /// accepts nothing more. nil for none.
+        package var spentIDs: [String]?
 
         package init(name: String, relations: [String]) { (self.name, self.relations) = (name, relations) }
     }

@@ -6,8 +6,8 @@ package struct Releases: Hashable, Sendable {
     package private(set) var all: [Release] = []
     /// The pipeline files that were released, as they are now.
     package private(set) var files: [Release.File] = []
-    /// The names of those whose last release has asked for consent.
-    package private(set) var consenting: Set<String> = []
+    /// The files for which a node of 0.6.0 lets harmful changes of sources wait. All nodes must fold the same state.
+    private var consenting: Set<String> = []
 
     package init() {}
 

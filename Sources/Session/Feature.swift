@@ -11,6 +11,10 @@ package protocol Feature: Sendable {
     /// The jobs that the driver should run now. It asks again when the catalog changes.
     func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder]
 
+    /// The harmful effects that only the present rows show, of a change that a statement or a COMMIT is about to make.
+    func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform) async throws(SessionError)
+        -> [ReleaseEffect]
+
     /// Called before a change of the catalog, which may still fail.
     func willChange(_ operations: [CatalogOperation], _ catalog: Catalog, _ sessions: Sessions) async
 }
@@ -20,6 +24,10 @@ extension Feature {
 
     package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] { [] }
 
+    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform)
+        async throws(SessionError) -> [ReleaseEffect]
+    { [] }
+
     package func willChange(_ operations: [CatalogOperation], _ catalog: Catalog, _ sessions: Sessions) async {}
 }
 
@@ -28,6 +36,13 @@ package protocol DraftFeature: Feature {
     /// The draft as a part of a transaction's change. nil if it changes nothing.
     func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ platform: Platform) async throws(SessionError)
         -> [CatalogOperation]?
+
+    /// If a transaction's change takes materialized views away and creates others, builds the new ones on trial and drops
+    /// them again. That is a change of the catalog.
+    ///
+    /// - Throws: why a new view cannot be built.
+    func tryViews(of operations: [CatalogOperation], after version: Int64, _ platform: Platform)
+        async throws(SessionError)
 
     /// Returns what to tell the client, once queries see the new versions. nil if it changes nothing.
     func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]?

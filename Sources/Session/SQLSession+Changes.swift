@@ -19,10 +19,12 @@ extension SQLSession {
                 case .create(let deployment, _):
                     return try await create(deployment, statements.dropFirst(), catalog, version)
                 case .drop(let ids):
+                    try await checkConsent(to: [.drop(ids)], catalog)
                     try await platform.change([.drop(ids)], after: version)
                     return [result(ofDropping: ids, catalog)]
                 case .change(let operations, let tag):
                     try checkNewInput(operations, catalog)
+                    try await checkConsent(to: operations, catalog)
                     var troubles: [String] = try await platform.checkBrokers(for: operations, catalog)
                     troubles += try await platform.change(operations, after: version)
                     return [
@@ -45,6 +47,21 @@ extension SQLSession {
         }
         throw SessionError(
             CoordinationError(.conflict, "other changes came first \(Self.conflictsMax) times in a row; try again"))
+    }
+
+    /// Refuses a change with harmful effects that neither its statements nor `SET accept` name.
+    func checkConsent(to operations: [CatalogOperation], _ catalog: Catalog) async throws(SessionError) {
+        var effects: [ReleaseEffect] = []
+        for feature in platform.sessions.features.list {
+            effects += try await feature.effects(of: operations, catalog, platform)
+        }
+        var accepted: [String] = settings.acceptedEffects
+        // The setting may have changed since a statement of the transaction ran.
+        for case .job(.release(let release)) in operations
+        where release.isKept && catalog.releases[release.number] == nil {
+            accepted += release.terms?.accepted ?? []
+        }
+        try Consent(accepting: accepted, isOfStatement: true).check(effects)
     }
 
     /// Refuses a sink's new input if it lacks old rows only because their records were deleted.

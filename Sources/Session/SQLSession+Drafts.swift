@@ -21,6 +21,7 @@ extension SQLSession {
         _ given: ReleaseDraft, of statement: ParsedStatement, _ catalog: Catalog
     ) async throws(SessionError) -> BoundStatement {
         var moved: ReleaseDraft = given
+        moved.accepted = settings.acceptedEffects
         for (place, own) in given.statements.enumerated() {
             moved.statements[place].position = own.position.map { $0 + statement.position - 1 }
         }

@@ -70,14 +70,14 @@ def release(story: Story, is_switched: bool) -> None:
         sell("staged", "dropped")
         story.do("execute", "SWITCH RELEASE")
     sell("previous", "added")
-    story.do("execute", "ROLLBACK RELEASE")
+    story.do("execute", "ROLLBACK RELEASE WITH (accept = 'drop:orders.channel')")
     sell("staged", "dropped")
     story.do("restart", "kill", 1)
     story.do("execute", "SWITCH RELEASE")
     story.do("execute", "FINISH RELEASE")
     sell(None, "added")
     # The file is still known, so what it no longer has is dropped.
-    story.do("execute", f"APPLY RELEASE $${OLD_SHOP}$$ WITH (file = 'shop.sql', keep = '36500 days')")
+    story.do("execute", f"APPLY RELEASE $${OLD_SHOP}$$ WITH (file = 'shop.sql', keep = '36500 days', accept = 'drop:orders.channel')")
     story.do("query", "SELECT name FROM dataprism.relations WHERE schema = 'public'")
     sell("previous", "dropped")
 

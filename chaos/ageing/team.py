@@ -98,7 +98,7 @@ class Team:
         self.account.stock = {key: row for key, row in (self.account.stock | stock).items() if key not in sold}
 
     def apply(self, least: int) -> None:
-        self.sql(f"APPLY RELEASE $${REPORTS.format(least=least, folder=self.site.folder)}$$ WITH (file = 'reports.sql')")
+        self.sql(f"APPLY RELEASE $${REPORTS.format(least=least, folder=self.site.folder)}$$ WITH (file = 'reports.sql', accept = 'sink:reports')")
         self.account.least = least
 
     def release(self) -> None:

@@ -1,6 +1,6 @@
 """The steps of releases. A script names a release by a tag, because the nodes choose its number."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Self
 
 from .relations import NEW_READER, judge_version, statement
@@ -24,6 +24,16 @@ from .world import (
 )
 
 KEPT_MAX = 3
+
+
+def consent(world: World) -> str:
+    """The clause that accepts what a release may show, send or drop. It accepts no lost rows and no lost history."""
+    kept = [(tag, version) for release in world.releases.values() for tag, version in release.others.items()]
+    ids = {f"{kind}:{each.name}" for each in world.relations.values() for kind in ("show", "sink")} | {"show:(hidden)"}
+    for tag, version in kept + [(tag, each.version) for tag, each in world.relations.items()]:
+        if tag in world.relations:
+            ids |= {f"{kind}:{world.relations[tag].name}.x{extra}" for extra in version.extras for kind in ("show", "drop")}
+    return f" WITH (accept = '{','.join(sorted(ids))}')"
 
 
 @dataclass(frozen=True)
@@ -82,7 +92,7 @@ class Apply(Stage):
         Switch(self.user, self.tag).apply(world)
 
     def sql(self, world: World) -> str:
-        return super().sql(world).replace("STAGE", "APPLY", 1)
+        return super().sql(world).replace("STAGE", "APPLY", 1) + consent(replace(world, releases=world.releases | {self.tag: Release(self.versions(world))}))
 
 
 @dataclass(frozen=True)
@@ -133,6 +143,9 @@ class Switch(ReleaseStep):
         if release := self.release(world, STAGED, ROLLED_BACK):
             self.exchange(world, release, SWITCHED)
 
+    def sql(self, world: World) -> str:
+        return super().sql(world) + consent(world)
+
 
 class Rollback(ReleaseStep):
     weight = 7
@@ -144,6 +157,9 @@ class Rollback(ReleaseStep):
     def apply(self, world: World) -> None:
         if release := self.release(world, SWITCHED):
             self.exchange(world, release, ROLLED_BACK)
+
+    def sql(self, world: World) -> str:
+        return super().sql(world) + consent(world)
 
 
 class Discard(ReleaseStep):

@@ -26,7 +26,6 @@ package struct Project: Sendable {
     private var variables: [String: String] = [:]
     private var environments: [String: Environment] = [:]
     private var ignored: [String] = []
-    package private(set) var needsConsent: Bool = false
     package private(set) var hasAllGrants: Bool = false
     /// The ids of the effects that it agrees to.
     package private(set) var accepted: [String] = []
@@ -70,6 +69,7 @@ package struct Project: Sendable {
             throw ConfigurationFailure("\(file) has \(text.utf8.count) bytes; the limit is \(Self.bytesMax)")
         }
         let top: Yams.Node? = try ConfigurationFailure.of("\(file):") { try Yams.compose(yaml: text, .basic) }
+        // Projects for 0.6.0 have `consent`. It has no effect, because every harmful effect needs consent.
         let settings: [String: Yams.Node] = try fields(
             top, ["name", "variables", "environments", "seeds", "ignore", "consent", "accept", "all_grants"])
         name = settings["name"]?.scalar?.string ?? ""
@@ -85,7 +85,6 @@ package struct Project: Sendable {
         for (name, node) in try fields(settings["seeds"]) { seedTypes[name] = try texts(node) }
         ignored = try list(settings["ignore"])
         accepted = try list(settings["accept"])
-        needsConsent = try flag(settings["consent"])
         hasAllGrants = try flag(settings["all_grants"])
     }
 

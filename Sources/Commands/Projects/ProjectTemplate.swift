@@ -33,7 +33,6 @@ struct ProjectTemplate {
         name: \(name)
 
         # A release that loses data or shows it to more people is blocked, until its effect is accepted here or with --accept.
-        consent: true
         accept: []
 
         # In SQL, ${name} stands for a variable's value.

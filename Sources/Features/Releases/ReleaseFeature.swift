@@ -26,6 +26,18 @@ package struct ReleaseFeature: DraftFeature {
         try await Releaser(platform).atOnce(draft, catalog)
     }
 
+    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform)
+        async throws(SessionError) -> [ReleaseEffect]
+    {
+        try await Releaser(platform).effects(onPlanned: TableChange.all(of: operations, catalog))
+    }
+
+    package func tryViews(of operations: [CatalogOperation], after version: Int64, _ platform: Platform)
+        async throws(SessionError)
+    {
+        try await Releaser(platform).tryViews(of: operations, after: version)
+    }
+
     package func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]? {
         let (release, notes): (Release?, [String]) = try await context.releaser.runWithNotes(draft)
         return release == nil ? nil : notes
@@ -46,8 +58,8 @@ package struct ReleaseFeature: DraftFeature {
     }
 }
 
-typealias ReleaseServices = any AccessService & BuildService & CatalogService & ReplayService & SnapshotService
-    & SourceService & StatusService
+typealias ReleaseServices = any AccessService & AppendService & BuildService & CatalogService & ReplayService
+    & RowService & SnapshotService & SourceService & StatusService
 
 extension Sessions {
     var services: ReleaseServices { allServices }

@@ -125,13 +125,8 @@ extension Releaser {
             }
             forecast.relations.append(line)
         }
-        let refusals: [ReleaseEffect] = forecast.relations.compactMap { line in
-            guard let trial = line.trial, let before: Int64 = trial.refusedBefore, trial.refused > before else {
-                return nil
-            }
-            return ReleaseEffect("rows:\(line.name)", "\"\(line.name)\" refuses records that it has accepted", .blocked)
-        }
-        forecast.effects = try await step(of: plan, draft).map { $0.effects + judged(refusals, plan.release) }
+        forecast.effects = try await step(of: plan, draft)?.effects
+        if measuring { forecast.effects = (forecast.effects ?? []) + (try await effects(onRowsOf: plan)) }
         (forecast.seconds, forecast.bytes) = (
             meter?.seconds ?? 0, forecast.relations.reduce(0) { $0 + ($1.bytes ?? 0) }
         )

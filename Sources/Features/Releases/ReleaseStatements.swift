@@ -11,11 +11,15 @@ package struct ReleaseOptions: Sendable {
     package var folder: String?
     /// As in ``Release/Terms``.
     package var accepted: [String] = []
-    package var consent: Bool = false
+    /// As in ``ReleaseDraft/acceptedOnce``.
+    package var acceptedOnce: [String] = []
+    /// Scripts for 0.6.0 set this. It has no effect, because every harmful effect needs consent.
+    private var consent: Bool = false
     package var allGrants: Bool = false
     /// As in ``ReleaseDraft/copySchema``.
     package var schema: String?
     package var keep: Int64 = Releaser.standardKeep
+    /// Whether the gate's rules do not count, and a file may take relations from other projects.
     package var force: Bool = false
     package var replace: Bool = false
     package var gate: Bool = true
@@ -24,7 +28,7 @@ package struct ReleaseOptions: Sendable {
     package var samples: Int = ReleaseDiff.standardSamples
 
     /// Those of all steps that take a text.
-    package static let ofText: [String] = ["file", "consent", "accept", "all_grants", "schema"]
+    package static let ofText: [String] = ["file", "consent", "accept", "accept_once", "all_grants", "schema"]
 
     package init() {}
 
@@ -46,11 +50,11 @@ package struct ReleaseOptions: Sendable {
                 return invalid + "a length of time, such as '2 hours'"
             }
             keep = length
-        } else if name == "accept" {
-            accepted = value.split(separator: ",").map { String($0.drop { $0 == " " }) }
-            guard accepted.allSatisfy({ $0.contains(":") }) else {
+        } else if name == "accept" || name == "accept_once" {
+            guard let ids: [String] = SessionSettings.effects(in: value) else {
                 return invalid + "a list of effects, such as drop:orders.email"
             }
+            if name == "accept" { accepted = ids } else { acceptedOnce = ids }
         } else if name == "samples" {
             guard let count: Int = Int(value), (0...ReleaseDiff.samplesMax).contains(count) else {
                 return invalid + "a number from 0 to \(ReleaseDiff.samplesMax)"
@@ -68,16 +72,16 @@ package struct ReleaseOptions: Sendable {
             var draft: ReleaseDraft = try ReleaseDraft(
                 text: text, file: file.map { PipelineName($0, folder: folder) },
                 own: releaser.platform.sessions.features.statements)
-            (draft.keep, draft.acceptsLoss) = (keep, force)
+            draft.keep = keep
+            draft.takesOver = force
             setTerms(of: &draft)
             return draft
         } catch { throw SessionError(error) }
     }
 
     package func setTerms(of draft: inout ReleaseDraft) {
-        draft.terms?.needsConsent = consent
         draft.terms?.accepted = accepted
-        draft.terms?.isForced = force
+        draft.acceptedOnce = acceptedOnce
         draft.terms?.hasAllRights = allGrants
         draft.copySchema = schema
     }
@@ -144,7 +148,7 @@ private struct ReleaseCall: Sendable {
                     hint: outcome.diff?.effects?.consentHint
                         ?? "DIFF RELEASE shows the rows. Fix the file, and release it again.")
             }
-            return ([outcome], outcome.notes + (outcome.effects?.warnings ?? []))
+            return ([outcome], outcome.notes)
         }
     }
 }
@@ -278,7 +282,7 @@ struct SwitchRelease: RowStatement {
 }
 
 struct RollbackRelease: RowStatement {
-    static let form: String = "ROLLBACK RELEASE [number] [WITH (force = true)]"
+    static let form: String = "ROLLBACK RELEASE [number] [WITH (accept = 'effect, …')]"
     private let call: ReleaseCall
 
     init(_ parser: inout StatementParser) throws(Failure) {

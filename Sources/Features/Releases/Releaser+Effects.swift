@@ -33,36 +33,30 @@ extension Releaser {
             try await run(terms, written, in: &step, on: &access, rights)
             let present: Set<RightsFact> = RightsFact.all(access, exchange.catalog)
             if present == former { step.access = [] }
+            let isFirst: Bool = exchange.release.rolledBack == nil && exchange.beginsPipeline
+            let firstRelations = Set(exchange.release.members.filter { isFirst && $0.old == nil }.compactMap(\.new?.id))
             for (facts, holds) in [(former.subtracting(present), false), (present.subtracting(former), true)] {
-                step.effects += facts.compactMap { $0.effect(holds: holds, after: former, exchange.catalog) }.sorted {
-                    $0.text < $1.text
-                }
+                step.effects += facts.compactMap { fact -> ReleaseEffect? in
+                    let effect: ReleaseEffect? = fact.effect(holds: holds, after: former, exchange.catalog)
+                    return fact.relation.map(firstRelations.contains) == true
+                        ? effect.map { ReleaseEffect($0.id, $0.text) } : effect
+                }.sorted { $0.text < $1.text }
             }
             step.effects += try await Self.shownColumns(exchange, present.intersection(former), rights)
             if exchange.release.state == .switched {
                 step.exchange.set(formerRights: Self.undoing(exchange, from: access, to: before))
             }
         }
-        step.effects = judged(step.effects, exchange.release)
+        step.effects = consent(to: exchange.release, isRollback: exchange.release.state != .switched).judge(
+            step.effects)
         return step
     }
 
-    func judged(_ effects: [ReleaseEffect], _ release: Release) -> [ReleaseEffect] {
-        var terms: Release.Terms = release.terms ?? Release.Terms()
-        terms.accepted += accepted
-        terms.isForced = isForced || terms.isForced && release.rolledBack == nil
-        return effects.map { $0.judged(by: terms) }
-    }
-
-    /// How the refusal of blocked effects begins.
-    package static let lacksConsent: String = "nothing has changed, because this was not accepted: "
-
-    static func check(_ effects: [ReleaseEffect]) throws(SessionError) {
-        let open: [ReleaseEffect] = effects.filter { $0.verdict == .blocked }
-        guard !open.isEmpty else { return }
-        throw SessionError.refusal(
-            lacksConsent + open.map(\.text).joined(separator: "; "),
-            hint: open.consentHint)
+    func consent(to release: Release, isRollback: Bool = false) -> Consent {
+        let unspent: [String] = acceptedOnce.filter {
+            !isRollback && release.formerFile?.spentIDs?.contains($0) != true
+        }
+        return Consent(to: release, isRollback: isRollback, accepting: accepted + unspent)
     }
 
     private func run(
@@ -141,19 +135,19 @@ extension Releaser {
             defer {
                 if effects.count > first, rights?.allows(.see(old.id), in: exchange.before) == false {
                     effects[first...] = [
-                        ReleaseEffect("show:(hidden)", "a relation that you may not see shows more", .warning)
+                        ReleaseEffect("show:(hidden)", "a relation that you may not see shows more", .blocked)
                     ]
                 }
             }
             if case let tables = exchange.newTables(of: new, after: old), !tables.isEmpty {
                 effects.append(
                     ReleaseEffect(
-                        "show:\(new.name)", "\"\(new.name)\" shows \(roles) what comes of \(tables)", .warning))
+                        "show:\(new.name)", "\"\(new.name)\" shows \(roles) what comes of \(tables)", .blocked))
             } else if widened.contains(new.id) {
                 effects.append(
                     ReleaseEffect(
                         "show:\(new.name)", "\"\(new.name)\" loses a condition, so it may show \(roles) more rows",
-                        .warning
+                        .blocked
                     ))
             }
             let known: [String: String] = new.columnNames(in: old)
@@ -161,7 +155,7 @@ extension Releaser {
                 effects.append(
                     ReleaseEffect(
                         "show:\(new.name).\(name)", "column \"\(name)\" of \"\(new.name)\" is shown to \(roles)",
-                        .warning))
+                        .blocked))
             }
         }
         return effects

@@ -4,66 +4,242 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The effects that only show once both versions have their rows.
+/// The effects that only the rows show: rows that a table would lose, and values that a rollback would change.
+///
+/// A row is lost if the next version does not show its record. Where that version is built, the two are compared. A plan and a
+/// transaction have built nothing, so they read the table's records as the next version would.
 extension Releaser {
-    /// The tables that would refuse rows which they have accepted, and the seeds that lack rows.
-    func refusedRows(of release: Release) async throws(SessionError) -> [ReleaseEffect] {
+    /// The effects of the next switch or rollback of a release whose versions are built, with their verdicts.
+    func effects(onRowsOf release: Release) async throws(SessionError) -> [ReleaseEffect] {
         let catalog: Catalog = await platform.catalogForQueries()
-        // Missing history has a refusal of its own.
-        guard release.state != .switched || release.terms?.needsConsent == true, release.losses(in: catalog).isEmpty
-        else { return [] }
+        let isRollback: Bool = release.state == .switched
+        // Missing history is an effect of its own.
+        let withoutHistory: [String] = isRollback ? [] : release.losses(in: catalog)
         var effects: [ReleaseEffect] = []
-        for member in release.members where [.changed, .added, .follows].contains(member.change) {
-            guard let new: Relation = release.sides(of: member).standing?.id.flatMap({ catalog[$0] }) else { continue }
-            let query: String
-            let session: SQLSession = platform.sessions.open(.patient)
-            if let table: TableSchema = new.schema {
-                guard let old: Relation = release.sides(of: member).serving?.id.flatMap({ catalog[$0] }),
-                    old.schema?.topic == table.topic,
-                    isStored(table)
-                else { continue }
-                // Mostly both have the same records, and to see that takes no memory.
-                let sums: [String] = [old, new].map {
-                    "SELECT count(*), sum(_offset), sum(_partition) FROM \(SQLText.typed($0))"
-                }
-                guard try await session.rows(of: sums.joined(separator: " UNION ")).count > 1 else { continue }
-                query = "SELECT count(*), 'release plan and release diff say more' \(Self.lostRows(of: old, in: new))"
-            } else {
-                guard member.change != .follows, new.hasShards, release.state != .switched,
-                    new.dependencies.isEmpty || !release.isAutomatic,
-                    !new.dependencies.contains(where: {
-                        catalog[$0]?.isQueryable == true || catalog[$0]?.isInlined == true
-                    })
-                else { continue }
-                query = "SELECT count(*), min(message) FROM \(new.deadRows)"
+        for change in TableChange.all(of: release, in: catalog) where !withoutHistory.contains(change.name) {
+            effects += try await self.effects(on: change, isBuilt: true)
+            if isRollback, let time: Int64 = release.switched?.time {
+                effects += try await changedValues(of: change, writtenSince: time)
             }
-            let found: [String] = try await session.rows(of: query)[0].map {
-                TextFormat.string($0)
-            }
-            guard found[0] != "0" else { continue }
-            effects.append(
-                ReleaseEffect(
-                    "rows:\(member.name)",
-                    "\"\(member.name)\" refuses rows: it would lose \(found[0]) of them (\(found[1]))", .blocked))
         }
-        return judged(effects, release)
+        for member in release.members where !isRollback {
+            guard let seed: Relation = member.new?.id.flatMap({ catalog[$0] }), Self.isSeed(seed, member, catalog),
+                seed.dependencies.isEmpty || !release.isAutomatic
+            else { continue }
+            let reason: Datum = try await rows(of: "SELECT min(message) FROM \(seed.deadRows)")[0][0]
+            if !reason.isNull { effects.append(Self.misfit(ofSeed: member.name, TextFormat.string(reason))) }
+        }
+        return consent(to: release, isRollback: isRollback).judge(effects)
     }
 
-    /// The old version's rows whose records the new one does not show, unless their keys have later ones there.
-    private static func lostRows(of old: Relation, in new: Relation) -> String {
-        let keys: [[String]] = [old, new].map { table in table.key.map { SQLText.typed(table.columns[$0].name) } }
+    /// The same effects of a release that is only planned.
+    func effects(onRowsOf plan: ReleasePlan) async throws(SessionError) -> [ReleaseEffect] {
+        let withoutHistory: [String] = plan.release.losses(in: plan.after)
+        var effects: [ReleaseEffect] = try await self.effects(
+            onPlanned: TableChange.all(of: plan).filter { !withoutHistory.contains($0.name) })
+        for member in plan.release.members {
+            guard let seed: Relation = member.new?.id.flatMap({ plan.after[$0] }), seed.dependencies.isEmpty,
+                Self.isSeed(seed, member, plan.after)
+            else { continue }
+            let session: SQLSession = platform.sessions.open(.patient, for: platform.caller.client)
+            do throws(SessionError) { _ = try await session.rows(of: SQLText.query(of: seed, in: plan.after)) } catch {
+                guard error.isFinal else { throw error }
+                // SQLSTATE class 22 is for values that do not fit.
+                if error.code.text.hasPrefix("22") { effects.append(Self.misfit(ofSeed: member.name, error.message)) }
+            }
+        }
+        return consent(to: plan.release).judge(effects)
+    }
+
+    /// The effects on tables whose next versions are not built. No consent has judged them yet.
+    func effects(onPlanned changes: [TableChange]) async throws(SessionError) -> [ReleaseEffect] {
+        var effects: [ReleaseEffect] = []
+        for change in changes { effects += try await self.effects(on: change, isBuilt: false) }
+        return effects
+    }
+
+    private func effects(on change: TableChange, isBuilt: Bool) async throws(SessionError) -> [ReleaseEffect] {
+        try await checkKey(of: change)
+        if !isBuilt { try await checkConversions(of: change) }
+        // The other system keeps the records of an external table.
+        guard isStored(change.servingSchema) else { return [] }
+        let id: String = "rows:\(change.name)"
+        do throws(SessionError) {
+            try await services.catchUp(beforeAmending: change.servingSchema)
+            if change.changesNewestBy, case let count = try await replacedRecords(of: change), count > 0 {
+                let text: String =
+                    "\"\(change.name)\" gets another newest_by, so up to \(count) of its rows become other versions"
+                return [ReleaseEffect(id, text, .blocked)]
+            }
+            let lost: Int64 = isBuilt ? try await lostRows(comparing: change) : try await lostRows(predicting: change)
+            guard lost > 0 else { return [] }
+            let all: Int64 = try await number(of: "SELECT count(*) FROM \(SQLText.typed(change.serving))")
+            let cause: String =
+                change.changesKey ? "refuses their records, or has one row for each key" : "refuses their records"
+            let text: String =
+                "\"\(change.name)\" has \(all) \(all == 1 ? "row" : "rows") and would lose \(lost) of them, because the other version \(cause)"
+                + (change.next.key.isEmpty || change.changesKey ? "" : ". Earlier rows with their keys may come back")
+            return [ReleaseEffect(id, text, .blocked)]
+        } catch {
+            guard error.isFinal else { throw error }
+            return [
+                ReleaseEffect(
+                    id, "\"\(change.name)\" may lose rows, which cannot be counted: \(error.message)", .blocked)
+            ]
+        }
+    }
+
+    // MARK: Counting lost rows
+
+    /// Counts the rows whose records the next version does not show, unless their keys have later records there.
+    private func lostRows(comparing change: TableChange) async throws(SessionError) -> Int64 {
+        let serving: String = SQLText.typed(change.serving)
+        let next: String = SQLText.typed(change.next)
+        // Mostly both have the same records, and to see that takes no memory.
+        let sums: [String] = [serving, next].map { "SELECT count(*), sum(_offset), sum(_partition) FROM \($0)" }
+        guard try await rows(of: sums.joined(separator: " UNION ")).count > 1 else { return 0 }
         var tests: [String] = ["n._offset = o._offset"]
-        if !keys[0].isEmpty, keys[0] == keys[1] {
-            tests.append(keys[0].map { "n.\($0)::text = o.\($0)::text AND " }.joined() + "n._offset > o._offset")
+        if !change.changesKey, !change.next.key.isEmpty {
+            let pairs: [String] = zip(change.next.key, change.serving.key).map { new, old in
+                "n.\(SQLText.typed(change.next.columns[new].name))::text = o.\(SQLText.typed(change.serving.columns[old].name))::text"
+            }
+            tests.append((pairs + ["n._offset > o._offset"]).joined(separator: " AND "))
         }
         let lacks: [String] = tests.map {
-            "NOT EXISTS (SELECT FROM \(SQLText.typed(new)) n WHERE n._partition = o._partition AND \($0))"
+            "NOT EXISTS (SELECT FROM \(next) n WHERE n._partition = o._partition AND \($0))"
         }
-        return "FROM \(SQLText.typed(old)) o WHERE \(lacks.joined(separator: " AND "))"
+        return try await number(of: "SELECT count(*) FROM \(serving) o WHERE \(lacks.joined(separator: " AND "))")
     }
 
-    private func isStored(_ table: TableSchema) -> Bool {
+    /// Counts the rows whose records the next version would refuse, and those that would share its key with another row.
+    private func lostRows(predicting change: TableChange) async throws(SessionError) -> Int64 {
+        // Such a version reads no old record, and ``checkConversions(of:)`` has found that all rows fit.
+        guard change.inheritedRows == nil else { return 0 }
+        var schema: TableSchema = change.nextSchema
+        schema.amendments = schema.amendments ?? change.servingSchema.amendments
+        let trial: TableTrial = try await readRecords(of: change.serving, as: schema)
+        var lost: Int64 = trial.refused == 0 ? 0 : try await countRows(of: change.serving, where: trial.isRefused)
+        let key: [String] = change.nextKey.compactMap { $0.map { SQLText.typed($0) } }
+        if change.changesKey, !key.isEmpty, key.count == change.next.key.count {
+            let groups: String =
+                "SELECT count(*) AS n FROM \(SQLText.typed(change.serving)) "
+                + "WHERE \(key.map { "\($0) IS NOT NULL" }.joined(separator: " AND ")) GROUP BY \(key.joined(separator: ", "))"
+            lost += try await number(of: "SELECT sum(n - 1)::bigint FROM (\(groups)) AS groups")
+        }
+        return lost
+    }
+
+    /// Refuses a next version that must convert the present rows, if some of them do not fit. It could not be built.
+    func checkConversions(of change: TableChange) async throws(SessionError) {
+        guard let inherited: Inheritance.Rows = change.inheritedRows else { return }
+        var values: [CompiledExpression] = []
+        do throws(GraphError) {
+            for value in inherited.values.prefix(change.next.columns.count) {
+                values.append(try CompiledExpression(value))
+            }
+        } catch { throw SessionError(.execution, .internalError, error.message) }
+        var count: Int64 = 0
+        try await forEachBatch(of: "SELECT * FROM \(SQLText.typed(change.serving))") { batch in
+            var errors: [RowError] = []
+            let columns: [Column] = values.map { $0.evaluate(batch.columns, count: batch.count, errors: &errors) }
+            let failed = Set(errors.map(\.row))
+            for row in 0..<batch.count
+            where failed.contains(row) || inherited.required.keys.contains(where: { columns[$0].isNull(row) }) {
+                count += 1
+            }
+        }
+        guard count > 0 else { return }
+        throw SessionError.refusal(
+            "the new columns of \"\(change.name)\" do not fit \(count) of its rows, and a retention has deleted records of the table",
+            hint: "Update or delete those rows first.")
+    }
+
+    // MARK: Values and seeds
+
+    /// A rollback reads the records that were written since the switch with the former types and defaults, which may round them.
+    private func changedValues(of change: TableChange, writtenSince time: Int64) async throws(SessionError)
+        -> [ReleaseEffect]
+    {
+        guard isStored(change.servingSchema) else { return [] }
+        let names: [String: String] = change.serving.columnNames(in: change.next)
+        let restored: [String: ColumnSchema] = Dictionary(change.next.columns.map { ($0.name, $0) }) { first, _ in first
+        }
+        let since: String = SQLText.literal(TextFormat.string(.timestamp(time)))
+        var effects: [ReleaseEffect] = []
+        for column in change.serving.columns {
+            guard let former: ColumnSchema = names[column.name].flatMap({ restored[$0] }),
+                former.change(ofValuesOf: column) != nil
+            else { continue }
+            let cast: String = column.type.isNumeric && former.type.isNumeric ? "numeric" : "text"
+            let count: Int64 = try await number(
+                of: """
+                    SELECT count(*) FROM \(SQLText.typed(change.serving)) o JOIN \(SQLText.typed(change.next)) n
+                    ON n._partition = o._partition AND n._offset = o._offset
+                    WHERE o._append_time >= \(since) AND n._append_time >= \(since)
+                    AND o.\(SQLText.typed(column.name))::\(cast) IS DISTINCT FROM n.\(SQLText.typed(former.name))::\(cast)
+                    """)
+            guard count > 0 else { continue }
+            effects.append(
+                ReleaseEffect(
+                    "values:\(change.name).\(former.name)",
+                    "column \"\(former.name)\" of \"\(change.name)\" gets other values in \(count) of the rows that were written since the switch",
+                    .blocked))
+        }
+        return effects
+    }
+
+    /// Whether a release gives a relation a new definition whose rows stand in the definition itself.
+    private static func isSeed(_ relation: Relation, _ member: Release.Member, _ catalog: Catalog) -> Bool {
+        (member.change == .added || member.change == .changed) && relation.schema == nil && relation.hasShards
+            && !relation.dependencies.contains { catalog[$0]?.isQueryable == true || catalog[$0]?.isInlined == true }
+    }
+
+    private static func misfit(ofSeed name: String, _ reason: String) -> ReleaseEffect {
+        ReleaseEffect("rows:\(name)", "\"\(name)\" would lack some of its rows: \(reason)", .blocked)
+    }
+
+    // MARK: Reading
+
+    // These read with the node's rights, so that no policy hides a row from a count.
+
+    func isStored(_ table: TableSchema) -> Bool {
         do { return try services.connectors.plan(of: table).origin.isStored } catch { return false }
+    }
+
+    /// Reads all records of a table as a version with this schema would.
+    func readRecords(of table: Relation, as schema: TableSchema) async throws(SessionError) -> TableTrial {
+        do throws(CoordinationError) {
+            return try await services.tryReading(table.id, as: [schema], atMost: .max)?.trials.first ?? TableTrial()
+        } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
+    }
+
+    /// Counts the rows of a table whose records pass a test of their offset and their partition.
+    func countRows(of table: Relation, where passes: (Int64, Int) -> Bool) async throws(SessionError) -> Int64 {
+        var count: Int64 = 0
+        try await forEachBatch(of: "SELECT _offset, _partition FROM \(SQLText.typed(table))") { batch in
+            for row in 0..<batch.count {
+                guard case .bigint(let offset) = batch.columns[0].datum(at: row),
+                    case .integer(let partition) = batch.columns[1].datum(at: row)
+                else { continue }
+                if passes(offset, Int(partition)) { count += 1 }
+            }
+        }
+        return count
+    }
+
+    private func forEachBatch(of query: String, _ body: (Delta) -> Void) async throws(SessionError) {
+        let session: SQLSession = platform.sessions.open(.patient)
+        let result: StatementResult? = try await session.execute(query).first
+        while let batch: Delta = try await result?.rows?.pull() { body(batch) }
+    }
+
+    private func rows(of query: String) async throws(SessionError) -> [[Datum]] {
+        try await platform.sessions.open(.patient).rows(of: query)
+    }
+
+    /// The `bigint` that a query gives, or 0 for NULL.
+    private func number(of query: String) async throws(SessionError) -> Int64 {
+        if case .bigint(let number)? = try await rows(of: query).first?.first { number } else { 0 }
     }
 }
 

@@ -10,6 +10,13 @@ extension Releaser {
     /// Asks the other sides for the tables of its families, and for the columns of the sources that name none.
     func completed(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
         var draft: ReleaseDraft = given
+        let spent: Set<String> = catalog.spentIDs(ofFile: given.file).intersection(given.acceptedOnce)
+        draft.terms?.accepted += given.acceptedOnce.filter { !spent.contains($0) }
+        if !spent.isEmpty {
+            draft.notes.append(
+                "an earlier release has used the acceptance of \(spent.sorted().joined(separator: ", ")). It no longer counts, and can be removed"
+            )
+        }
         guard !given.lackingColumns.isEmpty || !given.families.isEmpty else { return draft }
         // The sources may use connections of the same file.
         var prelude: [CatalogOperation] = given.prelude(catalog, services.connectors.descriptions)
@@ -113,17 +120,11 @@ extension Releaser {
             for operation in way { rest.apply(operation) }
             plan = try await compile(draft, rest)
         }
-        try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
-        do throws(SQLError) { return try way + plan.atOnce() } catch { throw SessionError(error) }
-    }
-
-    func checkLosses(of release: Release, _ catalog: Catalog, accepted: Bool) throws(SessionError) {
-        let lost: [String] = release.losses(in: catalog).filter {
-            !(self.accepted + (release.terms?.accepted ?? [])).contains("history:\($0)")
-        }.map { "\"\($0)\"" }
-        guard !accepted, !lost.isEmpty else { return }
-        throw SessionError.refusal(
-            "\(lost.joined(separator: ", ")) cannot be computed again, because records were deleted",
-            hint: "To begin with the records that are left, add --force, or use APPLY RELEASE '…' WITH (force = true).")
+        let change: (operations: [CatalogOperation], exchange: ReleaseExchange)
+        do throws(SQLError) { change = try plan.atOnce() } catch { throw SessionError(error) }
+        // COMMIT counts the rows that would be lost, because later statements may still mend them.
+        try consent(to: plan.release).check(
+            plan.release.onlyRebuilds ? Self.lostHistory(of: plan, draft) : try await step(change.exchange).effects)
+        return way + change.operations
     }
 }

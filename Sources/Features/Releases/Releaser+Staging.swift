@@ -33,7 +33,6 @@ extension Releaser {
             let (plan, prelude) = try await permitted(draft, catalog)
             let step: ReleaseStep? = try await step(of: plan, draft)
             let access: [AccessOperation] = step?.access ?? []
-            let warnings: [String] = isAutomatic ? step?.effects.warnings ?? [] : []
             guard !plan.isEmpty || !access.isEmpty else {
                 let open: [Release] = catalog.releases.open.filter {
                     $0.isOf(draft) && $0.formerFile?.name == plan.release.formerFile?.name
@@ -47,16 +46,19 @@ extension Releaser {
                 if plan.changesFile, open.isEmpty { try await record(plan, after: version) }
                 return (nil, draft.notes)
             }
+            if isAutomatic {
+                // The other effects of a single statement are judged at its switch.
+                try consent(to: plan.release).check(step?.effects ?? Self.lostHistory(of: plan, draft))
+            }
+            for change in TableChange.all(of: plan) {
+                try await checkKey(of: change)
+                try await checkConversions(of: change)
+            }
             if isAutomatic, await services.pluginPause != nil {
-                try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
                 do throws(CoordinationError) {
                     let replaced: Set<RelationID> = Set(plan.release.members.compactMap(\.old?.id))
                     if try await services.giveUp(withoutPlugins: replaced) { return nil }
                 } catch { throw SessionError(error) }
-            }
-            if isAutomatic {
-                try checkLosses(of: plan.release, plan.after, accepted: draft.acceptsLoss)
-                try Self.check(step?.effects ?? [])
             }
             if let running: JobRecord = plan.after.running(beside: plan.release), !replacing || running.release == nil {
                 try await awaitEnd(of: running)
@@ -64,7 +66,7 @@ extension Releaser {
             }
             if let other: Release = replaced(by: plan, replacing: replacing, catalog) {
                 if other.state == .staged, replacing { try await require(other, catalog) }
-                if other.state == .rolledBack, !draft.acceptsLoss { try Self.checkReturn(after: other, plan, catalog) }
+                if other.state == .rolledBack { try Self.checkReturn(after: other, plan, catalog) }
                 try await drop(catalog.ending(other), after: version)
                 return nil
             }
@@ -72,7 +74,7 @@ extension Releaser {
                 try await checkingRows(of: plan.release, plan.additions, catalog) { () async throws(SessionError) in
                     try await add(plan, prelude, draft, after: version)
                 }
-                return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + warnings)
+                return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes)
             }
 
             let fates: [String] =
@@ -80,9 +82,13 @@ extension Releaser {
             try checkLimits(isAutomatic: isAutomatic, catalog)
             try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
             return (
-                await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + warnings + fates
+                await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + fates
             )
         }
+    }
+
+    static func lostHistory(of plan: ReleasePlan, _ draft: ReleaseDraft) -> [ReleaseEffect] {
+        draft.acceptsLoss ? [] : plan.release.lostHistory(in: plan.after)
     }
 
     /// A release that must end before this plan is staged.
@@ -157,9 +163,15 @@ extension Releaser {
             member.new?.statement = ""
             return member
         }
+        // A release that changes nothing spends no new id.
+        if plan.isEmpty, access.isEmpty {
+            let spent: [String] = (release.file?.spentIDs ?? []).filter {
+                release.formerFile?.spentIDs?.contains($0) == true
+            }
+            release.file?.spentIDs = spent.isEmpty ? nil : spent
+        }
         // With terms, no older node takes it without its rights.
-        release.terms = access.isEmpty && plan.release.terms?.needsConsent != true ? nil : Release.Terms()
-        release.terms?.needsConsent = plan.release.terms?.needsConsent == true
+        release.terms = access.isEmpty && plan.release.isOfStatement ? nil : Release.Terms()
         try await change([.release(release)], access: access, after: version)
     }
 
@@ -185,7 +197,7 @@ extension Release {
     fileprivate func agrees(with draft: ReleaseDraft) -> Bool {
         guard let own: Terms = terms, let other: Terms = draft.terms else { return true }
         return own.rights == other.rights && own.hasAllRights == other.hasAllRights
-            && own.needsConsent == other.needsConsent && own.findings == other.findings
+            && own.findings == other.findings
             && Set(own.accepted).isSuperset(of: other.accepted)
             && own.accepted.allSatisfy { other.accepted.contains($0) || $0.hasPrefix("rename:") }
     }

@@ -236,7 +236,7 @@ extension Releaser {
         let effects: [ReleaseEffect] = try await effects(of: release)
         let passes: Bool =
             (isForced || release.rules.isEmpty)
-            && !effects.contains { $0.verdict == .blocked && !$0.id.hasPrefix("history:") }
+            && !effects.contains { $0.verdict == .blocked }
         let diff: ReleaseDiff? =
             passes ? nil : try await diff(release.number, samples: ReleaseDiff.standardSamples, known: effects)
         if let broken: ReleaseDiff.Verdict = diff?.rules.first(where: { !$0.holds }) {
@@ -246,8 +246,6 @@ extension Releaser {
             outcome.message = "release \(release.number) is blocked: \(broken.rule): \(broken.finding)"
             return outcome
         }
-        let catalog: Catalog = await platform.catalog().0
-        try checkLosses(of: catalog.releases[release.number] ?? release, catalog, accepted: isForced)
         _ = try await exchange(release.number, toNew: true, note: isForced ? "it was forced" : nil)
         var outcome: ReleaseOutcome = try await outcome(
             release.number, notes: await sinkNotes(of: release) + failureNotes(of: release))
@@ -263,13 +261,23 @@ extension Releaser {
         }
         try await wait(for: release.number, withCopies: false, withFormer: true)
         let effects: [ReleaseEffect] = release.keep > 0 ? try await effects(of: release) : []
-        try Self.check(effects)
-        let losses: RollbackLosses = await RollbackLosses(before: release, catalog, platform)
+        try consent(to: release, isRollback: true).check(effects)
         _ = try await exchange(release.number, toNew: false)
         var outcome: ReleaseOutcome = try await outcome(
-            release.number, notes: await sinkNotes(of: release) + losses.notes())
+            release.number, notes: await sinkNotes(of: release) + Self.notes(onReturningColumnsOf: release, catalog))
         outcome.effects = effects
         return outcome
+    }
+
+    /// The columns that a rollback brings back have no values in the records that were written without them.
+    private static func notes(onReturningColumnsOf release: Release, _ catalog: Catalog) -> [String] {
+        TableChange.all(of: release, in: catalog).compactMap { change in
+            let present: [String: String] = change.next.columnNames(in: change.serving)
+            let returning: [String] = change.next.columns.filter { present[$0.name] == nil }.map { "\"\($0.name)\"" }
+            guard !returning.isEmpty else { return nil }
+            return "rows of \"\(change.name)\" that were written since the switch may lack their values of "
+                + returning.joined(separator: ", ")
+        }
     }
 
     /// Drops the new version, which does not serve. With its number, it also stops a partial replay.

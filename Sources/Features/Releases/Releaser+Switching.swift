@@ -31,7 +31,7 @@ extension Releaser {
                 return nil
             }
             let step: ReleaseStep = try await checked(release, toNew: toNew, note: note, catalog)
-            try await checkingRows(of: release, step.exchange.operations, catalog) {
+            try await checkingKeys(of: release, catalog, step.exchange.operations, toNew: toNew) {
                 () async throws(SessionError) in
                 try await change(step.exchange.operations, access: step.access, after: version)
             }
@@ -56,13 +56,12 @@ extension Releaser {
     {
         let exchange: ReleaseExchange = try await exchange(of: release, toNew: toNew, note: note, catalog)
         try await require(exchange, of: release, toNew: toNew, catalog)
-        // A single statement says itself what it does.
-        guard release.terms != nil || release.file != nil && !release.isRunning else {
-            try Self.check(judged(exchange.lostWrites, release))
-            return ReleaseStep(exchange: exchange)
-        }
+        // An amendment or a replay changes no definition. The history that it loses was judged when it began.
+        guard !release.isOfStatement || !release.onlyRebuilds else { return ReleaseStep(exchange: exchange) }
         let step: ReleaseStep = try await step(exchange)
-        try Self.check(step.effects + (release.isRunning ? try await refusedRows(of: release) : []))
+        // A user's switch or rollback has just counted the rows.
+        let ofRows: [ReleaseEffect] = release.isRunning ? try await effects(onRowsOf: release) : []
+        try consent(to: release, isRollback: !toNew).check(step.effects + ofRows)
         return step
     }
 
@@ -71,7 +70,7 @@ extension Releaser {
         let catalog: Catalog = await platform.catalog().0
         let own: Release = catalog.releases[release.number] ?? release
         return try await step(try await exchange(of: own, toNew: own.state != .switched, note: nil, catalog)).effects
-            + refusedRows(of: own)
+            + effects(onRowsOf: own)
     }
 
     private func exchange(of release: Release, toNew: Bool, note: String?, _ catalog: Catalog)
@@ -79,8 +78,10 @@ extension Releaser {
     {
         var act: Release.Act = try await platform.caller.act()
         if platform.caller.client.identity == .node { act.user = release.staged.user }
+        var release: Release = release
+        if toNew { release.spend(acceptedOnce) }
         do throws(SQLError) {
-            return try await SQLCompiler.inBackground(bytes: 0) { [act] () throws(SQLError) in
+            return try await SQLCompiler.inBackground(bytes: 0) { [act, release] () throws(SQLError) in
                 var exchange = ReleaseExchange(release, catalog, services.connectors.descriptions)
                 try exchange.run(toNew: toNew, by: act, note: note)
                 return exchange

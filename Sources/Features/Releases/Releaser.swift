@@ -13,6 +13,9 @@ package struct Releaser: Sendable {
     package var project: String?
     /// What the client agrees to with this step, besides what the release has.
     var accepted: [String] = []
+    /// The same from the settings of a project. See ``Release/File/spentIDs``.
+    var acceptedOnce: [String] = []
+    /// Whether the gate's rules do not count. That accepts no effect.
     var isForced: Bool = false
     var services: ReleaseServices { platform.sessions.services }
 
@@ -27,6 +30,7 @@ package struct Releaser: Sendable {
     package func agreeing(to options: ReleaseOptions) -> Releaser {
         var releaser: Releaser = self
         releaser.accepted = options.accepted
+        releaser.acceptedOnce = options.acceptedOnce
         releaser.isForced = options.force
         return releaser
     }

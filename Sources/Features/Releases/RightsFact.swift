@@ -84,6 +84,6 @@ enum RightsFact: Hashable {
                 )
             case .rowSecurity: ("policies:\(name ?? "")", !holds)
             }
-        return statement(holds: holds, catalog).map { ReleaseEffect(own.id, $0, own.opens ? .warning : .harmless) }
+        return statement(holds: holds, catalog).map { ReleaseEffect(own.id, $0, own.opens ? .blocked : .harmless) }
     }
 }

@@ -69,7 +69,7 @@ struct CasePlan: Sendable {
                 case .action(let draft as ReleaseDraft):
                     let plan: ReleasePlan = try ReleasePlan(
                         draft, catalog, ConnectorRegistry.shared.descriptions, by: Release.Act(user: "", time: 0))
-                    for operation in try plan.atOnce() { catalog.apply(operation) }
+                    for operation in try plan.atOnce().operations { catalog.apply(operation) }
                     catalog.remove(Set(catalog.relations(with: .standby).map(\.id)))
                 default: break
                 }

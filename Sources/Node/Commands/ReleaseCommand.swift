@@ -53,8 +53,7 @@ struct ReleaseCommand: AsyncParsableCommand {
             help: ArgumentHelp(
                 "Release a copy in this schema. It reads the project's tables, and has no sinks.", valueName: "name"))
         var schema: String?
-        @Flag(help: "Block each effect that loses data or shows it to more people, unless it is accepted.") var consent:
-            Bool = false
+        @Flag(help: "Has no effect. Every harmful effect blocks until it is accepted.") var consent: Bool = false
         @OptionGroup var accept: AcceptFlag
         @OptionGroup var variables: VariableFlags
         @OptionGroup var flags: ClientFlags
@@ -68,7 +67,6 @@ struct ReleaseCommand: AsyncParsableCommand {
             var text: PipelineText = try PipelineText(source)
             if let name { text.name = PipelineName(name) }
             text.options.schema = schema
-            if consent { text.options.consent = true }
             return Request(client: client, text: text)
         }
     }
@@ -113,10 +111,13 @@ struct ReleaseCommand: AsyncParsableCommand {
                 throw ConfigurationFailure("\(error)\n  hint: With the release's number, this step needs no project.")
             }
             let client: ReleaseClient = try connect(flags, project)
-            let accepted: [String] = flag.map { $0.ids + (project?.accepted ?? []) } ?? []
+            let accepted: [String] = flag?.ids ?? []
+            // What a project accepts for its release does not cover a rollback.
+            let ofProject: [String] = step == "switch" ? project?.accepted ?? [] : []
             let all: [String: String?] = options.merging([
                 "release": release.map { String($0) },
                 "accept": accepted.isEmpty ? nil : accepted.joined(separator: ","),
+                "accept_once": ofProject.isEmpty ? nil : ofProject.joined(separator: ","),
             ]) { $1 }
             return try await client.showingProgress { try await client.post(step, all) }
         }
@@ -141,11 +142,7 @@ struct ReleaseCommand: AsyncParsableCommand {
             let request: Request = try file.read()
             let answer: (value: ReleaseForecast, json: String) = try await request.post("plan", [:])
             show(answer.value.lines, or: answer.json, file.flags)
-            let isBroken: Bool = (answer.value.effects ?? []).contains {
-                $0.verdict == .blocked && ["source:", "target:"].contains(where: $0.id.hasPrefix)
-                    || $0.verdict != .accepted && $0.id.hasPrefix("unchecked:")
-            }
-            if isBroken { throw blocked }
+            if answer.value.effects?.blockedIDs != nil { throw blocked }
         }
     }
 
@@ -216,8 +213,7 @@ struct ReleaseCommand: AsyncParsableCommand {
             "switch", "Asks the gate, and moves all views, sinks and subscribers to the new version.", "switch")
         @OptionGroup var target: Target
         @OptionGroup var accept: AcceptFlag
-        @Flag(help: "Switch even if a rule is broken. Without consent: true, it also accepts all effects.") var force:
-            Bool = false
+        @Flag(help: "Switch even if a GATE rule is broken. It accepts no effect.") var force: Bool = false
 
         func run() async throws {
             try show(try await target.post("switch", ["force": "\(force)"], accepting: accept), target.flags)
@@ -229,12 +225,10 @@ struct ReleaseCommand: AsyncParsableCommand {
             "rollback", "Moves them back, while the old version is kept.", "rollback")
         @OptionGroup var target: Target
         @OptionGroup var accept: AcceptFlag
-        @Flag(help: "Accept all effects, unless the project has consent: true.") var force: Bool =
-            false
+        @Flag(help: "Has no effect. Name each harmful effect with --accept.") var force: Bool = false
 
         func run() async throws {
-            try show(
-                try await target.post("rollback", ["force": force ? "true" : nil], accepting: accept), target.flags)
+            try show(try await target.post("rollback", accepting: accept), target.flags)
         }
     }
 
@@ -244,8 +238,7 @@ struct ReleaseCommand: AsyncParsableCommand {
             "apply shop.sql --json > release.json")
         @OptionGroup var file: File
         @OptionGroup var staging: Staging
-        @Flag(help: "Switch even if a rule is broken. Without consent: true, it also accepts all effects.") var force:
-            Bool = false
+        @Flag(help: "Switch even if a GATE rule is broken. It accepts no effect.") var force: Bool = false
 
         func run() async throws {
             let request: Request = try file.read()

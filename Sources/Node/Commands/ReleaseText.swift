@@ -67,15 +67,11 @@ extension [ReleaseEffect] {
             ["", "effects:"]
             + map { effect in
                 let mark: String =
-                    [.blocked: "BLOCKED ", .warning: "warning ", .accepted: "accepted"][effect.verdict] ?? "        "
+                    [.blocked: "BLOCKED ", .accepted: "accepted"][effect.verdict] ?? "        "
                 let gap = String(repeating: " ", count: Swift.max(width - effect.id.count, 0))
                 return TableText.printable("  \(mark)  \(effect.id)\(gap)  \(effect.text)")
             }
         if let consentHint { lines.append("hint: \(consentHint)") }
-        if !warnings.isEmpty {
-            lines.append(
-                "hint: With consent: true in project.yaml, or --consent, a warning blocks until it is accepted.")
-        }
         return lines
     }
 }

@@ -15,7 +15,7 @@ struct ReplaceFlags: ParsableArguments {
     @Flag(help: "Release what was changed or removed in the file. Everything that depends on it follows.")
     var replace = false
 
-    @Flag(help: "With --replace, also drop what cannot be computed again because its records were deleted.")
+    @Flag(help: "With --replace, also take over relations of other projects. It accepts no effect.")
     var force = false
     @OptionGroup var accept: AcceptFlag
 }
@@ -78,7 +78,8 @@ struct Pipeline: Sendable {
             return "  \"\(line.name)\" is deployed as\n\(indent(old, "-"))\n  the file has\n\(indent(new, "+"))"
         }
         guard !differences.isEmpty else { return }
-        let notes: String = (forecast.notes + (forecast.effects?.warnings ?? [])).map { "\n  note: \($0)" }.joined()
+        let harm: [String] = (forecast.effects ?? []).filter { $0.verdict == .blocked }.map { "\($0.text) (\($0.id))" }
+        let notes: String = (forecast.notes + harm).map { "\n  note: \($0)" }.joined()
         throw CommandFailure(
             "the data directory runs another pipeline:\n\(differences.joined(separator: "\n"))\(notes)\n  hint: use --replace to release these changes; to run the deployed pipeline as it is, use dataprism node, or cluster up without a file"
         )
@@ -103,9 +104,8 @@ struct Pipeline: Sendable {
             try await news.wait(within: .seconds(1))
         }
         var draft: ReleaseDraft = draft
-        draft.acceptsLoss = force
+        draft.takesOver = force
         text.options.setTerms(of: &draft)
-        draft.terms?.isForced = force
         let callers: [Relation] = await node.coordinator.catalog().0.relations(with: .plugins)
         draft.rebuilt = Set(
             callers.filter { $0.standby == nil && $0.schema == nil && !edited.isDisjoint(with: $0.plugins ?? []) }.map(
@@ -122,7 +122,7 @@ struct Pipeline: Sendable {
             return try await releaser.runWithNotes(draft, atStart: atStart)
         } catch let error as SessionError where text.name.isProject && !Task.isCancelled {
             // A new table in the database must not keep the node from starting.
-            if atStart, !draft.families.isEmpty, error.message.hasPrefix(Releaser.lacksConsent),
+            if atStart, !draft.families.isEmpty, error.message.hasPrefix(Consent.refusalStart),
                 await !node.coordinator.catalog().0.releases.files.isEmpty
             {
                 complain("warning: the last version serves. " + text.describe(PipelineText.Problem(error)))

@@ -72,12 +72,13 @@ struct PipelineText: Sendable {
     /// A project's statements, and where each begins in the text.
     private var parts: [(start: Int, statement: Statement)] = []
 
-    /// For a request. It has only what is set, so that nodes of earlier releases take it.
+    /// For a request. A node of 0.6.0 blocks harmful effects only with `consent`.
     var parameters: [String: String?] {
         [
-            "file": name.name, "consent": options.consent ? "true" : nil,
+            "file": name.name, "consent": "true",
             "all_grants": options.allGrants ? "true" : nil,
             "accept": options.accepted.isEmpty ? nil : options.accepted.joined(separator: ","),
+            "accept_once": options.acceptedOnce.isEmpty ? nil : options.acceptedOnce.joined(separator: ","),
             "schema": options.schema,
         ]
     }
@@ -103,9 +104,8 @@ struct PipelineText: Sendable {
             return
         }
         name = PipelineName(project: project.name, folder: folder)
-        options.consent = project.needsConsent
         options.allGrants = project.hasAllGrants
-        options.accepted += project.accepted
+        options.acceptedOnce = project.accepted
         var statements: [Statement] = []
         for statement in try Self.statements(of: project, source, forTests: forTests) {
             let isAboutRights: Bool = try statement.file.reading { () throws(SQLError) in

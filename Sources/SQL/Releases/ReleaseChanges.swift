@@ -29,8 +29,8 @@ struct ReleaseChanges {
         var dropped: Set<RelationID> = draft.dropped
         if let name: String = draft.file {
             file = Release.File(name: name, relations: written.map(\.name.text))
-            formerFile = try findFormerFile(of: PipelineName(stored: name), isForced: draft.acceptsLoss)
-            if !draft.acceptsLoss { try checkOtherProjects() }
+            formerFile = try findFormerFile(of: PipelineName(stored: name), isForced: draft.takesOver)
+            if !draft.takesOver { try checkOtherProjects() }
             let had: [Relation] = missing(from: formerFile)
             for (place, old) in renames(among: had) { written[place].old = old }
             dropped.formUnion(Set(had.map(\.id)).subtracting(written.compactMap(\.old?.id)))
@@ -208,7 +208,7 @@ struct ReleaseChanges {
         var open: [Int: (old: Relation, body: [String])] = [:]
         for (place, new) in written.enumerated() where new.text.kind == "TABLE" && new.statement.replaces == nil {
             guard let old: Relation = new.old, old.schema != nil, let was: CreateText = CreateText(old.statement),
-                was.body != new.text.body
+                was.body != new.text.body, terms.fate(of: old.name) != ""
             else { continue }
             open[place] = (old, was.body)
         }

@@ -30,7 +30,9 @@ extension ReleaseDraft {
         copy.copySchema = schema
         copy.keep = 0
         copy.addsAtOnce = addsAtOnce
-        copy.acceptsLoss = acceptsLoss
+        copy.takesOver = takesOver
+        copy.terms = Release.Terms()
+        copy.terms?.accepted = terms?.accepted ?? []
         copy.schemas = [Statement("CREATE SCHEMA \(SQLText.identifier(schema))")]
         for (given, text) in copied {
             guard

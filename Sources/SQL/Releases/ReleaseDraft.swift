@@ -52,8 +52,14 @@ package struct ReleaseDraft: StatementAction {
     package var operations: [CatalogOperation] = []
     /// Microseconds for which the old versions run on after the switch.
     package var keep: Int64 = 60_000_000
-    /// Whether new versions may lack rows of deleted records that the old ones have.
+    /// For an amendment: whether new versions may lack rows of deleted records that the old ones have.
     package var acceptsLoss: Bool = false
+    /// For a single statement: the ids of the effects that its session has accepted.
+    package var accepted: [String] = []
+    /// For a pipeline file: the ids of the effects that its settings accept. See ``Release/File/spentIDs``.
+    package var acceptedOnce: [String] = []
+    /// For a pipeline file: whether it may take relations from other projects.
+    package var takesOver: Bool = false
     package var terms: Release.Terms?
     /// Those of ``Release/Terms/rights``, with their places.
     package var rights: [ParsedStatement] = []

@@ -3,10 +3,7 @@ package import Dataflow
 /// One thing that a switch or a rollback does. See `docs/decisions/0105-effects.md`.
 package struct ReleaseEffect: Hashable, Sendable, Codable {
     package enum Verdict: String, Sendable, Codable {
-        case harmless, accepted
-        /// It is harmful, but its release asks for no consent.
-        case warning
-        case blocked
+        case harmless, accepted, blocked
     }
 
     /// What a user names to accept it, such as `drop:orders.email`.
@@ -14,23 +11,37 @@ package struct ReleaseEffect: Hashable, Sendable, Codable {
     package let text: String
     package private(set) var verdict: Verdict
 
-    /// `verdict` is what holds for a release that neither asks for consent nor gives any.
+    /// A harmful effect is `blocked` until a ``Consent`` covers it.
     package init(_ id: String, _ text: String, _ verdict: Verdict = .harmless) {
         self.id = id
         self.text = text
         self.verdict = verdict
     }
+}
 
-    package func judged(by terms: Release.Terms) -> ReleaseEffect {
-        guard verdict != .harmless else { return self }
-        let isAccepted: Bool = terms.accepted.contains(id) || terms.isForced && !terms.needsConsent
-        return ReleaseEffect(id, text, isAccepted ? .accepted : terms.needsConsent ? .blocked : verdict)
+extension Release {
+    /// The effects on relations whose new versions lack what came of deleted records. `catalog` must have both versions.
+    package func lostHistory(in catalog: Catalog) -> [ReleaseEffect] {
+        losses(in: catalog).map { name in
+            ReleaseEffect(
+                "history:\(name)",
+                "\"\(name)\" cannot be computed again, so it loses what came of records that were deleted", .blocked)
+        }
     }
 }
 
 /// They are read from the change itself, so that what is shown is what is done.
 extension ReleaseExchange {
     private var toNew: Bool { release.state == .switched }
+
+    /// Whether this is the first release of a pipeline, and its relations read nothing that was there before. What it sends or
+    /// grants of these relations is then only what its own text says.
+    package var beginsPipeline: Bool {
+        release.formerFile == nil
+            && release.members.allSatisfy { member in
+                member.new?.id.flatMap { catalog[$0] }?.dependencies.allSatisfy(release.ids.contains) != false
+            }
+    }
 
     /// Each relation of the release before the change, and after it.
     package var versions: [(member: Release.Member, from: Relation?, to: Relation?)] {
@@ -62,10 +73,7 @@ extension ReleaseExchange {
                     "connection:\(name)", "connection \"\(name)\" gets other options (\(options)), for all that use it",
                     toNew ? .blocked : .harmless))
         }
-        for name in toNew ? release.losses(in: before) : [] {
-            effects.append(
-                ReleaseEffect("history:\(name)", "\"\(name)\" loses what came of records that were deleted", .blocked))
-        }
+        if toNew { effects += release.lostHistory(in: catalog) }
         for key in release.withdrawnPlugins ?? [] {
             guard let own = PluginSignature(key: key) else { continue }
             effects.append(
@@ -73,12 +81,12 @@ extension ReleaseExchange {
                     "plugin:\(own.name)", "\(own.title) is withdrawn: queries and new views call the earlier one"))
         }
         for (alert, reason) in catalog.alerts(brokenSince: before) where isSeen(alert.id) {
-            effects.append(ReleaseEffect("alert:\(alert.name)", "\(alert.title) would fail: \(reason)", .warning))
+            effects.append(ReleaseEffect("alert:\(alert.name)", "\(alert.title) would fail: \(reason)", .blocked))
         }
         let findings: [Release.Finding] = toNew ? release.terms?.findings ?? [] : []
         effects.removeAll { own in findings.contains { $0.id == own.id } }
         for finding in findings where !effects.contains(where: { $0.id == finding.id && $0.text == finding.text }) {
-            effects.append(ReleaseEffect(finding.id, finding.text, finding.blocks ? .blocked : .warning))
+            effects.append(ReleaseEffect(finding.id, finding.text, .blocked))
         }
         return effects
             + droppedCopies.map { ReleaseEffect("drop:\($0)", "\"\($0)\" is dropped until its copy is applied again") }
@@ -104,11 +112,7 @@ extension ReleaseExchange {
         return found
     }
 
-    /// The effects on tables that go back to the topic which `ADD PRIMARY KEY` has copied.
-    package var lostWrites: [ReleaseEffect] {
-        versions.compactMap { _, from, to in from.flatMap { old in to.flatMap { lostWrites(of: old, $0) } } }
-    }
-
+    /// The effect on a table that goes back to the topic which `ADD PRIMARY KEY` has copied.
     private func lostWrites(of old: Relation, _ new: Relation) -> ReleaseEffect? {
         guard let topic: String = new.schema?.topic,
             old.schema?.amendments?.contains(where: { $0.kind == .copy && $0.topic == topic }) == true
@@ -118,12 +122,14 @@ extension ReleaseExchange {
     }
 
     private func drop(of old: Relation) -> ReleaseEffect {
-        let loss: String? =
-            old.kind == .sink
-            ? "its target gets no more changes" : old.schema != nil && old.alert == nil ? "its rows go with it" : nil
+        var loss: String? = old.schema != nil && old.alert == nil ? "its rows go with it" : nil
+        if old.kind == .sink {
+            let readsAlert: Bool = before.below(old).contains { $0.alert != nil && catalog.entry($0.id) != nil }
+            loss = "its target gets no more changes" + (readsAlert ? ", so its open firings are never resolved" : "")
+        }
         return ReleaseEffect(
             "drop:\(old.name)", "\(old.title) is dropped" + (loss.map { ": \($0)" } ?? ""),
-            loss == nil ? .harmless : .warning)
+            loss == nil ? .harmless : .blocked)
     }
 
     private func addition(of new: Relation) -> ReleaseEffect {
@@ -134,14 +140,10 @@ extension ReleaseExchange {
             return ReleaseEffect("add:\(new.name)", "\(new.title) goes on where it stopped, at \(target)")
         }
         guard !toNew || release.rolledBack != nil else {
-            let isFirst: Bool =
-                release.formerFile == nil
-                && release.members.allSatisfy { member in
-                    member.new?.id.flatMap { catalog[$0] }?.dependencies.allSatisfy(release.ids.contains) != false
-                } && new.dependencies.allSatisfy(release.ids.contains)
+            let isFirst: Bool = beginsPipeline && new.dependencies.allSatisfy(release.ids.contains)
             return ReleaseEffect(
                 "sink:\(new.name)", "\(new.title) is added, and writes all rows to \(target)",
-                isFirst ? .harmless : .warning)
+                isFirst ? .harmless : .blocked)
         }
         return ReleaseEffect(
             "sink:\(new.name)",
@@ -151,19 +153,21 @@ extension ReleaseExchange {
 
     private func changes(_ change: Release.Member.Change, _ old: Relation, _ new: Relation) -> [ReleaseEffect] {
         var effects: [ReleaseEffect] = []
-        func rename(_ from: String, to: String, _ text: String, isGuess: Bool) {
+        let accepted: [String] = release.terms?.accepted ?? []
+        // A pipeline's text cannot say whether a new name is meant as a rename, so its user must.
+        let mustAsk: Bool = toNew && !release.isOfStatement
+        func rename(_ subject: String, _ from: String, to: String, moving data: String?) {
             let id: String = "rename:\(from)=\(to)"
-            let other: String =
-                isGuess && release.terms?.accepted.contains(id) != true
-                ? ". If that is another one, apply with --accept drop:\(from)" : ""
-            effects.append(ReleaseEffect(id, text + other, isGuess ? .warning : .harmless))
+            guard let data, mustAsk, !accepted.contains(id) else {
+                let text: String = "\(subject) is renamed to \"\(to)\"" + (data.map { ", which gets its \($0)" } ?? "")
+                return effects.append(ReleaseEffect(id, text, data != nil && mustAsk ? .blocked : .harmless))
+            }
+            let question: String =
+                "\(subject) would be renamed to \"\(to)\", which would get its \(data). "
+                + "If \"\(to)\" is new and must not get them, apply with --accept drop:\(from) instead"
+            effects.append(ReleaseEffect(id, question, .blocked))
         }
-        if old.name != new.name {
-            rename(
-                old.name, to: new.name,
-                "\(old.title) is renamed to \"\(new.name)\"" + (old.schema == nil ? "" : ", which gets its rows"),
-                isGuess: toNew && old.schema != nil)
-        }
+        if old.name != new.name { rename(old.title, old.name, to: new.name, moving: old.schema == nil ? nil : "rows") }
         guard change != .renamed else { return effects }
         effects.append(
             change == .changed
@@ -177,38 +181,41 @@ extension ReleaseExchange {
                 ? "all rows"
                 : !tables.isEmpty ? "rows of \(tables)" : more.isEmpty ? nil : "also \(more.joined(separator: ", "))"
             if let what {
-                effects.append(ReleaseEffect("sink:\(new.name)", "\(new.title) writes \(what) to \(target)", .warning))
+                effects.append(ReleaseEffect("sink:\(new.name)", "\(new.title) writes \(what) to \(target)", .blocked))
             }
         }
         guard case .table(let was) = old.kind else { return effects }
         guard let table: TableSchema = new.schema, table.topic == was.topic else {
             let text: String = "\(old.title) no longer shows its records"
-            return effects + [lostWrites(of: old, new) ?? ReleaseEffect("drop:\(old.name)", text, .warning)]
+            return effects + [lostWrites(of: old, new) ?? ReleaseEffect("drop:\(old.name)", text, .blocked)]
         }
         let names: [String: String] = old.columnNames(in: new)
+        let heirs: [String: ColumnSchema] = Dictionary(new.columns.map { ($0.name, $0) }) { first, _ in first }
         for name in old.columns.map(\.name) where names[name] != name {
             let subject: String = "column \"\(name)\" of \"\(new.name)\""
+            let id: String = "drop:\(new.name).\(name)"
             if let heir: String = names[name] {
-                rename(
-                    "\(new.name).\(name)", to: heir, "\(subject) is renamed to \"\(heir)\", which gets its values",
-                    isGuess: toNew)
+                rename(subject, "\(new.name).\(name)", to: heir, moving: "values")
+            } else if mustAsk, !accepted.contains(id), release.terms?.followsSource != true, heirs.count > names.count {
+                let other: String = "If it is renamed, apply with --accept rename:\(new.name).\(name)=NEW_NAME instead"
+                effects.append(ReleaseEffect(id, "\(subject) is dropped. \(other)", .blocked))
             } else {
-                effects.append(ReleaseEffect("drop:\(new.name).\(name)", "\(subject) is dropped", .warning))
+                effects.append(ReleaseEffect(id, "\(subject) is dropped", .blocked))
             }
         }
         for column in old.columns where toNew {
-            guard let heir: ColumnSchema = new.columns.first(where: { $0.name == names[column.name] }),
+            guard let heir: ColumnSchema = names[column.name].flatMap({ heirs[$0] }),
                 let how: String = heir.change(ofValuesOf: column)
             else { continue }
             effects.append(
                 ReleaseEffect(
-                    "values:\(new.name).\(heir.name)", "column \"\(heir.name)\" of \"\(new.name)\" \(how)", .warning))
+                    "values:\(new.name).\(heir.name)", "column \"\(heir.name)\" of \"\(new.name)\" \(how)", .blocked))
         }
         if table.retention ?? .max < was.retention ?? .max {
             effects.append(
                 ReleaseEffect(
                     "retention:\(new.name)",
-                    "\(new.title) deletes its records after \(table.options["retention"] ?? "")", .warning))
+                    "\(new.title) deletes its records after \(table.options["retention"] ?? "")", .blocked))
         }
         return effects
     }
@@ -216,7 +223,7 @@ extension ReleaseExchange {
 
 extension ColumnSchema {
     /// nil if all values stay, or are refused.
-    fileprivate func change(ofValuesOf old: ColumnSchema) -> String? {
+    package func change(ofValuesOf old: ColumnSchema) -> String? {
         let isExact: Bool =
             type == old.type
             ? modifier == old.modifier || modifier == nil || type == .text
@@ -255,15 +262,4 @@ extension Catalog {
         }
         return ([sink.connector] + (host.map { [String($0)] } ?? []) + places).joined(separator: " ")
     }
-}
-
-extension [ReleaseEffect] {
-    /// How to go on. nil if nothing is blocked.
-    package var consentHint: String? {
-        let ids: String = Set(filter { $0.verdict == .blocked }.map(\.id)).sorted().joined(separator: ",")
-        return ids.isEmpty
-            ? nil : "If that is meant, add --accept '\(ids)'. In project.yaml and in SQL, the option is accept too."
-    }
-
-    package var warnings: [String] { filter { $0.verdict == .warning }.map(\.text) }
 }

@@ -44,11 +44,13 @@ package struct ReleasePlan: Sendable {
         release = Release(number: draft.number ?? catalog.releases.nextNumber, source: draft.source, staged: act)
         (release.digest, release.keep, release.rules) = (draft.digest, draft.keep, draft.rules)
         release.terms = draft.terms
+        if !draft.accepted.isEmpty { release.terms = Release.Terms(ofStatementAccepting: draft.accepted) }
         for statement in draft.schemas { try addPrelude(statement) }
         for operation in draft.operations { after.apply(operation) }
         before = after
         let changes: ReleaseChanges = try ReleaseChanges(draft, after, connectors)
         release.file = changes.file
+        release.spend(draft.acceptedOnce)
         release.formerFile = changes.formerFile
         notes = draft.notes + changes.notes
         release.terms?.accepted += changes.saidRenames
@@ -140,12 +142,13 @@ package struct ReleasePlan: Sendable {
             ? nil : "another release has staged these relations too, so this one has the schema \(schema)"
     }
 
-    /// Whether its file has other relations than the one that it goes on from, or is a project with another name.
+    /// Whether its file has other relations than the one that it goes on from, no longer lists a spent id, or is a project
+    /// with another name.
     package var changesFile: Bool {
         guard let file: Release.File = release.file else { return false }
         let name: PipelineName = PipelineName(stored: file.name)
         return Set(file.relations) != Set(release.formerFile?.relations ?? [])
-            || before.releases.consenting.contains(file.name) != (release.terms?.needsConsent == true)
+            || !Set(file.spentIDs ?? []).isSuperset(of: release.formerFile?.spentIDs ?? [])
             || name.isProject && name.name != release.formerFile.map { PipelineName(stored: $0.name).name }
     }
 
@@ -316,13 +319,13 @@ package struct ReleasePlan: Sendable {
     }
 
     /// Staging and switch as one change. Queries get the old versions until the new ones have their rows.
-    package func atOnce() throws(SQLError) -> [CatalogOperation] {
+    package func atOnce() throws(SQLError) -> (operations: [CatalogOperation], exchange: ReleaseExchange) {
         var catalog: Catalog = before
         for operation in opening { catalog.apply(operation) }
         var exchange: ReleaseExchange = ReleaseExchange(release.stored, catalog, connectors)
         try exchange.run(
             toNew: true, by: release.staged, creating: versions.map(\.new).filter { $0.relation.kind != .sink })
-        return prelude + draft.operations + opening + exchange.operations
+        return (prelude + draft.operations + opening + exchange.operations, exchange)
     }
 }
 

@@ -41,6 +41,14 @@ extension Setting {
             return true
         },
         Setting(
+            name: "accept", summary: "The harmful effects that statements may have, such as 'rows:orders'."
+        ) {
+            $0.texts["accept"] ?? ""
+        } change: { settings, text in
+            settings.texts["accept"] = text
+            return SessionSettings.effects(in: text) != nil
+        },
+        Setting(
             name: "accept_loss",
             summary: "Whether an amendment or a sink's new input may lose what came of deleted records.",
             kind: .enum,

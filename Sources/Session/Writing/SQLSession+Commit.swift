@@ -154,6 +154,7 @@ extension SQLSession {
     ) async throws(SessionError) -> [String?] {
         let refreshed: Set<RelationID> = work.refreshed
         var attempt: Int = 0
+        var isChecked: Bool = false
         while true {
             attempt += 1
             let (newest, version): (Catalog, Int64) = await platform.catalog()
@@ -166,6 +167,14 @@ extension SQLSession {
                 if let commit, let turn { try await platform.coordinator.confirm(turn, for: commit) }
             } catch { throw SessionError(error) }
             do throws(SessionError) {
+                // Work that was bound for another version of the catalog is refused below, and bound again.
+                if !isChecked, work.catalog != nil, work.version == version {
+                    try await checkConsent(to: operations, newest)
+                    for case let drafts as any DraftFeature in platform.sessions.features.list {
+                        try await drafts.tryViews(of: work.operations.awaiting(refreshed), after: version, platform)
+                    }
+                    isChecked = true
+                }
                 let troubles: [String] = try await platform.change(
                     operations + (commit.map { [.commit($0)] } ?? []),
                     after: work.catalog == nil ? version : work.version)

@@ -53,8 +53,8 @@ FOLLOWED = {
         "ALTER TABLE members RENAME TO former",
         "CREATE TABLE members AS SELECT 'ada' AS who, 'b' AS tenant",
         "ALTER TABLE shop.orders RENAME tenant TO firm",
-        "APPLY RELEASE 'CREATE TABLE former (who text, org text, tenant text)' WITH (force = true)",
-        "ROLLBACK RELEASE WITH (force = true)",
+        "APPLY RELEASE 'CREATE TABLE former (who text, org text, tenant text)' WITH (accept = 'rename:former.company=org')",
+        "ROLLBACK RELEASE",
     ]),
     "outer-column": ("EXISTS (SELECT FROM members m WHERE m.tenant = buyer)", [
         "ALTER TABLE members ADD buyer text DEFAULT 'a'", "ALTER TABLE members RENAME tenant TO company", "ALTER TABLE members RENAME rival TO tenant",
@@ -81,8 +81,9 @@ def test_other_changes_go_through(bare: Bare) -> None:
     admin, ada = guarded(bare, BY_MEMBERS)
     by_company = BY_MEMBERS.replace("SELECT tenant", "SELECT company")
     for change in (
-        f"APPLY RELEASE 'CREATE TABLE members (who text, company text, rival text); CREATE POLICY own ON shop.orders USING ({by_company})' WITH (force = true)",
-        "ROLLBACK RELEASE WITH (force = true)",
+        f"APPLY RELEASE 'CREATE TABLE members (who text, company text, rival text); CREATE POLICY own ON shop.orders USING ({by_company})' "
+        "WITH (accept = 'rename:members.tenant=company,policy:shop.orders.own')",
+        "ROLLBACK RELEASE WITH (accept = 'policy:shop.orders.own')",
         "BEGIN; ALTER TABLE members ADD since date; ALTER TABLE members RENAME rival TO other; COMMIT",
         "ALTER TABLE members DROP other",
         "TRUNCATE members; INSERT INTO members VALUES ('ada', 'a'); TABLE members",

@@ -110,17 +110,17 @@ def test_a_switch_and_a_rollback_need_the_rights_of_their_moment(admin, dev, fol
         dev.sql(step)
         assert "copy" in str(admin.sql("SHOW SINKS"))
 
-    dev.sql(f"STAGE RELEASE $${view} {sink}$$ WITH (file = 'a.sql')")
+    dev.sql(f"STAGE RELEASE $${view} {sink}$$ WITH (file = 'a.sql', accept = 'sink:copy')")
     needs_each("SWITCH RELEASE")
     until("the sink's rows", lambda: len(in_files(out, "copy")) == 2)
-    dev.sql(f"APPLY RELEASE $${view}$$ WITH (file = 'a.sql')")
+    dev.sql(f"APPLY RELEASE $${view}$$ WITH (file = 'a.sql', accept = 'drop:copy')")
     # To take the name of a release's relation gives no right to that release.
     admin.sql("GRANT deployer TO guest")
     guest = admin.token("FOR guest")
     guest.sql("CREATE VIEW copy AS SELECT 1")
     guest.refusal("FINISH RELEASE")
     guest.sql("DROP VIEW copy")
-    needs_each("ROLLBACK RELEASE WITH (force = true)")
+    needs_each("ROLLBACK RELEASE WITH (accept = 'sink:copy')")
 
 
 def test_the_steps_and_the_other_version_go_with_the_ownership(admin, dev):
@@ -170,7 +170,7 @@ def test_other_versions_are_closed_to_readers(admin, bare, schema):
 
 
 def test_a_kept_version_of_a_table_stops_neither_readers_nor_writers(admin):
-    admin.sql("GRANT ALL, HISTORY ON staff TO guest; APPLY RELEASE 'CREATE TABLE staff (id int PRIMARY KEY, name text)'")
+    admin.sql("GRANT ALL, HISTORY ON staff TO guest; APPLY RELEASE 'CREATE TABLE staff (id int PRIMARY KEY, name text)' WITH (accept = 'drop:staff.salary')")
     guest = admin.token("FOR guest")
     token = guest.append("staff", [{"id": 3}])["token"]
     assert guest.sql("TABLE staff.dead", after=token) == []

@@ -366,7 +366,7 @@ def test_staged_and_former_versions_follow_an_amendment(bare, folder):
     assert ids("t") == ids("staged.t") == ids("staged.v") == [3, 6]
     bare.sql("SWITCH RELEASE")
     assert "is being built again" in json.dumps(bare.sql("UPDATE t SET id = 5 WHERE id = 3"))
-    bare.sql("ROLLBACK RELEASE")
+    bare.sql("ROLLBACK RELEASE WITH (accept = 'drop:t.note')")
     assert (bare.sql("SELECT * FROM t ORDER BY id"), ids("v")) == ([{"id": 5}, {"id": 6}], [5, 6])
     until("the sink's rows", lambda: written() == [5, 6])
 

@@ -37,7 +37,7 @@ def bag(found) -> Counter:
 class History:
     def __init__(self, node: Bare, db: Database, seed: int, counts: Counter) -> None:
         self.node, self.db, self.dice, self.counts, self.name = node, db, random.Random(seed), counts, f"h{seed}"
-        self.is_named, self.consent = self.dice.random() < 0.5, str(self.dice.random() < 0.5).lower()
+        self.is_named = self.dice.random() < 0.5
         self.is_postgres = db.connector == "postgres"
         self.columns = {"owner": "int", "state": "varchar(9)", "amount": "int", "spare": "int"}
         self.serial, self.factor = 0, 1
@@ -142,7 +142,7 @@ class History:
 
     def release(self) -> None:
         """Mends the targets as the plan says, and accepts its other effects."""
-        before, text, options = self.views, self.text(), {"file": self.name, "consent": self.consent}
+        before, text, options = self.views, self.text(), {"file": self.name}
         for view in set(self.views) - set(before):
             self.db(f"DROP TABLE IF EXISTS {self.name}_{view}")
         for _ in range(20):
@@ -209,8 +209,7 @@ class History:
 
     def check(self) -> None:
         verdict = self.settle(may_wait=True)
-        if self.consent == "true":
-            assert self.secrets.isdisjoint(columns_of(self.node, self.name)), "a new column is shown without consent"
+        assert self.secrets.isdisjoint(columns_of(self.node, self.name)), "a new column is shown without consent"
         if self.dice.random() < (0.2 if verdict == "waits" else 0.6):
             return
         statement = acceptance(text := alert(self.node, self.name))

@@ -72,7 +72,9 @@ def test_the_name_of_a_new_column_goes_to_another(bare: Bare, db: Database, is_s
     db(*(f"CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1), (2)" for name in histories))
     text = "CREATE ROLE analyst;" + "".join(
         f"CREATE SOURCE {name} WITH (connection = 'shop', table = '{name}'); GRANT SELECT ON {name} TO analyst;" for name in histories)
-    applied(bare, text, consent=str(is_seen).lower())
+    if not is_seen:
+        text = text.replace("GRANT SELECT", "GRANT SELECT (id)")
+    applied(bare, text)
     for name, (first, *rest) in histories.items():
         same(bare, db, f"SELECT * FROM {name} ORDER BY id")
         steps = [f"ALTER TABLE {name} {first}; UPDATE {name} SET c = id", "; ".join(f"ALTER TABLE {name} {change}" for change in rest)]
@@ -104,6 +106,7 @@ def test_a_column_that_is_renamed_aside_gets_its_new_name(bare: Bare, db: Databa
     capture(bare, "t")
     follows(bare, db)
     db("ALTER TABLE t RENAME COLUMN amount TO former", "ALTER TABLE t ADD amount int DEFAULT 7", "UPDATE t SET state = 'new' WHERE id = 1")
+    accept(bare, "t", "another column")
     until("the column", lambda: "former" in bare.sql("TABLE t")[0])
     same(bare, db, "SELECT id, amount, former FROM t ORDER BY id")
 
@@ -115,7 +118,7 @@ def test_a_column_comes_back_on_both_sides(bare: Bare, db: Database, kind: str) 
     copied(bare, "t")
     db("ALTER TABLE t DROP state")
     until("an alert", lambda: alert(bare, "t"))
-    applied(bare, text.format(""))
+    applied(bare, text.format(""), accept="drop:t.state")
     db("UPDATE t SET amount = 1", f"ALTER TABLE t ADD state {kind}", "UPDATE t SET state = id WHERE id < 9")
     same(bare, db, "SELECT id, amount FROM t ORDER BY id")
     assert not blocked(step(bare, "plan", text.format(f", state {kind}"))[1])
@@ -149,10 +152,10 @@ def test_a_sink_does_not_round_what_has_got_another_type(bare: Bare, db: Databas
 
 @ONLY_POSTGRES
 def test_a_staged_release_holds_a_new_column_back(bare: Bare, db: Database) -> None:
-    applied(bare, SOURCE.format("") + "CREATE ROLE analyst", consent="true")
+    applied(bare, SOURCE.format("") + "CREATE ROLE analyst")
     follows(bare, db)
     text = SOURCE.format("") + "CREATE ROLE analyst; GRANT SELECT ON t TO analyst; CREATE SINK out FROM t WITH (connection = 'shop', table = 'partner')"
-    assert step(bare, "stage", text, consent="true", accept="sink:out,grant:analyst:t")[0] == 200
+    assert step(bare, "stage", text, accept="sink:out,grant:analyst:t")[0] == 200
     db("ALTER TABLE t ADD token text", "UPDATE t SET token = 'secret'")
     until("an alert", lambda: "which is staged" in alert(bare, "t"))
     bare.sql("SWITCH RELEASE")
@@ -175,7 +178,7 @@ def test_a_source_that_names_its_columns_copies_only_the_values_of_a_new_one(bar
 
 def test_a_new_column_waits_for_consent(bare: Bare, db: Database) -> None:
     text = SOURCE.format("") + "CREATE SINK out FROM t WITH (connection = 'shop', table = 'partner'); CREATE ROLE analyst; GRANT SELECT ON t TO analyst"
-    applied(bare, text, consent="true", accept="sink:out,grant:analyst:t")
+    applied(bare, text, accept="sink:out,grant:analyst:t")
     follows(bare, db)
     db("ALTER TABLE t ADD token text", "UPDATE t SET token = 'secret', amount = 1")
     until("an alert", lambda: "ACCEPT 'show:t.token,sink:out'" in alert(bare, "t"))
@@ -184,7 +187,7 @@ def test_a_new_column_waits_for_consent(bare: Bare, db: Database) -> None:
     until("the other columns", lambda: db("SELECT * FROM partner WHERE id = 1") == [(1, "paid", 1)])
     with pytest.raises(Refused, match="nothing has changed"):
         bare.sql("ALTER SOURCE t ACCEPT 'show:t.token'")
-    assert step(bare, "apply", text, consent="true")[1]["result"] == "unchanged"
+    assert step(bare, "apply", text)[1]["result"] == "unchanged"
     accept(bare, "t", "token")
     until("the new column", lambda: db("SELECT * FROM partner WHERE id = 1") == [(1, "paid", 1, "secret")])
 
@@ -233,20 +236,18 @@ def test_old_values_that_do_not_fit_remove_no_rows(bare: Bare, db: Database) -> 
 
 
 @pytest.mark.parametrize("columns", ["", "(id int PRIMARY KEY, state text, amount bigint)"])
-@pytest.mark.parametrize("consent", ["false", "true"])
-def test_a_name_that_goes_to_another_column(bare: Bare, db: Database, columns: str, consent: str) -> None:
-    applied(bare, SOURCE.format(columns) + TOTAL, consent=consent)
+def test_a_name_that_goes_to_another_column(bare: Bare, db: Database, columns: str) -> None:
+    applied(bare, SOURCE.format(columns) + TOTAL)
     follows(bare, db)
     last = rows(bare, "TABLE total")
     db("ALTER TABLE t ADD amount_new bigint", "UPDATE t SET amount_new = amount")
     if not columns:
         follows(bare, db)
     db("ALTER TABLE t RENAME COLUMN amount TO amount_old", "ALTER TABLE t RENAME COLUMN amount_new TO amount", "UPDATE t SET amount = 5 WHERE id < 9")
-    if consent == "true":
-        until("an alert", lambda: "another column" in alert(bare, "t"))
-        assert rows(bare, "TABLE total") == last
-        assert list(blocked(step(bare, "plan", SOURCE.format(columns) + TOTAL, consent=consent)[1])) == ["values:t.amount"]
-        applied(bare, SOURCE.format(columns) + TOTAL, consent=consent, accept="values:t.amount")
+    until("an alert", lambda: "another column" in alert(bare, "t"))
+    assert rows(bare, "TABLE total") == last
+    assert list(blocked(step(bare, "plan", SOURCE.format(columns) + TOTAL)[1])) == ["values:t.amount"]
+    applied(bare, SOURCE.format(columns) + TOTAL, accept="values:t.amount")
     same(bare, db, "SELECT sum(amount) FROM t", "TABLE total")
     db("ALTER TABLE t DROP amount_old", "UPDATE t SET amount = 6")
     same(bare, db, "SELECT sum(amount) FROM t", "TABLE total")
@@ -337,7 +338,7 @@ def test_a_mirror_is_part_of_a_project(bare: Bare, db: Database, folder: Path) -
     db("CREATE SCHEMA copies", "CREATE TABLE events (id int NOT NULL) PARTITION BY RANGE (id)", "CREATE UNIQUE INDEX ON events (id)",
        "CREATE TABLE rest PARTITION OF events DEFAULT")
     mirror = "CREATE SINKS FOR '*' EXCEPT 'total' WITH (connection = 'shop', table = 'copies.*'); CREATE SOURCES FOR 'public.*' WITH (connection = 'shop')"
-    shop = Shell(folder / "shop", bare).write({"project.yaml": "name: shop\nconsent: true", "a.sql": TOTAL, "b.sql": mirror})
+    shop = Shell(folder / "shop", bare).write({"project.yaml": "name: shop", "a.sql": TOTAL, "b.sql": mirror})
     assert "public.events is left out" in shop.ask("release", "apply")
     same(bare, db, "SELECT sum(amount) FROM t", "TABLE total")
     until("the copy", lambda: db("SELECT to_regclass('copies.t')")[0][0] and len(db("TABLE copies.t")) == 50)
@@ -361,7 +362,7 @@ def test_no_table_and_no_pattern_harms_the_rest_of_a_mirror(bare: Bare, db: Data
     follows(bare, db)
     plan = step(bare, "plan", mirror.format(""))[1]
     assert not blocked(plan) and "name its table after EXCEPT" in str(plan)
-    applied(bare, mirror.format("EXCEPT 'gone'"))
+    applied(bare, mirror.format("EXCEPT 'gone'"), accept="drop:gone")
     assert rows(bare, "SELECT * FROM t ORDER BY id") == db("SELECT * FROM t ORDER BY id")
     assert not columns_of(bare, "gone")
 
@@ -404,13 +405,13 @@ def test_a_new_column_in_the_place_of_a_dropped_one_is_no_rename(bare: Bare, db:
     copied(bare, "t")
     db("ALTER TABLE t ADD size int", "UPDATE t SET size = id", "ALTER TABLE t DROP amount")
     until("an alert", lambda: alert(bare, "t"))
-    assert not any(name.startswith("rename:") for name in blocked(step(bare, "plan", text.format("size"), consent="true")[1]))
-    applied(bare, text.format("size"))
+    assert not any(name.startswith("rename:") for name in blocked(step(bare, "plan", text.format("size"))[1]))
+    applied(bare, text.format("size"), accept="drop:t.amount")
     same(bare, db, "SELECT id, size FROM t ORDER BY id")
 
 
 def test_an_abandoned_column_does_not_come_back_when_its_successor_goes(bare: Bare, db: Database) -> None:
-    applied(bare, SOURCE.format("(id int PRIMARY KEY, amount int)") + "CREATE MATERIALIZED VIEW v AS SELECT sum(amount) FROM t", consent="true")
+    applied(bare, SOURCE.format("(id int PRIMARY KEY, amount int)") + "CREATE MATERIALIZED VIEW v AS SELECT sum(amount) FROM t")
     copied(bare, "t")
     db("ALTER TABLE t ADD new int", "ALTER TABLE t RENAME COLUMN amount TO former", "ALTER TABLE t RENAME COLUMN new TO amount", "UPDATE t SET amount = 1")
     until("an alert", lambda: "another column" in alert(bare, "t"))

@@ -270,14 +270,15 @@ def test_no_release_or_rollback_deletes_the_archive(bare: Bare, folder: Path) ->
         (folder / "shop.sql").write_text(f"CREATE TABLE people ({columns}) WITH ({options}retention = '1 day')")
         bare.command("release", "apply", folder / "shop.sql", "--url", bare.url)
 
+    rollback = "ROLLBACK RELEASE WITH (accept = 'drop:people.name')"
     start(bare, folder)
     apply("id int", "")
     apply("id int, name text", "archive = true, ")
-    for step in (lambda: bare.sql("ROLLBACK RELEASE"), lambda: apply("id int, name text", ""), lambda: apply("id bigint, name text", "")):
+    for step in (lambda: bare.sql(rollback), lambda: apply("id int, name text", ""), lambda: apply("id bigint, name text", "")):
         with pytest.raises(Refused, match="would lose"):
             step()
     bare.sql("ALTER TABLE people RESET (retention)")
-    bare.sql("ROLLBACK RELEASE")
+    bare.sql(rollback)
 
 
 def test_a_moved_archive_and_one_that_is_no_longer_written(bare: Bare, folder: Path) -> None:

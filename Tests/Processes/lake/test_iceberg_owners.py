@@ -182,7 +182,8 @@ def test_a_sink_keeps_the_schema_and_the_history_that_the_owner_has_set(bare: Ba
 def test_a_sink_follows_a_release_that_changes_no_row(bare: Bare, folder: Path) -> None:
     bare.start().sql("CREATE TABLE t (id int, email text); INSERT INTO t VALUES (1, 'a@example.com')")
     for columns, place in [("id, email", "first"), ("id", "first"), ("id, NULL::text AS email", "first"), ("id", "second")]:
-        bare.sql(f"APPLY RELEASE $$CREATE MATERIALIZED VIEW v AS SELECT {columns} FROM t; CREATE SINK lake FROM v WITH ({options(folder / place)})$$")
+        bare.sql(f"APPLY RELEASE $$CREATE MATERIALIZED VIEW v AS SELECT {columns} FROM t; CREATE SINK lake FROM v WITH ({options(folder / place)})$$ "
+                 "WITH (accept = 'sink:lake')")
         arrives(bare, "v", folder / place)
     assert "until they are compacted" in str(bare.sql("ERASE FROM t WHERE id = 1 CONFIRM"))
 

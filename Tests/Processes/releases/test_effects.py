@@ -14,8 +14,6 @@ from users import User
 from testbed.node import Refused
 from testbed.support import Bare, until
 
-CONSENT = "consent: true"
-
 
 def written(folder: Path) -> list[int]:
     """The ids that a file sink's target has. One that was written twice counts twice."""
@@ -26,7 +24,7 @@ def written(folder: Path) -> list[int]:
 
 
 def test_a_rename_is_said(bare: Bare, folder: Path) -> None:
-    shop = project(folder, "shop", bare.start(), "CREATE TABLE orders (id int, email text); CREATE TABLE other (n text)", CONSENT)
+    shop = project(folder, "shop", bare.start(), "CREATE TABLE orders (id int, email text); CREATE TABLE other (n text)")
     shop.ask("release", "apply")
     bare.sql("INSERT INTO orders VALUES (1, 'a@b'); TABLE orders")
 
@@ -45,18 +43,8 @@ def test_a_rename_is_said(bare: Bare, folder: Path) -> None:
     change("sales (mail text, id int); CREATE TABLE a (n int)").ask("release", "apply")
     bare.sql("INSERT INTO a VALUES (1); TABLE a")
     assert "rename:a=b" in change("sales (mail text, id int); CREATE TABLE b (n int)").ask("release", "preview", code=3)
-    shop.write({"project.yaml": f"name: shop\n{CONSENT}\naccept:\n  - drop:a"}).ask("release", "apply")
+    shop.write({"project.yaml": "name: shop\naccept:\n  - drop:a"}).ask("release", "apply")
     assert bare.sql("TABLE b") == []
-
-
-def test_without_consent_harm_is_a_warning(bare: Bare, folder: Path) -> None:
-    shop = project(folder, "shop", bare.start(), "CREATE TABLE t (a int, b int); CREATE VIEW v AS TABLE t")
-    shop.ask("release", "apply")
-    shop.write({"a.sql": "CREATE TABLE t (a int) WITH (retention = '1 day')"})
-    shop.ask("release", "preview", "--consent", code=3)
-    for name in ("plan", "preview", "apply"):
-        said = shop.ask("release", name)
-        assert all(text in said for text in ("warning   drop:t.b", "warning   retention:t", "drop:v", "consent: true", bare.url))
 
 
 def test_a_release_without_a_gate_refuses_no_rows(bare: Bare) -> None:
@@ -71,7 +59,7 @@ def test_a_release_without_a_gate_refuses_no_rows(bare: Bare) -> None:
 def test_policies_and_connections_switch_and_roll_back(bare: Bare, folder: Path) -> None:
     text = """CREATE TABLE t (a int{}); CREATE CONNECTION db WITH (connector = 'postgres', host = '127.0.0.1', port = {}, user = 'a', database = 'a');
               ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (a > {})"""
-    shop = project(folder, "shop", bare.start(), text.format(", b int", 1, 5), CONSENT)
+    shop = project(folder, "shop", bare.start(), text.format(", b int", 1, 5))
     shop.ask("release", "apply")
     bare.sql("CREATE ROLE r; GRANT SELECT (b) ON t TO r")
 
@@ -95,7 +83,7 @@ def test_what_changes_values_or_shows_other_tables_needs_consent(bare: Bare, fol
     shop.ask("release", "apply")
     bare.sql("INSERT INTO t VALUES ('b', 1.55); TABLE t")
     for old, new, ids in [(", 'b'", "", "rows:t"), ("9,2", "9,0", "values:t.n"), ("DEFAULT 1", "DEFAULT 2", "values:t.d"), ("FROM t", "FROM u", "show:v,sink:s")]:
-        assert f"--accept '{ids}'" in shop.write({"a.sql": text.replace(old, new)}).ask("release", "apply", "--consent", code=3)
+        assert f"--accept '{ids}'" in shop.write({"a.sql": text.replace(old, new)}).ask("release", "apply", code=3)
 
 
 def test_a_granted_view_that_loses_a_condition_needs_consent(bare: Bare) -> None:
@@ -114,7 +102,7 @@ def test_a_granted_view_that_loses_a_condition_needs_consent(bare: Bare) -> None
 
     def is_blocked(old: str, new: str) -> bool:
         assert old in text
-        effects = ask("plan", text.replace(old, new), consent="true", measure="false")["effects"]
+        effects = ask("plan", text.replace(old, new), measure="false")["effects"]
         return any((effect["id"], effect["verdict"]) == ("show:v", "blocked") for effect in effects)
 
     bare.start()
@@ -174,7 +162,7 @@ def test_a_source_comes_back(bare: Bare, folder: Path) -> None:
     shop.write({"e.sql": source}).ask("release", "apply")
     until("its row", lambda: bare.sql("TABLE e"))
     for text in ("", source):
-        shop.write({"e.sql": text}).ask("release", "apply")
+        shop.write({"e.sql": text}).ask("release", "apply", "--accept", "drop:e")
     with (folder / "e.csv").open("a") as file:
         file.write("2\n")
     until("each row once", lambda: bare.sql("TABLE e ORDER BY id") == [{"id": 1}, {"id": 2}])
@@ -191,10 +179,10 @@ def test_a_copy_builds_only_what_differs_and_holds_nobody_up(bare: Bare, folder:
     assert "is no copy" in shop.ask("release", "apply", "--schema", "public", code=1)
     assert bare.sql("INSERT INTO t VALUES (1), (2); SELECT c.id, d.id AS copy FROM c, ada.c d")[-1] == {"id": 3, "copy": 30}
     assert bare.sql("SELECT relname || relkind::text AS n FROM pg_class WHERE relnamespace = 'ada'::regnamespace AND relkind <> 'i' ORDER BY 1") == [{"n": n} for n in ("av", "bm", "cm")]
-    assert "until its copy is applied again" in shop.write({"a.sql": text.format(1, 1)}).ask("release", "apply")
+    assert "until its copy is applied again" in shop.write({"a.sql": text.format(1, 1)}).ask("release", "apply", "--accept", "show:c")
     shop.write({"a.sql": text.format(1, 10)}).ask("release", "apply", "--schema", "ada")
     assert bare.sql("TABLE ada.c") == [{"id": 20}]
-    shop.ask("release", "rollback")
+    shop.ask("release", "rollback", "--accept", "show:c")
     assert bare.sql("TABLE c") == [{"id": 3}]
     assert "release that first" in shop.write({"a.sql": "CREATE TABLE t (id text)"}).ask("release", "apply", "--schema", "ada", code=1)
 
@@ -232,7 +220,7 @@ class Team:
             *(f"GRANT SELECT ON {t} TO {role}" for role in parts["readers"])])
 
     def ask(self, step: str, release: int | None = None, **options) -> tuple[int, dict]:
-        options |= {"release": release} if release else {"file": f"project {self.name}", "consent": "true", "all_grants": "true"}
+        options |= {"release": release} if release else {"file": f"project {self.name}", "all_grants": "true"}
         status, _, body = self.user.request("POST", f"/admin/v1/releases/{step}?{urlencode(options)}", None if release else self.text().encode())
         return status, json.loads(body)
 

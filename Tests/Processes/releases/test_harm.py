@@ -24,7 +24,7 @@ def test_rows_that_would_be_refused_block_a_release(bare: Bare, folder: Path) ->
         assert "would lose 1 of them" in shop.ask("release", name, code=3)
     shop.write({"a.sql": "CREATE TABLE orders (id int, channel text)"}).ask("release", "apply")
     assert len(bare.sql("TABLE orders")) == 2
-    shop.write({"a.sql": "CREATE TABLE orders (id int, channel text NOT NULL)"}).ask("release", "apply", "--force")
+    shop.write({"a.sql": "CREATE TABLE orders (id int, channel text NOT NULL)"}).ask("release", "apply", "--accept", "rows:orders")
     assert bare.sql("TABLE orders") == [{"id": 2, "channel": "web"}]
 
 
@@ -53,7 +53,7 @@ def test_a_rollback_stays_in_its_project(bare: Bare, folder: Path) -> None:
     table = "CREATE TABLE invoices (n int);"
     billing = project(folder, "billing", bare.start(), f"{table} CREATE SINK copy FROM invoices WITH (connector = 'file', path = '{folder}/out')")
     billing.ask("release", "apply")
-    billing.write({"a.sql": table}).ask("release", "apply")
+    billing.write({"a.sql": table}).ask("release", "apply", "--accept", "drop:copy")
     project(folder, "web", bare, "CREATE TABLE clicks (n int)").ask("release", "apply")
     assert "nothing to roll back" in project(folder, "third", bare, "").ask("release", "rollback", code=1)
     assert "goes on where it stopped" in billing.ask("release", "rollback")
@@ -82,7 +82,7 @@ def test_a_dropped_table_leaves_its_topic_to_the_next(bare: Bare, last: str, dro
     bare.sql("INSERT INTO s.t VALUES (1)")
     step(bare, "stage" if last == "stage" else "apply", "CREATE TABLE s.t (id int, name text)")
     if last == "rollback":
-        step(bare, last)
+        step(bare, last, accept="drop:s.t.name")
     with connect(bare) as db, db.transaction():
         db.execute(drop)
         db.execute("CREATE TABLE s.t (id int)")

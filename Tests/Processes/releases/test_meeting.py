@@ -90,7 +90,7 @@ def test_what_is_changed_on_a_relation_stays_through_switch_and_rollback(bare, d
     check(["positive", "9 days", "64MB", "of_the_file"], ["early", "1 day"])
     assert state_of(db, "INSERT INTO t (id, n) VALUES (1, -1)") == "23514"
     for statement in ("ALTER TABLE t DROP CONSTRAINT positive", "ALTER TABLE t SET (retention = '30 days')", "CREATE INDEX late ON v (n)",
-                      "ROLLBACK RELEASE", "INSERT INTO t VALUES (1, -1, 'a'), (2, 2, 'a')"):
+                      "ROLLBACK RELEASE WITH (accept = 'drop:t.note')", "INSERT INTO t VALUES (1, -1, 'a'), (2, 2, 'a')"):
         db.execute(statement)
     check(["30 days", "64MB", "late"], ["positive", "of_the_file", "note"])
     until("the rows in the sink's present folder", lambda: written(folder / "second") == [1, 2])
@@ -99,7 +99,7 @@ def test_what_is_changed_on_a_relation_stays_through_switch_and_rollback(bare, d
 
 def test_a_former_table_reads_its_columns_after_an_amendment(db):
     db.execute("CREATE TABLE t (id int, name text, gone int DEFAULT 5); INSERT INTO t VALUES (1, 'a', 7), (2, 'b', 8)")
-    db.execute("APPLY RELEASE $$CREATE TABLE t (id bigint, title text)$$")
+    db.execute("APPLY RELEASE $$CREATE TABLE t (id bigint, title text)$$ WITH (accept = 'rename:t.name=title,drop:t.gone')")
     db.execute("UPDATE t SET title = 'c' WHERE id = 2")
     db.execute("INSERT INTO t VALUES (3, 'd')")
     db.execute("ROLLBACK RELEASE")
@@ -306,7 +306,7 @@ def test_an_erasure_reaches_other_versions_and_dropped_tables(bare, db, key):
     assert 'alert "named"' in str(answer) and "unfinished" not in str(answer)
     for name in "t", "staged.t", "previous.t":
         assert until(name, lambda name=name: bare.sql(f"SELECT id FROM {name}")) == [{"id": 2}]
-    db.execute("ROLLBACK RELEASE")
+    db.execute("ROLLBACK RELEASE WITH (accept = 'drop:t.a')")
     assert db.execute("TABLE t").fetchall() == [(2, "other")]
     bare.sql("CREATE TABLE copy (id int, email text)")
     assert column(db, "SELECT id FROM copy") == [2]
@@ -476,7 +476,6 @@ def test_two_changes_in_one_transaction_say_why_they_have_no_rollback(db):
 
 
 @pytest.mark.parametrize(("change", "update", "told"), [
-    ("ALTER e TYPE bigint", "e = 9999999999", ['"w" now refuses 1 record that it had not refused before: see w.dead']),
     ("DROP COLUMN more", "e = 2", ['rows of "w" that were written since the switch may lack their values of "more"']),
     ("RENAME more TO other", "e = 2", []),
 ])

@@ -170,7 +170,7 @@ def test_files_of_one_name_are_told_apart(bare: Bare, folder: Path) -> None:
         ("moved", pipeline("c", "f"), "aecf"),
         ("one", "CREATE TABLE g (name text)", "gcf"),
     ]:
-        shell.write({f"{place}/p.sql": text}).ask("release", "apply", f"{place}/p.sql")
+        shell.write({f"{place}/p.sql": text}).ask("release", "apply", f"{place}/p.sql", "--accept", "drop:a")
         assert names(bare) == set(expected)
     bare.sql(f"APPLY RELEASE $${pipeline('c')}$$ WITH (file = 'p.sql')")
     assert names(bare) == set("gc")
@@ -212,7 +212,7 @@ def test_a_switch_runs_the_revokes_of_its_project(bare: Bare, folder: Path) -> N
     for _ in range(2):
         elsewhere.ask("release", "switch")
         assert bare.sql("SELECT salary FROM people") == [] == bare.sql(query)
-        project.ask("release", "rollback")
+        project.ask("release", "rollback", "--accept", "grant:interns:people")
         assert bare.sql(query)
     mistyped = staff.format(", salary", "REVOKE SELECT ON people FROM interns; GRANT SELECT ON staff TO auditorz")
     assert '"auditorz" does not exist' in project.write({"a.sql": mistyped}).ask("release", "apply", code=1)

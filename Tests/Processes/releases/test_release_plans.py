@@ -50,15 +50,16 @@ def test_tables_swap_their_names(bare):
     bare.sql("INSERT INTO a VALUES (1); INSERT INTO b VALUES ('y', 2); TABLE v")
     plan = step(bare, "plan", text("b", "a", ")"), file="f.sql")["relations"]
     assert [(line["name"], line["change"], line["formerName"]) for line in plan] == [("b", "renamed", "a"), ("a", "renamed", "b")]
-    step(bare, "apply", text("b", "a", ")"), file="f.sql")
+    assert step(bare, "apply", text("b", "a", ")"), 409, file="f.sql")["result"] == "blocked"
+    step(bare, "apply", text("b", "a", ")"), file="f.sql", accept="rename:a=b,rename:b=a")
     assert tables() == (ys, xs, total)
     assert step(bare, "plan", text("b", "a", ")"), file="f.sql")["relations"] == []
     bare.sql("ROLLBACK RELEASE")
     assert tables() == (xs, ys, total)
     # One of them changes, too.
-    step(bare, "apply", text("b", "a", ", w int) WITH (topic = 'a')"), file="f.sql")
+    step(bare, "apply", text("b", "a", ", w int) WITH (topic = 'a')"), file="f.sql", accept="rename:b=a")
     assert tables() == (ys, [{"x": 1, "w": None}], total)
-    bare.sql("ROLLBACK RELEASE")
+    bare.sql("ROLLBACK RELEASE WITH (accept = 'drop:a.w')")
     assert tables() == (xs, ys, total)
     # These may as well have got and lost a column.
     bare.sql("CREATE TABLE c (p int, q int); CREATE TABLE d (p int, q int, r int)")

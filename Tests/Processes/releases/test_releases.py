@@ -100,7 +100,7 @@ def test_renames_refusals_and_what_the_file_never_had(node):
     assert plan["leftAlone"] == ["mine"]
     trial = step(node, "plan", same.replace("id int", "id smallint"))["relations"][0]["trial"]
     assert (trial["read"], trial["refused"], trial["refusedBefore"]) == (601, 1, 0)
-    step(node, "apply", same.replace("orders", "sales"), file="next.sql")
+    step(node, "apply", same.replace("orders", "sales"), file="next.sql", accept="rename:orders=sales")
     assert node.sql("SELECT count(*) AS n FROM sales") == node.sql("TABLE mine") == [{"n": 601}]
     assert "does not exist" in refusal(node, "TABLE extra")
     node.sql("ROLLBACK RELEASE")
@@ -114,15 +114,16 @@ def test_what_was_renamed_is_renamed_again_and_keeps_its_topic_to_itself(bare):
         return f"CREATE TABLE {table} ({columns}); CREATE MATERIALIZED VIEW {view} AS SELECT sum(a) AS n FROM {table};"
 
     def changes(*given):
-        found = [line["change"] for line in step(bare, "plan", text(*given), file="f.sql")["relations"]]
-        step(bare, "apply", text(*given), file="f.sql")
-        return found
+        plan = step(bare, "plan", text(*given), file="f.sql")
+        renames = [effect["id"] for effect in plan["effects"] if effect["id"].startswith("rename:")]
+        step(bare, "apply", text(*given), file="f.sql", accept=",".join(renames))
+        return [line["change"] for line in plan["relations"]]
 
     step(bare.start(), "apply", text("t", "v"), file="f.sql")
     bare.sql("INSERT INTO t VALUES (1, 'x', 2)")
     assert changes("t2", "v2") == changes("t3", "v3") == ["renamed"] * 2
     assert changes("t3", "v4") == ["renamed"]
-    effects = step(bare, "apply", text("t3", "v4", "a int, email text"), file="f.sql")["effects"]
+    effects = step(bare, "apply", text("t3", "v4", "a int, email text"), file="f.sql", accept="rename:t3.b=email,drop:t3.c")["effects"]
     assert {"rename:t3.b=email", "drop:t3.c"} <= {effect["id"] for effect in effects}
     assert changes("t4", "v5", "a int, email text") == changes("t5", "v6", "a int, email text") == ["renamed"] * 2
     assert "has kept the topic" in refusal(bare, "APPLY RELEASE $$ CREATE TABLE t (q int) $$")
@@ -210,7 +211,7 @@ def test_a_table_that_was_rolled_back_does_not_return_without_its_rows(bare):
     for _ in range(2):
         bare.sql("INSERT INTO e VALUES (1); TABLE e")
         until("the deletion", is_trimmed)
-    step(bare, "rollback")
+    step(bare, "rollback", accept="drop:k,drop:e")
     assert "would lack rows" in refusal(bare, f"APPLY RELEASE $${text}$$")
     step(bare, "switch")
     assert bare.sql("TABLE k") == [{"id": 1}]
@@ -231,7 +232,7 @@ def test_rights_hold_for_both_versions_and_a_large_view_is_compared_in_parts(bar
     admin.sql("ALTER ROLE ada SET (memory = '1MB')")
     assert ada.status("SELECT count(*) FROM (SELECT DISTINCT * FROM v) AS a") != 200
     assert sorted(int(row["detail"][1:].split(",")[0]) for row in ada.sql("DIFF RELEASE") if row["finding"] == "old row") == [0, 1000, 2000, 3000]
-    ada.sql("SWITCH RELEASE")
+    ada.sql("SWITCH RELEASE WITH (accept = 'show:v')")
     assert bob.sql("SELECT count(*) AS n FROM v") == [{"n": 3996}]
     ada.sql("REVOKE SELECT ON v FROM bob")
     assert bob.status("TABLE previous.v") == 403

@@ -21,8 +21,8 @@ pytestmark = pytest.mark.seconds(20)
 TABLE = "CREATE TABLE t (k int, v int);"
 
 
-def release(node, verb, text):
-    return node.sql(f"{verb} RELEASE $text${text}$text$")
+def release(node, verb, text, accept=""):
+    return node.sql(f"{verb} RELEASE $text${text}$text$ WITH (accept = '{accept}')")
 
 
 def rows(node, token=None):
@@ -117,7 +117,7 @@ def test_other_columns_and_a_kill_before_the_sinks_have_written(bare, folder):
         release(bare, "APPLY", pipeline("", key="v"))
     with Events(bare, "sums") as narrow:
         follow(narrow, first)
-        release(bare, "APPLY", pipeline(", max(nullif(v, 1)) AS most", "k < 4"))
+        release(bare, "APPLY", pipeline(", max(nullif(v, 1)) AS most", "k < 4"), "sink:files,sink:posts")
         follow(narrow, first[:4])
     all_have(rows(bare))
     assert len(in_files(folder, "files")) == 6 + 6
@@ -148,7 +148,7 @@ def test_sinks_on_tables(bare, folder):
     bare.start().sql(pipeline(""))
     bare.sql("INSERT INTO keyed VALUES (1); INSERT INTO plain VALUES (1)")
     until("the first rows", lambda: in_files(folder, "keyed_out") == in_files(folder, "plain_out") == [{"k": 1}])
-    release(bare, "APPLY", pipeline(", v text"))
+    release(bare, "APPLY", pipeline(", v text"), "sink:keyed_out,sink:plain_out")
     bare.sql("INSERT INTO keyed VALUES (2, 'x'); INSERT INTO plain VALUES (2, 'x')")
     until("the keyed rows", lambda: folded(in_files(folder, "keyed_out"), "k") == [{"k": 1, "v": None}, {"k": 2, "v": "x"}])
     until("the plain rows", lambda: in_files(folder, "plain_out") == [{"k": 1}, {"k": 2, "v": "x"}])
@@ -158,6 +158,8 @@ def test_sinks_on_tables(bare, folder):
 def test_kills_around_switches_over_a_trimmed_log(kills, bare, folder):
     """Only snapshots have the first rows. The table, a view and the columns of both sinks change with each release."""
     server, chance = Server(lambda _: (200, "")), random.Random(kills)
+
+    columns_and_sinks = ",".join(["sink:files", "sink:posts", *(f"drop:t.extra{number}" for number in range(2 + kills))])
 
     def pipeline(number):
         return f"""CREATE TABLE t (k int PRIMARY KEY, v int, extra{number} {["text", "int"][number % 2]}) WITH (partitions = 1);
@@ -174,10 +176,10 @@ def test_kills_around_switches_over_a_trimmed_log(kills, bare, folder):
 
     def step(number):
         with contextlib.suppress(OSError):
-            bare.sql("SWITCH RELEASE WITH (force = true)")
+            bare.sql("SWITCH RELEASE")
             bare.append("t", [{"k": number, "v": -number}])
             if number % 2:
-                bare.sql("ROLLBACK RELEASE")
+                bare.sql(f"ROLLBACK RELEASE WITH (accept = '{columns_and_sinks}')")
 
     bare.start().sql(pipeline(1))
     rows(bare, bare.append("t", [{"k": k, "v": k} for k in range(20)])["token"])
@@ -186,7 +188,7 @@ def test_kills_around_switches_over_a_trimmed_log(kills, bare, folder):
         admin("snapshots/create")
     admin("topics/t/trim?partition=0&below=20")
     for number in range(2, 2 + kills):
-        until("the release", lambda number=number: release(bare, "STAGE", pipeline(number)))
+        until("the release", lambda number=number: release(bare, "STAGE", pipeline(number), columns_and_sinks))
         stepping = threading.Thread(target=step, args=[number])
         stepping.start()
         stepping.join(chance.uniform(0, 0.3))

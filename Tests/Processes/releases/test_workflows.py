@@ -63,7 +63,7 @@ def test_a_setting_beside_an_amendment_of_another_table_stays_through_a_rollback
     db.execute("CREATE TABLE t (n int); CREATE TABLE other (n int); INSERT INTO other VALUES (1)")
     db.execute("APPLY RELEASE $$CREATE TABLE t (n int, note text)$$")
     db.execute("BEGIN; ALTER TABLE t ADD CONSTRAINT positive CHECK (n > 0); DELETE FROM other WHERE n = 1; COMMIT")
-    db.execute("ROLLBACK RELEASE 1")
+    db.execute("ROLLBACK RELEASE 1 WITH (accept = 'drop:t.note')")
     assert "positive" in str(db.execute("SHOW CREATE t").fetchall())
 
 

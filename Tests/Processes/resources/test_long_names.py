@@ -34,6 +34,7 @@ def test_a_release_switches_and_rolls_back(bare, db, folder, changed):
     (project / "seeds").mkdir(parents=True)
     (project / "project.yaml").write_text(f"name: {OTHER}")
     fill(db, "int PRIMARY KEY")
+    accepted = ["--accept", f"values:{TABLE}.{OTHER}"]
     for n in (1, 2):
         query = {"view": f"{KEY} * {n} FROM {TABLE}", "table": f"{OTHER} FROM {TABLE}", "constants": n, "seed": f"* FROM {OTHER}"}[changed]
         column = f", {OTHER} int DEFAULT {n}" if changed == "table" else ""
@@ -41,7 +42,7 @@ def test_a_release_switches_and_rolls_back(bare, db, folder, changed):
                                              CREATE MATERIALIZED VIEW {VIEW} ({KEY}) AS SELECT {query};""")
         if changed == "seed":
             (project / "seeds" / f"{OTHER}.csv").write_text(f"{KEY}\n{n}\n")
-        for step in (["plan", project], ["stage", project], ["diff"], ["switch"]) if n == 2 else [["apply", project]]:
+        for step in (["plan", project, *accepted], ["stage", project, *accepted], ["diff"], ["switch"]) if n == 2 else [["apply", project]]:
             bare.command("release", *step)
         assert rows(db, VIEW) == [(n,)]
     bare.command("release", "rollback")

@@ -330,8 +330,8 @@ def test_a_renamed_table_keeps_its_dead_letters_in_new_versions(bare, key):
     target = Server(lambda _: (200, ""))
     bare.start().sql(f"CREATE TABLE t (id int {key})")
     bare.sql(f"CREATE SINK out FROM t.dead WITH (connector = 'http', url = '{target.url}', {OFTEN})")
-    changes = ["ALTER TABLE t RENAME TO u", "ALTER TABLE u ADD more int", "ROLLBACK RELEASE", "ALTER TABLE u ADD other int",
-               "CREATE SCHEMA s; ALTER TABLE u SET SCHEMA s", "ALTER TABLE s.u DROP other", "FINISH RELEASE"]
+    changes = ["ALTER TABLE t RENAME TO u", "ALTER TABLE u ADD more int", "ROLLBACK RELEASE WITH (accept = 'drop:u.more')",
+               "ALTER TABLE u ADD other int", "CREATE SCHEMA s; ALTER TABLE u SET SCHEMA s", "ALTER TABLE s.u DROP other", "FINISH RELEASE"]
     for number, change in enumerate(changes):
         bare.sql(change)
         bare.append("t", [{"id": f"bad {number}"}])

@@ -97,12 +97,12 @@ def test_versions_read_each_others_records(bare, form):
     step(bare, "stage", f"CREATE TABLE t (id int PRIMARY KEY, b text, more text DEFAULT 'none') WITH (format = '{form}')")
     push(["id", "a", "gone"], "2", "staged", "2")
     assert db.execute('SELECT count(*) FROM "t.dead"').fetchall() == [(1,)]
-    step(bare, "switch")
+    step(bare, "switch?accept=rename:t.a=b,drop:t.gone")
     push(["id", "b", "more"], "3", "new", "x")
     db.execute("INSERT INTO t VALUES (4, 'a,\"b', 'y'); DELETE FROM t WHERE id = 1")
     assert outcome(db, "TABLE t")[1] == [(2, "staged", "none"), (3, "new", "x"), (4, 'a,"b', "y")]
     assert db.execute('SELECT count(*) FROM "t.dead"').fetchall() == [(1,)]
-    step(bare, "rollback")
+    step(bare, "rollback?accept=drop:t.more")
     db.execute("UPDATE t SET gone = 7 WHERE id = 3")
     assert outcome(db, "TABLE t")[1] == [(2, "staged", 2), (3, "new", 7), (4, 'a,"b', None)]
 

@@ -131,7 +131,7 @@ def test_a_pipeline_file_has_enums_and_pushes_obey_them(bare: Bare, db: psycopg.
     assert first[0] == "high" and release("'low', 'mid', 'high'") == []
     assert release("'low', 'mid', 'high', 'fire'") == ["changed level", "follows t", "follows worst"]
     assert state() == ("fire", first[1])
-    db.execute("ROLLBACK RELEASE")
+    db.execute("ROLLBACK RELEASE WITH (accept = 'rows:t')")
     assert state() == first
     with pytest.raises(psycopg.errors.CheckViolation):
         db.execute("INSERT INTO t VALUES ('mid')")

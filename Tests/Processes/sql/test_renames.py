@@ -25,7 +25,7 @@ def test_alerts_expectations_and_comments_follow_their_columns(bare: Bare) -> No
     with pytest.raises(Refused, match="depend on it: bad"):
         bare.sql("ALTER TABLE u DROP n")
     with pytest.raises(Refused, match="alert:bad"):
-        bare.sql("APPLY RELEASE 'CREATE TABLE u (id int PRIMARY KEY, b text, a text)' WITH (consent = true, accept = 'drop:u.n,values:u.a')")
+        bare.sql("APPLY RELEASE 'CREATE TABLE u (id int PRIMARY KEY, b text, a text)' WITH (accept = 'drop:u.n,values:u.a')")
     with connect(bare) as own:
         notices: list[str] = []
         own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
@@ -36,7 +36,7 @@ def test_alerts_expectations_and_comments_follow_their_columns(bare: Bare) -> No
 def test_an_alert_follows_a_release_that_renames_its_column(bare: Bare) -> None:
     bare.start().sql("""CREATE TABLE t (who text, team text); INSERT INTO t VALUES ('ann', 'red');
                         CREATE ALERT seen WITH (every = '100 milliseconds') AS SELECT team FROM t WHERE who = 'ann'""")
-    for change, team in (("APPLY RELEASE 'CREATE TABLE t (person text, team text)'", "blue"), ("ROLLBACK RELEASE", "green")):
+    for change, team in (("APPLY RELEASE 'CREATE TABLE t (person text, team text)' WITH (accept = 'rename:t.who=person')", "blue"), ("ROLLBACK RELEASE", "green")):
         bare.sql(change)
         bare.sql(f"INSERT INTO t VALUES ('ann', '{team}')")
         until("its firing", lambda team=team: bare.sql(f"SELECT 1 FROM seen WHERE status = 'firing' AND labels ->> 'team' = '{team}'"))

@@ -93,7 +93,9 @@ class TestBuild(Shop):
 
 
 class TestOtherKinds(Shop):
-    def test_a_sink_writes_and_an_incremental_model_stays(self, rows: Any, tmp_path: Path) -> None:
+    def test_a_sink_writes_and_an_incremental_model_stays(self, rows: Any, tmp_path: Path, project: Any, dbt_profile_data: dict) -> None:
+        dbt_profile_data["test"]["outputs"]["default"]["accept"] = f"sink:{project.test_schema}.out"
+        write_config_file(dbt_profile_data, project.profiles_dir, "profiles.yml")
         edit(out="{{ config(materialized='sink', options={'connector': 'file', 'path': '" + str(tmp_path) + "'}) }} from {{ ref('totals') }}",
              counted="{{ config(materialized='incremental') }} select total from {{ ref('totals') }}")
         assert [dbt("run")["out"] for _ in range(2)] == ["added", "unchanged"]

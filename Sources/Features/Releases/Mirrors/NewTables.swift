@@ -70,10 +70,9 @@ struct NewTables: Job {
         }
         let families: [Family] = sinks.filter { $0.relation.schemaName == schema && $0.relation.owner == source.owner }
             .compactMap { Family(of: $0.options) }
-        // Its next release asks before a sink writes the new table.
+        // A file's next release asks before a sink writes the new table. Without a file, CREATE SINKS has asked for it.
         let needsConsent: Bool = catalog.releases.files.contains { file in
-            catalog.releases.consenting.contains(file.name)
-                && catalog.relations(of: file.relations).contains { $0.id == source.id }
+            catalog.relations(of: file.relations).contains { $0.id == source.id }
         }
         var problems: [String] = []
         for table in family.unread(listed, in: schema, catalog)

@@ -60,7 +60,7 @@ struct Asking {
             if connections[place] == nil {
                 notes.append(text)
             } else {
-                findings.append(Release.Finding("unchecked:\(place)", text, blocks: false))
+                findings.append(Release.Finding("unchecked:\(place)", text))
             }
             return nil
         }

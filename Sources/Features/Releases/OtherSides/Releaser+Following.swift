@@ -24,7 +24,8 @@ struct Following {
         let own: String = table.schema?.otherSide ?? ""
         var told: Set<String> = []
         parts +=
-            effects.map(\.text).filter { !$0.hasPrefix(own + " has ") && told.insert($0).inserted }.prefix(5).map {
+            effects.map(\.text).filter { !$0.isEmpty && !$0.hasPrefix(own + " has ") && told.insert($0).inserted }
+            .prefix(5).map {
                 "Then " + $0
             }
             + Set(obstacles).sorted().prefix(2)
@@ -57,7 +58,7 @@ extension Releaser {
                 let draft: ReleaseDraft = try await draft(own, of: table, catalog, accepted: accepted)
                 let harmful: [ReleaseEffect] =
                     try await step(of: try await permitted(draft, catalog).plan, draft)?.effects.filter {
-                        $0.verdict == .blocked || $0.verdict == .accepted
+                        $0.verdict == .blocked || accepted?.contains($0.id) == true
                     } ?? []
                 if harmful.contains(where: { $0.verdict == .blocked }) {
                     // The next statement must name again what this one has accepted.
@@ -74,8 +75,29 @@ extension Releaser {
                 )
             }
         }
-        if !passing.isEmpty { result.draft = try await draft(passing, of: table, catalog, accepted: accepted) }
+        guard !passing.isEmpty else { return result }
+        let draft: ReleaseDraft = try await draft(passing, of: table, catalog, accepted: accepted)
+        // Counting rows reads the table's records, so it is done once for all columns.
+        let ofRows: [ReleaseEffect] = try await effects(onRowsOf: try await compile(draft, catalog))
+        guard ofRows.blockedIDs != nil else {
+            result.draft = draft
+            return result
+        }
+        result.waiting += passing
+        result.effects += ofRows + (accepted ?? []).map { ReleaseEffect($0, "", .accepted) }
         return result
+    }
+
+    /// The ids of the effects that the definitions themselves ask for. A source without named columns follows a widening, which
+    /// keeps all values. A sink that a single statement has created follows columns unless its option `follow_columns` says
+    /// otherwise. What a sink of a pipeline file writes changes only with consent, as it does in a release of that file.
+    private static func effects(
+        askedForBy plan: ReleasePlan, _ changes: [SchemaChange], of table: Relation, _ catalog: Catalog
+    ) -> [String] {
+        let ofFiles = Set(catalog.releases.files.flatMap { catalog.relations(of: $0.relations) }.map(\.id))
+        let sinks: [Relation] = plan.versions.compactMap(\.old).filter { $0.kind == .sink && !ofFiles.contains($0.id) }
+        return changes.filter { $0.kind == .widened }.map { "values:\(table.name).\($0.column.name)" }
+            + sinks.map { "sink:\($0.name)" }
     }
 
     private func draft(_ changes: [SchemaChange], of table: Relation, _ catalog: Catalog, accepted: [String]?)
@@ -105,23 +127,19 @@ extension Releaser {
         let touched: Set<String> = Set(plan.release.members.map(\.name) + [table.name])
         // What was accepted for a staged release does not cover a column that came later.
         for other in catalog.releases.open
-        where other.awaitsUser && other.terms?.needsConsent == true
-            && !touched.isDisjoint(with: other.file?.relations ?? [])
-        {
+        where other.awaitsUser && !touched.isDisjoint(with: other.file?.relations ?? []) {
             findings += changes.filter { $0.kind == .added }.map {
                 Release.Finding(
                     "show:\(table.name).\($0.column.name)",
-                    "the readers and sinks of release \(other.number), which is staged, may get \"\($0.column.name)\"",
-                    blocks: true)
+                    "the readers and sinks of release \(other.number), which is staged, may get \"\($0.column.name)\"")
             }
         }
         var terms = Release.Terms()
         terms.followsSource = findings.contains { $0.id.hasPrefix("release:") } ? nil : true
         terms.findings = findings.isEmpty ? nil : findings
         terms.accepted = accepted ?? []
-        terms.needsConsent = catalog.releases.files.contains { file in
-            catalog.releases.consenting.contains(file.name)
-                && catalog.relations(of: file.relations).contains { touched.contains($0.name) }
+        terms.accepted += Self.effects(askedForBy: plan, changes, of: table, catalog).filter { id in
+            !findings.contains { $0.id == id }
         }
         draft.terms = terms
         return draft
@@ -140,10 +158,10 @@ extension Releaser {
             else { continue }
             if !following.contains(old.id) {
                 findings.append(
-                    Release.Finding("sink:\(new.name)", "sink \"\(new.name)\" writes other columns", blocks: true))
+                    Release.Finding("sink:\(new.name)", "sink \"\(new.name)\" writes other columns"))
             }
             findings += try await asking.misfits(of: new, in: plan.after).map {
-                Release.Finding("target:\(new.name)", "sink \"\(new.name)\" would stop: \($0)", blocks: true)
+                Release.Finding("target:\(new.name)", "sink \"\(new.name)\" would stop: \($0)")
             }
         }
         return findings
@@ -160,8 +178,8 @@ extension Releaser {
         }.map {
             Release.Finding(
                 "release:\($0.number)",
-                "release \($0.number) \($0.state == .switched ? "can no longer be rolled back" : "must be staged again")",
-                blocks: true)
+                "release \($0.number) \($0.state == .switched ? "can no longer be rolled back" : "must be staged again")"
+            )
         }
     }
 

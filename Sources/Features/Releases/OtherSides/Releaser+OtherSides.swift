@@ -35,7 +35,7 @@ extension Releaser {
         let names: Set<String> = Set(draft.created.map(\.name) + changed.map(\.name))
         for sink in plan.after.entries where sink.kind == .sink && names.contains(sink.name) {
             findings += try await asking.misfits(of: sink, in: plan.after).map {
-                Release.Finding("target:\(sink.name)", "sink \"\(sink.name)\" would stop: \($0)", blocks: true)
+                Release.Finding("target:\(sink.name)", "sink \"\(sink.name)\" would stop: \($0)")
             }
         }
         draft.notes += asking.notes
@@ -97,7 +97,7 @@ extension Releaser {
             if isMirrored, views.isEmpty {
                 notes.append(text)
             } else {
-                findings.append(Release.Finding("source:\(new.name)", text, blocks: true))
+                findings.append(Release.Finding("source:\(new.name)", text))
             }
         }
         let known: Set<String> = Set(
@@ -105,7 +105,7 @@ extension Releaser {
                 + source.table.columnNames(in: new).values.map { $0.lowercased() })
         findings += table.received.columns.filter { !known.contains($0.name.lowercased()) }.map {
             Release.Finding(
-                "source:\(new.name).\($0.name)", "\(table.otherSide) has no column \"\($0.name)\"", blocks: true)
+                "source:\(new.name).\($0.name)", "\(table.otherSide) has no column \"\($0.name)\"")
         }
         for change in source.findings.changes where new.lacks(change) {
             let text: String = "\(table.otherSide) \(change.text)"
@@ -116,7 +116,6 @@ extension Releaser {
                 // The user has chosen a narrower type of the new kind.
                 var finding = Release.Finding(change, of: new)
                 finding.text = "\(text), and \"\(new.name)\" reads it as \(own.typeName)"
-                finding.blocks = false
                 findings.append(finding)
                 continue
             }
@@ -131,11 +130,6 @@ extension Releaser {
             if change.kind != .replaced {
                 let names: [String] = users.filter { rights?.allows(.see($0), in: after) != false }.map(after.name)
                 finding.id = "source:\(new.name).\(change.column.name)"
-                // Messages without a field are no mistake of their reader.
-                finding.blocks =
-                    change.kind == .dropped
-                    ? !users.isEmpty && services.connectors.tellsChanges(table)
-                    : !new.columns.contains { $0.name == change.column.name && $0.holdsValues(of: change.column) }
                 finding.text =
                     text
                     + (users.isEmpty
@@ -153,7 +147,7 @@ extension Release.Finding {
     init(_ change: SchemaChange, of table: Relation) {
         self.init(
             "\(change.kind == .dropped ? "drop" : "values"):\(table.name).\(change.column.name)",
-            "\(table.schema?.otherSide ?? "") \(change.text)", blocks: change.kind != .replaced)
+            "\(table.schema?.otherSide ?? "") \(change.text)")
         token = change.token
         source = token == nil ? nil : table.name
     }

@@ -52,7 +52,8 @@ extension AdminRoutes {
             "diff", "Compares the two versions at one epoch, and asks the gate.", ["release", "samples"],
             answer: "How each relation differs, and whether each rule holds."
         ) { try Response(encoding: try await $0.diff($1.number, samples: $1.options.samples)) },
-        step("switch", "Asks the gate, and lets the new version serve.", ["release", "force", "accept"]) {
+        step("switch", "Asks the gate, and lets the new version serve.", ["release", "force", "accept", "accept_once"])
+        {
             try verdict(try await $0.switchOver($1.number))
         },
         step("rollback", "Lets the old version serve again.", ["release", "force", "accept"]) {
@@ -83,9 +84,13 @@ extension AdminRoutes {
         "release": ("integer", "Its number. By default, it is the newest one that can take this step."),
         "keep": ("string", "How long the other version runs on after a switch or a rollback; 1 hour by default."),
         "replace": ("boolean", "Discard your staged releases, and those of the same relations."),
-        "force": ("boolean", "Go on even if a rule is broken. Without consent, it also accepts all effects."),
-        "consent": ("boolean", "Block each effect that loses data or shows it to more people, unless it is accepted."),
+        "force": ("boolean", "Switch even if a GATE rule is broken. It accepts no effect."),
+        "consent": ("boolean", "Has no effect. Every harmful effect blocks until it is accepted."),
         "accept": ("string", "The ids of the effects that you agree to, with commas between them."),
+        "accept_once": (
+            "string",
+            "The same for ids from a project's settings. One that the file's last release has had accepts nothing."
+        ),
         "all_grants": ("boolean", "Take all grants and policies from the file's relations that it does not have."),
         "schema": ("string", "Release a copy in this schema, which reads the tables that serve."),
         "gate": ("boolean", "With false, the rules do not count, and it switches even if the client goes away."),

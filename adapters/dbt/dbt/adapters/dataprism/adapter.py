@@ -17,6 +17,7 @@ from .release import Release
 class DataprismCredentials(PostgresCredentials):
     gate: bool = True
     keep: str = "1 hour"
+    # Profiles for 0.6.0 may set this. It has no effect, because every harmful effect needs consent.
     consent: bool = False
     accept: str = ""
 
@@ -25,7 +26,7 @@ class DataprismCredentials(PostgresCredentials):
         return "dataprism"
 
     def _connection_keys(self) -> tuple[str, ...]:
-        return (*super()._connection_keys(), "gate", "keep", "consent", "accept")
+        return (*super()._connection_keys(), "gate", "keep", "accept")
 
     def connect(self) -> psycopg.Connection:
         """Unlike dbt's driver, this one sends arguments apart from the statement. So a project may be longer than a statement."""
@@ -59,7 +60,7 @@ class DataprismAdapter(PostgresAdapter):
         target, project = config.credentials, getattr(config, "project_name", "")
         if target.search_path not in (None, "", "public"):
             raise DbtConfigError(f"A release cannot use the profile's search_path ({target.search_path}). Remove it, and name the schemas in the models.")
-        self.release = self.connections.pending = Release(target.connect, f"dbt {project} in {target.schema}", target.keep, target.consent, target.accept)
+        self.release = self.connections.pending = Release(target.connect, f"dbt {project} in {target.schema}", target.keep, target.accept)
 
     @available
     def declare(self, node: str, relation: BaseRelation, kind: str, body: str, config: Any, caller: Callable[[], str]) -> str:

@@ -22,9 +22,9 @@ class ReleaseError(DbtDatabaseError):
 
 
 class Release:
-    def __init__(self, connect: Callable[[], psycopg.Connection], file: str, keep: str, consent: bool, accept: str) -> None:
+    def __init__(self, connect: Callable[[], psycopg.Connection], file: str, keep: str, accept: str) -> None:
         self.connect, self.file = connect, file
-        self.options = f"keep = {quote(keep)}" + (", consent = true" if consent else "") + (f", accept = {quote(accept)}" if accept else "")
+        self.options = f"keep = {quote(keep)}" + (f", accept_once = {quote(accept)}" if accept else "")
         # Each comes behind those that it reads.
         self.models: dict[str, Model] = {}
         # The last is the newest. Others are kept while queries read them.

@@ -1,0 +1,73 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// A transaction's change of the catalog is final once it is in the control log, and its new views are built only afterwards.
+/// If the change also drops or replaces materialized views, a new view that cannot be built would leave neither. So COMMIT first
+/// stages the new views as a release of their own, waits for their rows, and discards that release.
+extension Releaser {
+    /// - Throws: why a new view cannot be built. Nothing of the transaction has happened then.
+    func tryViews(of operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
+        let (catalog, present): (Catalog, Int64) = await platform.catalog()
+        guard present == version else { throw SessionError(CoordinationError(.conflict, "the catalog has changed")) }
+        guard Self.takesViewsAway(operations, catalog) else { return }
+        var trial = Release(
+            number: catalog.releases.nextNumber, source: "a trial of a transaction's views",
+            staged: try await platform.caller.act())
+        let versions: [Deployment] = Self.versions(toTry: operations, catalog, release: trial.number)
+        guard versions.contains(where: { $0.relation.kind == .materializedView }) else { return }
+        trial.members = versions.map(\.relation).map { new in
+            Release.Member(.added, old: nil, new: Release.Version(new, kind: new.kind.word.uppercased(), statement: ""))
+        }
+        var failure: SessionError?
+        do throws(SessionError) {
+            try await change(versions.map(CatalogOperation.create) + [.release(trial)], after: version)
+            try await wait(for: trial.number, withCopies: false)
+        } catch {
+            // After a conflict, the number may belong to another release.
+            guard error.origin != .node(.conflict) else { throw error }
+            failure = error
+            failure?.detail = "The transaction was rolled back, so the views that it drops or replaces are still there."
+        }
+        // A task of its own, because this one may have been cancelled.
+        _ = await Task { [trial, failure] in
+            guard await platform.catalog().0.releases[trial.number]?.staged == trial.staged else { return }
+            try await end(trial.number, note: failure?.message ?? "the views can be built")
+        }.result
+        if let failure { throw failure }
+    }
+
+    private static func takesViewsAway(_ operations: [CatalogOperation], _ catalog: Catalog) -> Bool {
+        var leaving: [RelationID] = operations.dropped
+        for case .job(.release(let release)) in operations {
+            leaving += release.members.filter { $0.change == .changed }.compactMap(\.old?.id)
+        }
+        return leaving.contains { catalog.entry($0)?.kind == .materializedView }
+    }
+
+    /// The relations of the change that can stand by now, under other names. A new table has no rows before the commit, so it and
+    /// its readers are left out. So are sinks, and the views for which COMMIT does not wait.
+    private static func versions(toTry operations: [CatalogOperation], _ catalog: Catalog, release: Int) -> [Deployment]
+    {
+        var known: Catalog = catalog
+        var versions: [Deployment] = []
+        let dropped = Set(operations.dropped)
+        for var new in operations.deployments {
+            let relation: Relation = new.relation
+            let inputs = Set(new.graph.nodes.flatMap(\.inputs)).subtracting(new.graph.nodes.map(\.id))
+            guard relation.kind != .sink, relation.schema == nil || relation.inheritance != nil,
+                new.isBackground != true,
+                !dropped.contains(relation.id), relation.dependencies.allSatisfy({ known[$0] != nil }),
+                inputs.allSatisfy({ known.state.node($0) != nil })
+            else { continue }
+            new.relation.standBy(Standby(.staged, serving: nil), in: "trial_\(release)_\(versions.count)")
+            // A schema of their own would take a number that the new relations have already.
+            new.relation.schemaName = Namespace.standard
+            new.isBackground = true
+            known.apply(new)
+            versions.append(new)
+        }
+        return versions
+    }
+}

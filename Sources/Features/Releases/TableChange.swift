@@ -1,0 +1,77 @@
+internal import Dataflow
+internal import SQL
+
+/// A table that is about to get another version over the same records, by a switch, a rollback or a COMMIT.
+struct TableChange {
+    /// The name that users know the table by.
+    let name: String
+    let serving: Relation
+    let next: Relation
+    let servingSchema: TableSchema
+    let nextSchema: TableSchema
+    /// Whether the two versions choose the row of a key by different columns (the option `newest_by`).
+    let changesNewestBy: Bool
+
+    /// Returns nil unless both relations are tables over one topic.
+    private init?(named name: String, from serving: Relation?, to next: Relation?) {
+        guard let serving, let next, serving.id != next.id, case .table(let servingSchema) = serving.kind,
+            case .table(let nextSchema) = next.kind, servingSchema.topic == nextSchema.topic
+        else { return nil }
+        self.name = name
+        self.serving = serving
+        self.next = next
+        self.servingSchema = servingSchema
+        self.nextSchema = nextSchema
+        let newestBy: String? = servingSchema.options["newest_by"].map { serving.columnNames(in: next)[$0] ?? "" }
+        changesNewestBy = newestBy != nextSchema.options["newest_by"]
+    }
+
+    /// The tables of a release's next switch or rollback. `catalog` must have both versions.
+    static func all(of release: Release, in catalog: Catalog) -> [TableChange] {
+        release.members.filter(\.changesDefinition).compactMap { member in
+            let (standing, serving) = release.sides(of: member)
+            return TableChange(
+                named: member.name, from: serving?.id.flatMap { catalog[$0] }, to: standing?.id.flatMap { catalog[$0] })
+        }
+    }
+
+    /// The tables of a release that is only planned.
+    static func all(of plan: ReleasePlan) -> [TableChange] {
+        plan.versions.filter { $0.change == .changed || $0.change == .follows }.compactMap { version in
+            TableChange(named: version.new.relation.name, from: version.old, to: version.new.relation)
+        }
+    }
+
+    /// The tables that a transaction alters, each from its committed version to the last one of the transaction.
+    static func all(of operations: [CatalogOperation], _ before: Catalog) -> [TableChange] {
+        var altered: Set<RelationID> = []
+        for case .job(.release(let release)) in operations {
+            altered.formUnion(release.members.filter(\.changesDefinition).compactMap(\.new?.id))
+        }
+        let topics = Set(
+            operations.deployments.filter { altered.contains($0.relation.id) }.compactMap(\.relation.schema?.topic))
+        guard !topics.isEmpty else { return [] }
+        let after: Catalog = before.applying(operations)
+        return topics.sorted().flatMap { after.relations(with: .topic($0)) }.compactMap { next in
+            guard next.standby == nil, before[next.id] == nil else { return nil }
+            return TableChange(named: next.name, from: next.inheritance.flatMap { before[$0.from] }, to: next)
+        }
+    }
+
+    /// How the next version converts the present rows, if a retention has deleted the records that it would otherwise read.
+    var inheritedRows: Inheritance.Rows? { serving.cut == nil ? nil : next.inheritance?.rows }
+
+    /// The columns of the next version's key, by their names in the version that serves. nil stands for a new column.
+    var nextKey: [String?] {
+        guard !next.key.isEmpty else { return [] }
+        let names: [String: String] = next.columnNames(in: serving)
+        return next.key.map { names[next.columns[$0].name] }
+    }
+
+    /// Whether the table gets a primary key, loses it, or gets one of other columns.
+    var changesKey: Bool { nextKey != serving.key.map { serving.columns[$0].name } }
+}
+
+extension Release.Member {
+    fileprivate var changesDefinition: Bool { change == .changed || change == .follows }
+}

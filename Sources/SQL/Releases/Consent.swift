@@ -1,0 +1,72 @@
+package import Dataflow
+
+/// What a user has agreed to. Every plan, switch, rollback, single statement and change of a source's other side is judged
+/// here, so that all of them block the same effects. See `docs/decisions/0105-effects.md`.
+package struct Consent: Sendable {
+    /// The ids of the effects that the user has named, such as `rows:orders`.
+    private let accepted: Set<String>
+    /// Whether the change is a single statement, whose own words are consent for some effects.
+    package let isOfStatement: Bool
+
+    /// A single statement has effects of these kinds only where its words ask for them: it drops, renames or converts what it
+    /// names. As in PostgreSQL, the roles and sinks that read a relation get what the statement gives that relation.
+    private static let kindsThatStatementsName: [String] = [
+        "drop:", "rename:", "values:", "retention:", "sink:", "show:",
+    ]
+
+    package init(accepting accepted: [String], isOfStatement: Bool) {
+        self.accepted = Set(accepted)
+        self.isOfStatement = isOfStatement
+    }
+
+    /// The consent to the next step of a release. What was agreed for the switch does not cover the rollback, which loses
+    /// other data under the same ids.
+    ///
+    /// - Parameter accepted: the effects that the user names with this step.
+    package init(to release: Release, isRollback: Bool, accepting accepted: [String]) {
+        self.init(
+            accepting: accepted + (isRollback ? [] : release.terms?.accepted ?? []),
+            isOfStatement: release.isOfStatement && !isRollback && release.rolledBack == nil)
+    }
+
+    /// The effects with their verdicts.
+    package func judge(_ effects: [ReleaseEffect]) -> [ReleaseEffect] {
+        effects.map { effect in
+            let isNamed: Bool =
+                accepted.contains(effect.id)
+                || isOfStatement && Self.kindsThatStatementsName.contains(where: effect.id.hasPrefix)
+            return effect.verdict == .blocked && isNamed ? ReleaseEffect(effect.id, effect.text, .accepted) : effect
+        }
+    }
+}
+
+extension Release {
+    /// Notes that the settings of its file have accepted these effects for this release.
+    package mutating func spend(_ ids: [String]) {
+        let all = Set(ids + (file?.spentIDs ?? []))
+        file?.spentIDs = all.isEmpty ? nil : all.sorted()
+    }
+}
+
+extension Catalog {
+    /// The ids that the settings of a pipeline file have accepted for the release that serves, from whichever folder it came.
+    package func spentIDs(ofFile stored: String?) -> Set<String> {
+        let name: String? = stored.map { PipelineName(stored: $0).name }
+        return Set(releases.files.filter { PipelineName(stored: $0.name).name == name }.flatMap { $0.spentIDs ?? [] })
+    }
+}
+
+extension [ReleaseEffect] {
+    /// The ids that a user must accept, with commas between them. nil if nothing is blocked.
+    package var blockedIDs: String? {
+        let ids: Set<String> = Set(filter { $0.verdict == .blocked }.map(\.id))
+        return ids.isEmpty ? nil : ids.sorted().joined(separator: ",")
+    }
+
+    /// How to go on with a release or a rollback. nil if nothing is blocked.
+    package var consentHint: String? {
+        blockedIDs.map {
+            "If that is meant, add --accept '\($0)'. In SQL and in project.yaml, the option is accept too. In project.yaml, an id counts for only one release."
+        }
+    }
+}

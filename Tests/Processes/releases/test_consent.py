@@ -1,0 +1,249 @@
+"""What loses or moves data needs consent on every path, without any flag. Each test compares the rows before and after a refusal."""
+
+import json
+import re
+import threading
+from pathlib import Path
+
+import psycopg
+import pytest
+from test_harm import project
+from test_releases import step
+from test_sharing import forget, rows
+
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.support import Bare
+
+SHUFFLED_TIMES = "INSERT INTO t SELECT n, timestamp '2026-01-01' + n * 37 % 100 * interval '1 minute' FROM generate_series(1, 100) n"
+
+
+def late_rows(lateness_minutes: int) -> int:
+    """How many of SHUFFLED_TIMES are behind the highest earlier time by more than the lateness."""
+    minutes = [n * 37 % 100 for n in range(1, 101)]
+    return sum(minute < max(minutes[:place + 1]) - lateness_minutes for place, minute in enumerate(minutes))
+
+
+def harmful(answer: dict) -> dict[str, str]:
+    effects = answer.get("effects") or answer.get("diff", {}).get("effects") or []
+    return {effect["id"]: effect["text"] for effect in effects if effect["verdict"] == "blocked"}
+
+
+@pytest.mark.parametrize("in_transaction", [False, True], ids=["alone", "transaction"])
+@pytest.mark.parametrize(("options", "change"), [
+    ("", "event_time = 'at', lateness = '1 minute'"),
+    (", event_time = 'at', lateness = '1 day'", "lateness = '1 minute'"),
+], ids=["event_time", "lateness"])
+def test_a_statement_is_no_consent_to_late_rows(db: psycopg.Connection, options: str, change: str, in_transaction: bool) -> None:
+    def alter() -> None:
+        text = f"ALTER TABLE t SET ({change})"
+        db.execute(f"BEGIN; {text}; COMMIT" if in_transaction else text)
+
+    db.execute(f"CREATE TABLE t (id int, at timestamp NOT NULL) WITH (partitions = 1{options})")
+    db.execute(SHUFFLED_TIMES)
+    db.execute("CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM t")
+    with pytest.raises(psycopg.Error, match=f"has 100 rows and would lose {late_rows(1)} of them") as refusal:
+        alter()
+    assert rows(db, "n") == [(100,)]
+    db.execute(re.search(r"SET accept = '[^']*'", refusal.value.diag.message_hint)[0])
+    alter()
+    assert rows(db, "n") == [(100 - late_rows(1),)]
+
+
+def test_a_new_column_is_no_consent_to_lose_records_with_a_field_of_its_name(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY)")
+    bare.append("t", [{"id": 1, "size": "large"}, {"id": 2, "size": 3}])
+    with pytest.raises(psycopg.Error, match="would lose 1 of them"):
+        db.execute("ALTER TABLE t ADD size int")
+    db.execute("ALTER TABLE t ADD size text")
+    assert rows(db, "t") == [(1, "large"), (2, "3")]
+
+
+def test_a_statement_is_consent_for_what_it_names(db: psycopg.Connection, folder: Path) -> None:
+    db.execute(f"""CREATE TABLE t (a numeric, b int, c int); INSERT INTO t VALUES (1.6, 2, NULL); GRANT SELECT ON t TO PUBLIC;
+                   CREATE SINK s FROM t WITH (connector = 'file', path = '{folder}')""")
+    for change in ("ALTER a TYPE int", "DROP b", "RENAME c TO d", "ADD e int DEFAULT 5, SET (retention = '1 day')", "RESET (retention)"):
+        db.execute(f"ALTER TABLE t {change}")
+    db.execute("BEGIN; UPDATE t SET d = 7 WHERE d IS NULL; ALTER TABLE t ALTER d SET NOT NULL; COMMIT")
+    assert rows(db, "t") == [(2, 7, 5)]
+    with pytest.raises(psycopg.errors.InvalidParameterValue):
+        db.execute("SET accept = 'everything'")
+
+
+@pytest.mark.parametrize(("old", "new", "records", "lost"), [
+    ("a int, b text", "a int, b text NOT NULL", [{"a": 1}, {"a": 2, "b": ""}, {"a": "refused by both"}], 1),
+    ("a int PRIMARY KEY, b bigint", "a int PRIMARY KEY, b int", [{"a": 1, "b": 2**40}, {"a": 1, "b": 1}], 0),
+    ("a int PRIMARY KEY, b bigint", "a int PRIMARY KEY, b int", [{"a": 3, "b": 1}, {"a": 1, "b": 2**40}, {"a": 2, "b": 2**40}], 2),
+    ("a int, b int", "a int PRIMARY KEY, b int", [{"a": 1}, {"a": 1}, {"a": 1}, {"a": 2}], 2),
+    ("a int PRIMARY KEY, b int", "a int, b int PRIMARY KEY", [{"a": 1, "b": 1}, {"a": 2, "b": 1}, {"a": 3}], 2),
+    ("a int PRIMARY KEY, b int", "a int, b int PRIMARY KEY", [{"a": 1, "b": 1}, {"a": 2, "b": 2}], 0),
+])
+def test_plan_and_apply_count_the_same_lost_rows(bare: Bare, old: str, new: str, records: list[dict], lost: int) -> None:
+    bare.start().sql(f"CREATE TABLE t ({old})")
+    before = len(bare.sql("TABLE t", after=bare.append("t", records)["token"]))
+    planned = harmful(step(bare, "plan", f"CREATE TABLE t ({new})"))
+    assert harmful(step(bare, "apply", f"CREATE TABLE t ({new})", 409 if lost else 200)) == planned
+    assert [f"would lose {lost} of them" in text for text in planned.values()] == [True] * bool(lost)
+    step(bare, "apply", f"CREATE TABLE t ({new})", accept="rows:t")
+    assert len(bare.sql("TABLE t")) == before - lost
+
+
+def test_plan_and_apply_refuse_rows_that_cannot_be_converted(bare: Bare, db: psycopg.Connection) -> None:
+    text = "CREATE TABLE t (a int PRIMARY KEY, b {}) WITH (partitions = 1, retention = '1 day')"
+    db.execute(text.format("bigint"))
+    db.execute("INSERT INTO t VALUES (1, 1), (2, NULL), (3, 9999999999)")
+    forget(bare, t=3)
+    for name in ("plan", "apply"):
+        assert "do not fit 2 of its rows" in step(bare, name, text.format("int NOT NULL"), 409, accept="rows:t")["message"]
+    db.execute("DELETE FROM t WHERE a > 1")
+    step(bare, "apply", text.format("int NOT NULL"))
+    assert rows(db, "t") == [(1, 1)]
+
+
+def test_the_options_of_0_6_0_are_read_and_change_nothing(bare: Bare, folder: Path) -> None:
+    shop = project(folder, "shop", bare.start(), "CREATE TABLE t (a int, b int); CREATE VIEW v AS TABLE t")
+    shop.ask("release", "apply")
+    for setting, flags in [("", []), ("consent: true", ["--consent"]), ("consent: false", ["--force"])]:
+        shop.write({"project.yaml": f"name: shop\n{setting}", "a.sql": "CREATE TABLE t (a int) WITH (retention = '1 day')"})
+        assert "--accept 'drop:t.b,retention:t'" in shop.ask("release", "plan", code=3)
+        assert "--accept 'drop:t.b,retention:t'" in shop.ask("release", "apply", *flags, code=3)
+    assert "switched" in shop.ask("release", "apply", "--consent", "--accept", "drop:t.b,retention:t")
+
+
+@pytest.mark.parametrize("first", ["apply", "switch"])
+def test_an_id_that_stays_in_a_project_accepts_no_later_loss(bare: Bare, folder: Path, first: str) -> None:
+    shop = project(folder, "shop", bare.start(), "CREATE TABLE t (a int, b int)")
+    shop.ask("release", "apply")
+    bare.sql("INSERT INTO t VALUES (NULL, 1), (2, NULL), (3, 3)")
+    shop.write({"a.sql": "CREATE TABLE t (a int NOT NULL, b int)"}).ask("release", "apply", code=3)
+    shop.write({"project.yaml": "name: shop\naccept: [rows:t]"}).ask("release", first)
+    shop.write({"a.sql": "CREATE TABLE t (a int NOT NULL, b int NOT NULL)"})
+    assert "no longer counts" in shop.ask("release", "plan", code=3)
+    for name in ("apply", "switch"):
+        shop.ask("release", name, code=3)
+    assert len(bare.sql("TABLE t")) == 2
+    shop.ask("release", "apply", "--accept", "rows:t")
+    assert bare.sql("TABLE t") == [{"a": 3, "b": 3}]
+
+
+@pytest.mark.parametrize("gate", ["true", "false"])
+@pytest.mark.parametrize(("answer", "country"), [("rename:t.email=country", "a@example.com"), ("drop:t.email", None)])
+def test_a_rename_is_never_guessed(bare: Bare, gate: str, answer: str, country: str | None) -> None:
+    bare.start().sql("CREATE TABLE t (id int, email text); INSERT INTO t VALUES (1, 'a@example.com')")
+    for columns in ("country text, id int", "id int, country text"):
+        question = json.dumps(step(bare, "apply", f"CREATE TABLE t ({columns})", 409, gate=gate, force="true"))
+        assert "rename:t.email=" in question and "drop:t.email" in question
+    step(bare, "apply", "CREATE TABLE t (id int, country text)", gate=gate, accept=answer)
+    assert bare.sql("TABLE t") == [{"id": 1, "country": country}]
+
+
+@pytest.mark.parametrize("by", ["release", "statement"])
+@pytest.mark.parametrize(("amount", "effect"), [(7, None), (1.25, "values:t.amount"), (123456, "rows:t")])
+def test_a_rollback_asks_before_it_loses_what_was_written_since(bare: Bare, by: str, amount: float, effect: str | None) -> None:
+    bare.start().sql("CREATE TABLE t (amount numeric(3, 1)); INSERT INTO t VALUES (1)")
+    # The consent to the switch must not cover the rollback.
+    bare.sql("APPLY RELEASE 'CREATE TABLE t (amount numeric)' WITH (accept = 'rows:t')" if by == "release"
+             else "SET accept = 'rows:t'; ALTER TABLE t ALTER amount TYPE numeric")
+    token = bare.append("t", [{"amount": amount}])["token"]
+    if effect:
+        assert f"--accept '{effect}'" in step(bare, "rollback", status=409, force="true")["hint"]
+        assert sorted(float(row["amount"]) for row in bare.sql("TABLE t", after=token)) == [1, amount]
+    step(bare, "rollback", accept=effect or "")
+    assert len(bare.sql("TABLE t", after=token)) == (1 if effect == "rows:t" else 2)
+
+
+def test_another_newest_by_needs_consent_once_rows_were_replaced(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, version int)")
+    bare.append("t", [{"id": 1, "version": 2}, {"id": 1, "version": 1}])
+    with pytest.raises(psycopg.Error, match="rows:t"):
+        db.execute("ALTER TABLE t SET (newest_by = 'version')")
+    assert rows(db, "t") == [(1, 1)]
+
+
+BY_ID = "CREATE TABLE t (id int PRIMARY KEY, tenant text NOT NULL)"
+BY_BOTH = "CREATE TABLE t (id int, tenant text, PRIMARY KEY (tenant, id))"
+
+
+@pytest.mark.parametrize("write", ["DELETE FROM t WHERE id = 1", "UPDATE t SET tenant = 'c' WHERE id = 1"])
+@pytest.mark.parametrize("text", [BY_BOTH, "CREATE TABLE t (id int, tenant text NOT NULL)"], ids=["wider", "removed"])
+def test_no_change_of_the_key_brings_rows_back(bare: Bare, db: psycopg.Connection, write: str, text: str) -> None:
+    db.execute(f"{BY_ID}; INSERT INTO t VALUES (1, 'a'), (2, 'b')")
+    step(bare, "stage", text)
+    db.execute(write)
+    before = rows(db, "t")
+    assert "would come back" in step(bare, "switch", status=409, force="true", accept="rows:t")["message"]
+    step(bare, "discard")
+    for name, options in [("plan", {}), ("stage", {}), ("apply", {}), ("apply", {"gate": "false"})]:
+        assert "would come back" in step(bare, name, text, 409, accept="rows:t", **options)["message"]
+    assert rows(db, "t") == before
+
+
+def test_no_rollback_of_a_key_brings_rows_back(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute(f"{BY_ID}; INSERT INTO t VALUES (1, 'a'), (2, 'b')")
+    step(bare, "apply", BY_BOTH)
+    db.execute("DELETE FROM t WHERE id = 1")
+    assert "would come back" in step(bare, "rollback", status=409, accept="rows:t")["message"]
+    assert rows(db, "t") == [(2, "b")]
+
+
+def test_a_running_source_keeps_its_key(bare: Bare, folder: Path) -> None:
+    (folder / "in.csv").write_text("a,b\n1,2\n")
+    text = f"CREATE SOURCE t (a int, b int, PRIMARY KEY ({{}})) WITH (connector = 'file', path = '{folder}/in.csv', follow = true)"
+    bare.start().sql(text.format("a"))
+    assert "PAUSE" in step(bare, "apply", text.format("b"), 409)["hint"]
+    bare.sql("ALTER SOURCE t PAUSE")
+    step(bare, "apply", text.format("b"))
+
+
+def test_a_key_changes_while_rows_are_pushed(bare: Bare) -> None:
+    """A record that was placed by the former key lies in another partition than its deletion, and a replay may read it last."""
+    bare.extra = ["--snapshots", "none"]
+    db = connect(bare.start())
+    db.execute(f"{BY_ID} WITH (partitions = 4)")
+    is_over, pushed = threading.Event(), []
+
+    def push() -> None:
+        while not is_over.is_set():
+            pushed.append(bare.append("t", [{"id": len(pushed), "tenant": "a"}])["token"])
+
+    (pusher := threading.Thread(target=push)).start()
+    try:
+        step(bare, "apply", f"{BY_BOTH} WITH (partitions = 4)")
+    finally:
+        is_over.set()
+        pusher.join()
+    assert len(bare.sql("TABLE t", after=pushed[-1])) == len(pushed)
+    db.execute("DELETE FROM t")
+    bare.kill()
+    assert bare.start().sql("TABLE t") == []
+
+
+TOO_LARGE = "MATERIALIZED VIEW v WITH (memory = '1KB') AS SELECT DISTINCT id, repeat('x', 1000) AS filler FROM t"
+
+
+@pytest.mark.parametrize("statements", [
+    f"DROP MATERIALIZED VIEW v CASCADE; CREATE {TOO_LARGE}",
+    f"INSERT INTO t VALUES (0); DROP MATERIALIZED VIEW v CASCADE; ALTER TABLE t ADD note text; CREATE {TOO_LARGE}",
+    f"CREATE {TOO_LARGE.replace('VIEW v', 'VIEW w')}; DROP MATERIALIZED VIEW v CASCADE; ALTER MATERIALIZED VIEW w RENAME TO v",
+    f"CREATE OR REPLACE {TOO_LARGE}",
+], ids=["drop", "alter", "rename", "replace"])
+def test_a_transaction_keeps_a_view_whose_successor_cannot_be_built(bare: Bare, db: psycopg.Connection, statements: str) -> None:
+    db.execute("CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 3000)")
+    db.execute("CREATE MATERIALIZED VIEW v AS SELECT max(id) AS id FROM t; CREATE MATERIALIZED VIEW reader AS SELECT count(*) FROM v")
+    relations = bare.sql("SELECT name FROM dataprism.relations ORDER BY 1")
+    with pytest.raises(psycopg.Error, match="memory|limit"):
+        db.execute(f"BEGIN; {statements}; COMMIT")
+    assert (rows(db, "v"), rows(db, "reader"), len(rows(db, "t"))) == ([(3000,)], [(1,)], 3000)
+    assert bare.sql("SELECT name FROM dataprism.relations ORDER BY 1") == relations
+    db.execute(f"BEGIN; {statements.replace('1KB', '100MB')}; COMMIT")
+    assert len(rows(db, "v")) == len(rows(db, "t"))
+
+
+def test_a_refusal_over_http_says_how_to_accept(bare: Bare) -> None:
+    bare.start().sql(f"CREATE TABLE t (id int, at timestamp NOT NULL) WITH (partitions = 1); {SHUFFLED_TIMES}")
+    change = "ALTER TABLE t SET (event_time = 'at', lateness = '10 minutes')"
+    with pytest.raises(Refused) as refusal:
+        bare.sql(change)
+    assert "SET accept = 'rows:t'" in json.loads(refusal.value.body)["hint"]
+    bare.sql(f"SET accept = 'rows:t'; {change}")
+    assert len(bare.sql("TABLE t")) == 100 - late_rows(10)
