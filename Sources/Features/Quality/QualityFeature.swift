@@ -15,6 +15,12 @@ package struct QualityFeature: Feature {
         }
     }
 
+    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform)
+        async throws(SessionError) -> [ReleaseEffect]
+    {
+        try await platform.sessions.abandonedFirings(of: operations, catalog)
+    }
+
     package func willChange(_ operations: [CatalogOperation], _ catalog: Catalog, _ sessions: Sessions) async {
         await sessions.endAlerts(of: operations, catalog)
     }

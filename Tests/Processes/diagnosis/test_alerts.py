@@ -177,3 +177,17 @@ def test_bad_records_are_counted_and_told_once_across_a_kill(cluster, folder, co
     members[0].sql("INSERT INTO customers VALUES (2)")
     until("the resolution", lambda: ("resolved", "known") in told(folder, "broken"))
     assert sorted(told(folder, "broken")) == [("firing", name) for name in ["few", "known", "positive", "small"]] + [("resolved", "known")]
+
+
+def test_a_sink_does_not_go_while_its_alert_fires(bare, folder):
+    bare.start().sql(STOCK + LOW.format("") + sink(folder, "low") + "CREATE SINK other FROM low WITH (connector = 'blackhole');")
+    bare.sql("INSERT INTO stock VALUES ('nuts', 1)")
+    until("the firing", lambda: told(folder, "low") == [("firing", "nuts")])
+    for statement in ("DROP SINK low_out", "BEGIN; DROP SINK low_out; COMMIT"):
+        with pytest.raises(Refused, match="never learn that 1 open firing"):
+            bare.sql(statement)
+    bare.sql("SET accept = 'firings:other'; DROP SINK other")
+    bare.sql("UPDATE stock SET n = 9")
+    until("its end", lambda: bare.sql("SELECT 1 FROM low WHERE status = 'resolved'"))
+    bare.sql("DROP SINK low_out")
+    assert told(folder, "low") == [("firing", "nuts"), ("resolved", "nuts")]

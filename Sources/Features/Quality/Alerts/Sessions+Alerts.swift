@@ -8,16 +8,38 @@ extension Sessions {
     /// A sink of files writes every ten seconds.
     private static let sinkPatience: Duration = .seconds(15)
 
-    /// Resolves the firings of the alerts that a change drops, and gives their sinks some time to tell that.
+    /// The effects on the sinks that a change drops while their alert stays and fires. Their targets would never learn that the
+    /// firings are resolved. They cannot be resolved now either, because the trouble goes on and other sinks may tell of it.
+    func abandonedFirings(of operations: [CatalogOperation], _ catalog: Catalog) async throws(SessionError)
+        -> [ReleaseEffect]
+    {
+        var effects: [ReleaseEffect] = []
+        for (alert, sinks) in catalog.alerts(losingSinksBy: operations) {
+            let query: String = "SELECT id FROM \(SQLText.typed(alert)) WHERE status = 'firing'"
+            let count: Int = try await open().rows(of: query).count
+            effects += sinks.filter { _ in count > 0 }.map { sink in
+                ReleaseEffect(
+                    "firings:\(sink.name)",
+                    "the target of sink \"\(sink.name)\" would never learn that \(count) open \(count == 1 ? "firing is" : "firings are") "
+                        + "resolved. Wait until its alert is resolved, or drop the alert with CASCADE, which resolves it first",
+                    .blocked)
+            }
+        }
+        return effects
+    }
+
+    /// Resolves the firings of the alerts that a change drops, and gives their sinks some time to tell that. A sink that goes
+    /// without its alert gets that time too, because firings may have been resolved a moment ago.
     ///
     /// It never fails, because an alert must be able to go while its sinks or the log are in trouble.
     func endAlerts(of operations: [CatalogOperation], _ catalog: Catalog) async {
         var ids: [RelationID] = operations.dropped
         for case .standBy(let id, let standby?) in operations where standby.serving == nil { ids.append(id) }
         let alerts: [Relation] = ids.compactMap { catalog[$0] }.filter { $0.alert != nil && $0.standby == nil }
-        var told: Set<RelationID> = []
+        let leaving: [Relation] = catalog.alerts(losingSinksBy: operations).flatMap(\.sinks)
+        var told = Set(leaving.filter { $0.orders?.isPaused != true }.map(\.id))
         for alert in alerts {
-            let sinks: [RelationID] = catalog.sinks(behind: alert.id)
+            let sinks: [RelationID] = catalog.sinks(behind: alert.id).filter { $0.orders?.isPaused != true }.map(\.id)
             if !sinks.isEmpty, await AlertRun.end(alert, self) { told.formUnion(sinks) }
         }
         guard !told.isEmpty else { return }
@@ -33,12 +55,25 @@ extension Sessions {
 }
 
 extension Catalog {
-    /// Those that read it, also through views, and are not paused.
-    fileprivate func sinks(behind id: RelationID) -> [RelationID] {
+    /// The sinks that read a relation, also through views.
+    fileprivate func sinks(behind id: RelationID) -> [Relation] {
         var reached: Set<RelationID> = [id]
         for relation in ordered where relation.dependencies.contains(where: reached.contains) {
             reached.insert(relation.id)
         }
-        return reached.filter { self[$0]?.kind == .sink && self[$0]?.orders?.isPaused != true }
+        return relations(among: reached).filter { $0.kind == .sink }
+    }
+
+    /// The alerts that outlast a change, each with those of its sinks that the change drops and does not create again.
+    fileprivate func alerts(losingSinksBy operations: [CatalogOperation]) -> [(alert: Relation, sinks: [Relation])] {
+        let dropped = Set(operations.dropped)
+        guard dropped.contains(where: { self[$0]?.kind == .sink }) else { return [] }
+        let created = Set(operations.deployments.map(\.relation).filter { $0.kind == .sink }.map(\.name))
+        return entries(with: .alert).filter { !dropped.contains($0.id) }.compactMap { alert in
+            let leaving: [Relation] = sinks(behind: alert.id).filter {
+                dropped.contains($0.id) && !created.contains($0.name)
+            }
+            return leaving.isEmpty ? nil : (alert, leaving)
+        }
     }
 }
