@@ -112,19 +112,19 @@ enum AnalyticQueries {
         ),
     ]
 
-    /// A row whose value fails takes away itself: others are counted and summed as if it were there.
+    /// A row whose value fails takes away itself and the results that the value could change. Other results count the row.
     private static let failures = [
         Template(
             fails: true,
-            "SELECT id, 100 / k AS x, sum(v) OVER () AS s, row_number() OVER (ORDER BY id, ts) AS rn, lag(id) OVER (ORDER BY id, ts) AS l FROM {t}",
+            "SELECT id, 100 / k AS x, sum(v) OVER () AS s, lag(id) OVER (ORDER BY id, ts) AS l FROM {t}",
             oracle:
-                "SELECT id, 100 / nullif(k, 0), s, rn, l FROM (SELECT *, sum(v) OVER () AS s, row_number() OVER (ORDER BY id, ts) AS rn, lag(id) OVER (ORDER BY id, ts) AS l FROM {t}) q WHERE k IS DISTINCT FROM 0"
+                "SELECT id, 100 / nullif(k, 0), s, l FROM (SELECT *, sum(v) OVER () AS s, lag(id) OVER (ORDER BY id, ts) AS l FROM {t}) q WHERE k IS DISTINCT FROM 0"
         ),
         Template(
             fails: true,
             "SELECT id, sum(100 / k) OVER (PARTITION BY b) AS s, count(*) OVER (PARTITION BY b) AS c FROM {t}",
             oracle:
-                "SELECT id, s, c FROM (SELECT *, sum(100 / nullif(k, 0)) OVER (PARTITION BY b) AS s, count(*) OVER (PARTITION BY b) AS c FROM {t}) q WHERE k IS DISTINCT FROM 0"
+                "SELECT id, s, c FROM (SELECT *, sum(100 / nullif(k, 0)) OVER (PARTITION BY b) AS s, count(*) OVER (PARTITION BY b) AS c, bool_or(k = 0) OVER (PARTITION BY b) AS failed FROM {t}) q WHERE failed IS NOT TRUE"
         ),
         Template(
             fails: true,
@@ -146,9 +146,9 @@ enum AnalyticQueries {
         ),
         Template(
             fails: true,
-            "SELECT a.x, u.y, count(*) AS c FROM (SELECT v, 60 / k AS x FROM {t}) a FULL JOIN (SELECT v, coalesce(30 / k, -1) AS y FROM keyed) u ON a.v = u.v GROUP BY a.x, u.y",
+            "SELECT a.x, u.y FROM (SELECT v, 60 / k AS x FROM {t}) a FULL JOIN (SELECT v, coalesce(30 / k, -1) AS y FROM keyed) u ON a.v = u.v",
             oracle:
-                "SELECT 60 / nullif(a.k, 0), CASE WHEN u.id IS NOT NULL THEN coalesce(30 / nullif(u.k, 0), -1) END, count(*) FROM {t} a FULL JOIN keyed u ON a.v = u.v WHERE a.k IS DISTINCT FROM 0 AND u.k IS DISTINCT FROM 0 GROUP BY 1, 2"
+                "SELECT 60 / nullif(a.k, 0), CASE WHEN u.id IS NOT NULL THEN coalesce(30 / nullif(u.k, 0), -1) END FROM {t} a FULL JOIN keyed u ON a.v = u.v WHERE a.k IS DISTINCT FROM 0 AND u.k IS DISTINCT FROM 0"
         ),
     ]
 

@@ -258,6 +258,7 @@ struct Gauges {
         case .materializedView, .expectation, .view, .function, .type, .sequence:
             flow.rowsIn = last.map { _ in (wiring.inputs[id] ?? []).reduce(0) { $0 + (operators[$1]?.rates?[2] ?? 0) } }
             flow.rowsOut = last?[1]
+            flow.failedRows = (all.backlogs?[id]?.rows).flatMap { $0 > 0 ? $0 : nil }
             let lags: [(String, Int64)] = (wiring.tables[id] ?? []).map {
                 (state.catalog[$0]?.schema?.topic ?? "", measures.flows[$0]?.lag ?? 0)
             }

@@ -47,6 +47,8 @@ package struct Measures: Sendable, Hashable, Codable {
         package var isAside: Bool?
         /// The violated expectation that holds it at an earlier epoch.
         package var heldBy: RelationID?
+        /// The number of a view's dead letters. nil for none.
+        package var failedRows: Int?
 
         /// Of a table: when its last record was noticed, in microseconds since 1970.
         package var lastRecord: Int64?

@@ -97,7 +97,8 @@ final class ExpandOperator: Operator {
             failed[failure.row] = true
             first.append(failure)
         }
-        report(first, of: delta)
+        if spec.failedRows == .only { return emitAlone(first, of: delta, results, emit) }
+        if spec.failedRows == nil { report(first, of: delta) }
         if results.count == 1, failed.isEmpty, !spec.keepsEmpty, !spec.hasOrdinality {
             // The function's rows are the output as they are.
             return copy(delta, to: results[0].inputs, beside: results[0].columns, emit)
@@ -109,6 +110,17 @@ final class ExpandOperator: Operator {
         }
         if spec.hasOrdinality { made.append(Self.ordinality(plan.numbers)) }
         return copy(delta, to: plan.inputs, beside: made, emit)
+    }
+
+    /// Emits only the rows that have failed, with NULLs. Returns how many rows the functions have made, which sizes the next step.
+    private func emitAlone(
+        _ failures: [RowError], of delta: Delta, _ results: [TableFunction.Rows], _ emit: (Delta) -> Void
+    ) -> Int {
+        if !failures.isEmpty {
+            let rows: Delta = failures.map { Int32($0.row) }.withUnsafeBufferPointer { delta.gather($0) }
+            emit(rows.padded(with: spec.functions.flatMap(\.types), behind: true))
+        }
+        return results.reduce(0) { $0 + $1.inputs.count }
     }
 
     /// Emits the functions' rows, each behind a copy of its input row. Returns their number.

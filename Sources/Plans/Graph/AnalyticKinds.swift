@@ -11,6 +11,16 @@ extension OperatorKind {
         package var hasOrdinality: Bool
         /// If set, rows that fall into the same windows may be combined first.
         package var panes: Panes?
+        /// nil if the rows for which a function fails are dead letters.
+        package var failedRows: FailedRows?
+
+        /// What else can become of the rows for which a function fails.
+        package enum FailedRows: String, Hashable, Sendable, Codable {
+            /// They give no rows.
+            case dropped
+            /// They appear once, with NULLs, and all other rows give nothing.
+            case only
+        }
 
         /// The planner has proved that only the time rounded down to a multiple of `step` matters, and that the other
         /// columns are read as `combine` says.

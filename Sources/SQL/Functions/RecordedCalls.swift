@@ -107,19 +107,6 @@ extension Plan {
     }
 }
 
-extension Expression {
-    static let checkKey: String = "row_check(boolean,text,text)"
-
-    /// The places in it at which rows wait for an answer.
-    var waits: [Expression] {
-        if case .call(Self.attemptKey, _, _) = self { return [] }
-        guard case .call(Self.checkKey, let operands, _) = self,
-            operands[1].literalValue == .text(RecordedFunction.waiting.text)
-        else { return children.flatMap(\.waits) }
-        return [self] + operands.flatMap(\.waits)
-    }
-}
-
 extension Catalog {
     /// The materialized views and sinks whose own operators call a recorded function.
     package func callers(of function: RelationID) -> [Relation] {

@@ -62,6 +62,7 @@ extension Lowering {
     private func keeper(_ node: GraphNode, inputsAreTimed: [Bool]) -> (step: String, reason: String?)? {
         let noWindow: String = "is an event time or a window"
         switch node.kind {
+        case .join where joinsOfFailedRows.contains(node.id): return nil
         case .aggregate(let own):
             return ("an aggregate", own.expiry ?? own.resultExpiry == nil ? "no column of its groups \(noWindow)" : nil)
         case .topN(let own): return ("a ranking", own.expiry == nil ? "no column of its PARTITION BY \(noWindow)" : nil)

@@ -26,9 +26,11 @@ final class Lowering {
     /// Whether an expression of a view uses the clock in a place where it cannot.
     private(set) var usesClock = false
     /// Why one change may cost a view as much as all its rows do.
-    private(set) var costs: [String] = []
+    var costs: [String] = []
     /// Why joins that compare event times keep rows for ever.
     private(set) var keepings: [OperatorID: String] = [:]
+    /// The joins that find what failed rows could change.
+    private(set) var joinsOfFailedRows: Set<OperatorID> = []
     private var known: [KnownNodes.Key: OperatorID] = [:]
     /// How many operations lie between the one that is being lowered and the result.
     private var depth: Int = 0
@@ -118,7 +120,7 @@ final class Lowering {
     func join(_ left: Plan, _ right: Plan, _ join: Plan.Join, over first: Lowered, _ second: Lowered) throws(Failure)
         -> Lowered
     {
-        if join.leftKeys.isEmpty,
+        if join.leftKeys.isEmpty, join.failedSide == nil,
             let keyed = ProductRule.keyed(left, right, join, mode, over: (standIn(first), standIn(second)))
         {
             return try lower(ProjectMerge.apply(ColumnPruning.apply(keyed)))
@@ -126,7 +128,11 @@ final class Lowering {
         let joined: Lowered = self.join(
             first, second, join, isOneRow: (left.isAtMostOneRow, right.isAtMostOneRow),
             isConstant: (left.isConstant, right.isConstant),
-            isLeftSmaller: Cardinality.rows(left) < Cardinality.rows(right))
+            isLeftSmaller: join.failedSide.map { $0 == .left } ?? (Cardinality.rows(left) < Cardinality.rows(right)))
+        if join.failedSide != nil {
+            if joinsOfFailedRows.insert(joined.id).inserted { titles[joined.id]?.append("; for failed rows") }
+            return joined
+        }
         if let other: Lowered = try cheaper(left, right, join, over: first, second, than: joined) { return other }
         if !isRewriting, mode == .maintained, let reason: String = IntervalJoin.whyRowsStay(join, first, second) {
             keepings[joined.id] = reason

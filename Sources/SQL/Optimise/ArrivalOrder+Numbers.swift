@@ -27,10 +27,7 @@ extension ArrivalOrder {
         var all = Ordered(
             plan: made, place: Array(types.indices), keys: isOrdered ? isBelowWindow ? rows.keys : keys : [],
             isByValue: rows.isByValue && !plan.isSortedTop)
-        if let late {
-            all.plan = .filtered(made, late.checks.map { $0.mappingColumns { rows.place[$0] } })
-            return project(all, outputs + added)
-        }
+        if late != nil { return project(all, outputs + added) }
         all.place = (outputs + added).compactMap(\.columnIndex)
         return all
     }
@@ -78,8 +75,6 @@ extension ArrivalOrder {
         var input: Plan
         /// The input's previous columns, over the new input.
         var outputs: [Expression] = []
-        /// Expressions over the new input that are true for every row, or fail with its error.
-        var checks: [Expression] = []
 
         /// nil if the projection computes nothing that could wait.
         init?(_ original: Plan, _ plan: Plan) {
@@ -90,20 +85,11 @@ extension ArrivalOrder {
                 base = base.inputs[0]
             }
             guard case .project(let source, let expressions) = base else { return nil }
-            let readers = [plan] + windows
-            let read = readers.reduce(into: Set<Int>()) { $0.formUnion($1.columnsNumbered) }
-            let keys = readers.reduce(into: Set<Int>()) {
-                $0.formUnion($1.columnsNumbered.subtracting($1.argumentsOnly))
-            }
+            let read = ([plan] + windows).reduce(into: Set<Int>()) { $0.formUnion($1.columnsNumbered) }
             func isLate(_ index: Int) -> Bool {
                 !read.contains(index) && expressions[index].columnIndex == nil && expressions[index].literalValue == nil
             }
-            // An answer that is still to come is not NULL.
-            func isTried(_ index: Int) -> Bool {
-                read.contains(index) && !keys.contains(index) && expressions[index].mayFail
-                    && expressions[index].waits.isEmpty
-            }
-            guard expressions.indices.contains(where: { isLate($0) || isTried($0) }) else { return nil }
+            guard expressions.indices.contains(where: isLate) else { return nil }
             var list: [Expression] = []
             func column(_ value: Expression) -> Expression {
                 let place = list.firstIndex(of: value) ?? list.count
@@ -114,13 +100,7 @@ extension ArrivalOrder {
                 value.rewriting { $0.columnIndex == nil ? nil : column($0) }
             }
             for (index, value) in expressions.enumerated() {
-                if isTried(index) {
-                    outputs.append(column(.attempt(value)))
-                    let again = Expression.isNull(behind(value))
-                    checks.append(.or([again, .not(again)]))
-                } else {
-                    outputs.append(isLate(index) ? behind(value) : column(value))
-                }
+                outputs.append(isLate(index) ? behind(value) : column(value))
             }
             // The windows' results come after them.
             let (width, shift) = (expressions.count, list.count - expressions.count)
@@ -149,12 +129,6 @@ extension Plan {
         case .analytic(_, .top(let top)): Set(top.partitionBy + top.orderBy.map(\.column))
         default: []
         }
-    }
-
-    /// The columns that only a window's calls read.
-    fileprivate var argumentsOnly: Set<Int> {
-        guard case .analytic(_, .over(let over)) = self else { return [] }
-        return Set(over.calls.flatMap(\.columnsRead)).subtracting(over.partitionBy + over.orderBy.map(\.column))
     }
 
     fileprivate var isWindow: Bool {
@@ -193,47 +167,4 @@ extension Plan {
         default: false
         }
     }
-}
-
-extension Expression {
-    /// Whether its value may be an error of a row, as far as easily seen.
-    var mayFail: Bool {
-        switch self {
-        case .column, .literal: return false
-        case .call(Expression.attemptKey, _, _): return false
-        case .call(let key, let operands, _):
-            let name = key.functionName
-            let isSafe =
-                Self.safeCalls.contains(key) || Self.comparisons.contains(name) || Self.safeNames.contains(name)
-                || Self.patternNames.contains(name) && operands[1].isWholePattern
-            return !isSafe || operands.contains(where: \.mayFail)
-        default: return children.contains(where: \.mayFail)
-        }
-    }
-
-    /// Functions that give no more than a part or another case of what they are given, and the planner's own for times.
-    private static let safeNames: Set<String> = [
-        "->", "->>", "#>", "#>>", "upper", "lower", "length", "btrim", "ltrim", "rtrim", TimeShift.name, "tumble_pane",
-    ]
-
-    /// LIKE and its like. They fail where a match reaches an escape character at the pattern's end.
-    private static let patternNames: Set<String> = ["~~", "!~~", "~~*", "!~~*"]
-
-    /// Whether it is a constant pattern that does not end with an escape character.
-    private var isWholePattern: Bool {
-        guard case .text(let pattern) = literalValue else { return false }
-        return pattern.utf8.reversed().prefix { $0 == UInt8(ascii: "\\") }.count.isMultiple(of: 2)
-    }
-
-    /// Casts to a type that holds all values of the other.
-    private static let safeCalls: Set<String> = {
-        let numbers: [DataType] = [.smallint, .integer, .bigint, .numeric]
-        var keys: Set<String> = []
-        for (place, type) in numbers.enumerated() {
-            for other in Array(numbers[(place + 1)...]) + [DataType.double] where type != .numeric {
-                if let cast = FunctionRegistry.cast(from: type, to: other) { keys.insert(cast.functionKey) }
-            }
-        }
-        return keys
-    }()
 }

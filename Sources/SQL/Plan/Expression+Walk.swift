@@ -88,11 +88,6 @@ extension Sequence<Expression> {
 }
 
 extension Expression {
-    /// Functions that only need equality and order, and cannot fail.
-    static let comparisons: Set<String> = [
-        "=", "<>", "<", "<=", ">", ">=", "is_distinct", "= any", Expression.listKey.functionName,
-    ]
-
     /// Comparison operators, and what they become when the sides are swapped.
     static let mirrored = ["<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="]
 }

@@ -48,6 +48,8 @@ indirect enum Plan: Hashable {
         var isAnswers: Bool = false
         /// In a view: whether it is such a table, or may lack rows that wait for one.
         var mayWait: Bool = false
+        /// In a view: whether it is a materialized view that may lack rows because they have failed.
+        var mayFail: Bool = false
     }
 
     /// A join like ``OperatorKind/Join``, before it is known how long its state is kept. Until the join rules have run,
@@ -63,6 +65,8 @@ indirect enum Plan: Hashable {
         var range: OperatorKind.Join.Range?
         /// The right side's place in the text. −1 if unknown.
         var location = -1
+        /// Set if the join was added to find what failed rows could change: the side that has these rows. It is usually empty.
+        var failedSide: OperatorKind.Join.Side?
     }
 
     var types: [DataType] {

@@ -108,7 +108,7 @@ struct CreateSink: OwnStatement {
         func lower(_ plan: Plan, by lowering: Lowering) throws(Failure) -> Lowered {
             let optimised: Plan = try Optimiser.optimise(
                 ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained)
-            return try lowering.lower(try UnknownRows(lowering.catalog).guarded(optimised))
+            return try UnknownRows(lowering).lowerKnownRows(of: optimised)
         }
         let result: Lowered = try lower(read.plan, by: lowering)
         if lowering.usesClock {

@@ -27,7 +27,7 @@ extension OwnState {
             .number("lag") { $0.lag },
             .real("progress") { $0.view?.progress.map { $0.total == 0 ? 0 : Double($0.done) / Double($0.total) } },
             .count("dead_letters") { $0.backlog },
-            .text("error") { item in item.inner(item.view?.failure ?? item.view?.held) },
+            .text("error") { item in item.inner(item.view?.failure ?? item.view?.held ?? item.heldBack) },
             .count("disk") { $0.view?.diskBytes },
         ]
     ) { await running($0, where: \.isQueryable) }
@@ -182,6 +182,22 @@ extension OwnState.Of<PipelineStatus> {
     fileprivate var source: PipelineStatus.Source? { part.sources[relation.name] }
     fileprivate var connector: ConnectorStatus? { part.connectors[relation.name] }
     fileprivate var backlog: Int { part.backlogs?[relation.name]?.rows ?? 0 }
+
+    /// Names the dead letters that hold back results of the view. nil if there are none.
+    fileprivate var heldBack: String? {
+        guard part.backlogs?.isEmpty == false else { return nil }
+        var count: Int = 0
+        var names: [String] = []
+        for id in context.catalog.state.failureSources(of: relation).sorted() {
+            guard let name: String = context.catalog[id]?.name, let rows: Int = part.backlogs?[name]?.rows, rows > 0
+            else { continue }
+            count += rows
+            names.append(context.allows(.see(id)) ? name + RelationID.deadSuffix : "the dead letters of another view")
+        }
+        guard count > 0 else { return nil }
+        let rows: String = count == 1 ? "1 failed row" : "\(count) failed rows"
+        return "results that \(rows) could change are held back; see \(names.joined(separator: ", "))"
+    }
 
     fileprivate var viewState: String {
         guard let view else { return "building" }

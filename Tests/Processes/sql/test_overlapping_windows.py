@@ -43,8 +43,8 @@ def test_shared_windows_equal_copied_rows(bare: Bare, key: str, seed: int) -> No
             assert own.execute(f"TABLE v{number} ORDER BY 1").fetchall() == own.execute(f"{query} ORDER BY 1").fetchall(), query
 
 
-def test_a_row_that_fails_is_in_no_window(bare: Bare) -> None:
-    bare.start().sql(f"""CREATE TABLE t (v int, at timestamp); INSERT INTO t VALUES (0, '2026-01-01'), (0, NULL), (5, '2026-01-01');
+def test_a_row_that_fails_holds_back_its_windows(bare: Bare) -> None:
+    bare.start().sql(f"""CREATE TABLE t (v int, at timestamp); INSERT INTO t VALUES (0, '2026-01-01'), (0, NULL), (1, '2026-01-01'), (5, '2026-01-02');
         CREATE MATERIALIZED VIEW v AS SELECT window_end, count(DISTINCT v) AS n, sum(10 / v) FROM {WINDOWS[0].format("t")} GROUP BY 1""")
     assert bare.sql("SELECT DISTINCT n, sum FROM v") == [{"n": 1, "sum": 2}]
     assert len(bare.sql("TABLE v.dead")) == 1

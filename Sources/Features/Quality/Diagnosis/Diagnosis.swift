@@ -13,6 +13,7 @@ package struct Cause {
         case source, `operator`, worker, partitions, sink, log, node, build, stopped, expectation, capacity, disk,
             function, plan
         case hotKey = "hot key"
+        case failedRows = "failed rows"
     }
 
     enum Help: String { case nodes, partitions, tasks, nothing }
@@ -78,7 +79,8 @@ package struct Diagnosis {
             found += ofEpochs ?? []
         }
         found += (survey.wiring.tables[relation.id] ?? []).sorted().compactMap { source($0, limit: limit) }
-        found += watermarks(of: relation) + answers(for: relation, limit: limit)
+        found +=
+            watermarks(of: relation) + answers(for: relation, limit: limit) + survey.failedRows(holdingBack: relation)
         if let own: Cause = target(of: relation) {
             let isWorst: Bool = measures.connectors[relation.id]?.lag ?? 0 > delay && flow.failure == nil
             found.insert(own, at: isWorst ? 0 : found.count)

@@ -435,6 +435,7 @@ final class QueryBinder {
             if leaf.isAnswers { answerReads += 1 }
         }
         leaf.mayWait = mode == .maintained && (leaf.isAnswers || catalog.waitingRelations.contains(id))
+        leaf.mayFail = mode == .maintained && relation.map(catalog.state.mayFailRows) == true
         return .leaf(leaf)
     }
 

@@ -285,11 +285,11 @@ extension Expression {
 }
 
 extension SubqueryUse {
-    /// For `(SELECT count(*) …)` over rows that may wait: the sub-query of these rows.
+    /// For `(SELECT count(*) …)` over rows that may wait or fail: the sub-query of these rows.
     var counted: SubqueryUse? {
         var rows: Plan = plan
         while case .project(let input, let values) = rows, values.map(\.columnIndex) == [0] { rows = input }
-        guard kind == .scalar, plan.mayWait, case .aggregate(let input, [], let calls) = rows,
+        guard kind == .scalar, plan.mayLackRows, case .aggregate(let input, [], let calls) = rows,
             calls == [AggregateCall(function: .count, argument: nil, type: .bigint)]
         else { return nil }
         var own: SubqueryUse = self

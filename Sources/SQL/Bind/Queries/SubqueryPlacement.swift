@@ -5,8 +5,8 @@ internal import Dataflow
 /// In WHERE or HAVING, conditions that are just IN or EXISTS become semi and anti joins. Elsewhere, each sub-query adds
 /// the columns that its value needs.
 ///
-/// If rows of a sub-query may wait for answers, it gets only joins that look for partners, and no counts. ``UnknownRows`` then
-/// holds back just the outer rows whose value a waiting row could change.
+/// If rows of a sub-query may fail or wait for answers, it gets only joins that look for partners, and no counts.
+/// ``UnknownRows`` then holds back just the outer rows whose value such a row could change.
 struct SubqueryPlacement {
     let uses: [SubqueryUse]
     /// Translates an outer expression for the rows that the sub-queries are joined to.
@@ -125,7 +125,7 @@ struct SubqueryPlacement {
             guard use.isNullable || operands.contains(where: { isNullable($0, in: plan) }) else {
                 return try partners(plan, use, operands, true)
             }
-            guard !use.plan.mayWait else { return nil }
+            guard !use.plan.mayLackRows else { return nil }
             // A NULL on either side might be equal. Then it is unknown whether the row has a partner.
             guard operands.count == 1 else { return strangers(plan, use, operands) }
             var rest = try partners(plan, use, operands, true)
@@ -283,7 +283,7 @@ struct SubqueryPlacement {
     private func attach(_ plan: inout Plan, _ right: Plan, _ given: [Expression], isAlways: Bool) -> Int {
         let width = plan.types.count
         // A row that does not need the value does not wait for it.
-        let conditions: [Expression] = given + (right.mayWait && !right.isAnswers ? guards : [])
+        let conditions: [Expression] = given + (right.mayLackRows && !right.isAnswers ? guards : [])
         if isAlways, given.isEmpty {
             plan = .cross(plan, right, location: -1)
         } else {
@@ -384,7 +384,7 @@ struct SubqueryPlacement {
     }
 
     private func exists(_ plan: inout Plan, _ use: SubqueryUse) throws(Failure) -> Expression {
-        if use.plan.mayWait {
+        if use.plan.mayLackRows {
             let placed: Placed = try unnest(plan, use.plan, use)
             var keys: Unnested = whole(placed, over: plan)
             let values: [Expression] = [Self.yes] + keys.carried.map { keys.plan.columns[$0.column] }
@@ -474,7 +474,7 @@ struct SubqueryPlacement {
             &plan, right, keyed.conditions(placed.correlations, shift: width) + [equal], isAlways: false)
         let isFound = Expression.not(.isNull(.column(shift + columns.count, type: .boolean)))
         guard use.isNullable || isNullable(operands[0], in: plan) else { return isFound }
-        if use.plan.mayWait {
+        if use.plan.mayLackRows {
             var own: SubqueryPlacement = self
             var nulls: SubqueryUse = use
             nulls.plan = .filter(use.plan, .isNull(use.plan.columns[0]))

@@ -53,8 +53,7 @@ struct StoredPlan {
         lowering.nextID = first
         lowering.recursionLimit = options.recursionLimit
         let plan: Plan = try Planning(.maintained, catalog).optimise(ArrivalOrder(mode: .maintained).apply(rows))
-        let result: Lowered = try options.windows(
-            of: try lowering.lower(try options.knownRows(of: plan, lowering)), lowering)
+        let result: Lowered = try options.windows(of: try options.knownRows(of: plan, lowering), lowering)
         lowering.finish(lowering.node(.view(OperatorKind.View(id: "", key: [])), [result.id], result.types, ""))
         return lowering
     }

@@ -29,7 +29,7 @@ enum ViewBinder {
         var result: Lowered
         do throws(Failure) {
             let plan: Plan = try planning.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan))
-            result = try lowering.lower(create.isMaterialized ? try options.knownRows(of: plan, lowering) : plan)
+            result = try create.isMaterialized ? options.knownRows(of: plan, lowering) : lowering.lower(plan)
             if lowering.usesClock {
                 throw .unsupported("this use of now() in a view", at: nil, hint: TemporalFilters.hint)
             }
@@ -84,6 +84,10 @@ enum ViewBinder {
             + (options.holdsResults
                 ? [
                     "\"\(name)\" hides a result while a row that could change it lacks its answer. WITH (partial = true) shows it without such rows"
+                ] : [])
+            + (options.passesOverFailures
+                ? [
+                    "a step of \"\(name)\" goes on without a row that fails, because nothing tells which of its final results the row could change. Use CASE to give such rows a value"
                 ] : [])
         deployment.notice = notices.isEmpty ? nil : notices.joined(separator: "; ")
         if options.isBackground { deployment.isBackground = true }

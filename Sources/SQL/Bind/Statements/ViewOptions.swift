@@ -9,6 +9,8 @@ struct ViewOptions {
     private var isPartial: Bool = false
     /// Whether results of aggregates or ranks wait for answers.
     private(set) var holdsResults: Bool = false
+    /// See ``UnknownRows/Findings/passesOverFailures``.
+    private(set) var passesOverFailures: Bool = false
     /// For how many microseconds a closed window stays.
     private var keep: (length: Int64, location: Int)?
     private let emitsOnClose: Int?
@@ -59,14 +61,20 @@ struct ViewOptions {
             at: option.location, hint: hint)
     }
 
-    /// The plan without the rows that must wait for answers to other rows.
-    mutating func knownRows(of plan: Plan, _ lowering: Lowering) throws(Failure) -> Plan {
-        guard plan.mayWait else { return plan }
-        var unknown = UnknownRows(lowering.catalog)
-        // Whole windows wait.
-        unknown.isPartial = isPartial || emitsOnClose != nil
-        let rows: Plan = try unknown.guarded(plan)
+    /// Lowers the plan without the results that a failed or waiting row could change.
+    mutating func knownRows(of plan: Plan, _ lowering: Lowering) throws(Failure) -> Lowered {
+        var unknown = UnknownRows(lowering)
+        unknown.isPartial = isPartial
+        unknown.holdsWholeWindows = emitsOnClose != nil
+        let rows: Plan = try unknown.knownRows(of: plan)
         holdsResults = unknown.findings.holdsResults
+        passesOverFailures = unknown.findings.passesOverFailures
+        return try unknown.lower(plan.mayWait ? try completeWindows(rows, of: plan, unknown) : rows, of: plan)
+    }
+
+    /// Finds when the windows of a plan with recorded functions close. With `EMIT ON WINDOW CLOSE`, they wait for all answers.
+    private mutating func completeWindows(_ rows: Plan, of plan: Plan, _ unknown: UnknownRows) throws(Failure) -> Plan {
+        let lowering: Lowering = unknown.lowering
         guard let location: Int = emitsOnClose ?? keep?.location, case let fixed = try unknown.withoutAnswers(plan),
             fixed != plan
         else { return rows }

@@ -1,19 +1,24 @@
 internal import Dataflow
 
-/// Holds back the rows that an answer could still refute or change.
+/// Holds back the rows that an unknown row could still refute or change.
 ///
-/// Some results depend on each row that waits, such as a total, or groups by an answer. These are *running results*: they go on
-/// over the rows that have answers, and only conditions on them wait.
+/// Some results depend on each row that waits for an answer, such as a total, or groups by an answer. These are *running results*:
+/// they go on over the rows that have answers, and only conditions on them wait. No result goes on without a row that has failed.
 extension UnknownRows {
     /// While `rows` has any, these columns have running results.
     private typealias Doubt = (rows: Plan, columns: Set<Int>)
 
-    func guarded(_ plan: Plan) throws(Failure) -> Plan { try guarded(plan, shown: nil, test: nil) }
+    func guarded(_ plan: Plan) throws(Failure) -> Plan {
+        if let known: Plan = findings.guarded[isForeign]?[plan] { return known }
+        let rows: Plan = try guarded(plan, shown: nil, test: nil)
+        findings.guarded[isForeign, default: [:]][plan] = rows
+        return rows
+    }
 
     /// - Parameter shown: the columns that are read behind it; nil for all.
     /// - Parameter test: the condition that follows it.
     private func guarded(_ plan: Plan, shown: Set<Int>?, test: Expression?) throws(Failure) -> Plan {
-        guard plan.mayWait else { return plan }
+        guard plan.mayWait || plan.mayFail else { return plan }
         let inputs: [Plan] =
             switch plan {
             case .project(let input, let values):
@@ -21,7 +26,7 @@ extension UnknownRows {
             case .filter(let input, let condition): [try guarded(input, shown: shown, test: condition)]
             default: try plan.inputs.map(guarded)
             }
-        let result: Plan = plan.with(inputs: inputs)
+        let result: Plan = step(plan, over: inputs)
         guard !plan.readsRecursion else { return result }
         switch plan {
         case .filter(.aggregate(let input, let groupBy, let calls), let condition):
@@ -31,39 +36,76 @@ extension UnknownRows {
         case .join(let left, let right, let join):
             var rows: Plan = result
             if join.kind == .left || join.kind == .full { rows = try outer(result, left, right, join) }
-            for (part, own) in join.kind == .anti ? try matches(of: right, join, width: plan.types.count) : [] {
-                rows = rows.joined(.anti, part.rows, own)
-            }
+            if join.kind == .anti { rows = try anti(result, right, join) }
             let read: (left: Set<Int>, right: Set<Int>) = join.columnsRead(width: left.types.count)
             return without(try doubts(of: right), in: read.right, without(try doubts(of: left), in: read.left, rows))
-        case .aggregate(let input, let groupBy, let calls):
+        case .aggregate(let input, let groupBy, let calls) where !calls.isEmpty:
             return try groups(result, of: input, groupBy, calls, shown: shown ?? Set(plan.types.indices), test: test)
+        case .analytic(let input, .process) where input.mayFail && !isPartial && !isForeign:
+            if try parts(of: input).contains(where: \.hasFailed) { findings.passesOverFailures = true }
+            return result
         default:
             guard !isPartial, let order = OrderedStep(plan) else { return result }
             return try ordered(result, order)
         }
     }
 
-    /// Only rows without a partner are held back. So each side gets a mark.
+    // MARK: Joins
+
+    /// Whether the failed rows of a match can be added to the join's right side, because they have all that the join reads.
+    private static func joinsItself(_ match: Match, _ join: Plan.Join, width: Int) -> Bool {
+        match.part.hasFailed && !join.leftKeys.isEmpty && join.condition?.dependsOnGoodValues != true
+            && match.part.known.isSuperset(of: join.columnsRead(width: width).right)
+    }
+
+    private func anti(_ result: Plan, _ right: Plan, _ join: Plan.Join) throws(Failure) -> Plan {
+        let width: Int = result.types.count
+        var all: [Match] = try matches(of: right, join, width: width)
+        var rows: Plan = result
+        let own: [Plan] = all.filter { Self.joinsItself($0, join, width: width) }.map(\.part.rows)
+        if !own.isEmpty, case let partners = try standIn(.unionAll([result.inputs[1]] + own)),
+            let joined: Plan = try keepingPromises(of: result, result.with(inputs: [result.inputs[0], partners]))
+        {
+            rows = joined
+            all.removeAll { Self.joinsItself($0, join, width: width) }
+        }
+        for match in all { rows = try without(match.part, on: match.join, rows) }
+        return rows
+    }
+
+    /// Only rows without a partner are held back. So each side gets a mark, which is NULL where that side is missing.
     private func outer(_ result: Plan, _ left: Plan, _ right: Plan, _ join: Plan.Join) throws(Failure) -> Plan {
+        guard case .join(let first, let second, let written) = result else { return result }
         let width: Int = left.types.count
         let count: Int = right.types.count
         let mirrored: Plan.Join = join.mirrored(width: width, count)
-        let sides: [(matches: [Match], first: Int, width: Int, mark: Int)] = [
+        var sides: [(matches: [Match], first: Int, width: Int, mark: Int)] = [
             (try matches(of: right, join, width: width), 0, width, width + count + 1),
             (join.kind == .full ? try matches(of: left, mirrored, width: count) : [], width + 1, count, width),
         ]
         guard sides.contains(where: { !$0.matches.isEmpty }) else { return result }
-        let marked: [Plan] = result.inputs.map { .project($0, $0.columns + [.literal(.boolean(true), type: .boolean)]) }
-        var rows: Plan = .join(
-            marked[0], marked[1], join.mappingColumns(width: width, to: width + 1, left: { $0 }, right: { $0 }))
+        let inputs: [Plan] = [first, second].map {
+            .project($0, $0.columns + [.literal(.boolean(false), type: .boolean)])
+        }
+        let moved: Plan.Join = written.mappingColumns(width: width, to: width + 1, left: { $0 }, right: { $0 })
+        var rows: Plan = .join(inputs[0], inputs[1], moved)
+        // A row whose only partners have failed gets no NULLs, and its pairs with these partners are left out.
+        let own: [Part] = sides[0].matches.filter { Self.joinsItself($0, join, width: width) }.map(\.part)
+        if join.kind == .left, !own.isEmpty {
+            let isGood: Expression = try .formula("a IS NOT TRUE", .column(sides[0].mark, type: .boolean))
+            let all: Plan = .join(inputs[0], try marked(second, with: own), moved)
+            if let joined: Plan = try keepingPromises(of: rows, .filter(all, isGood)) {
+                rows = joined
+                sides[0].matches.removeAll { Self.joinsItself($0, join, width: width) }
+            }
+        }
         for side in sides {
-            for (part, own) in side.matches {
-                var moved: Plan.Join = own.mappingColumns(
+            for match in side.matches {
+                var own: Plan.Join = match.join.mappingColumns(
                     width: side.width, to: width + count + 2, left: { $0 + side.first }, right: { $0 })
-                moved.condition = Plan.conjunction(
-                    [.isNull(.column(side.mark, type: .boolean))] + (moved.condition?.conjuncts ?? []))
-                rows = rows.joined(.anti, part.rows, moved)
+                own.condition = Plan.conjunction(
+                    [.isNull(.column(side.mark, type: .boolean))] + (own.condition?.conjuncts ?? []))
+                rows = try without(match.part, on: own, rows)
             }
         }
         return .selecting(rows, (0...width + count).filter { $0 != width })
@@ -72,8 +114,8 @@ extension UnknownRows {
     /// The rows of those windows in which no row waits. `times` are the columns that name a window.
     func complete(_ rows: Plan, of plan: Plan, times: [Int]) throws(Failure) -> Plan {
         var waiting: UnknownRows = self
-        waiting.includesFailed = false
-        let all: [Part] = try waiting.parts(of: plan)
+        waiting.includesFailedCalls = false
+        let all: [Part] = try waiting.parts(of: plan).waiting
         guard all.allSatisfy({ !$0.known.isDisjoint(with: times) }) else {
             throw .unsupported(
                 "EMIT ON WINDOW CLOSE of windows whose bounds depend on a recorded function", at: nil,
@@ -91,26 +133,32 @@ extension UnknownRows {
         let deciding: [Expression] = (test?.conjuncts ?? []).filter { own in
             !zip(calls, results).contains { $0.staysTrue(own, of: $1) }
         }
-        var rows: Plan = result
-        for part in try parts(of: input) {
+        guard !isPartial || !deciding.isEmpty else { return result }
+        var (rows, failed): (Plan, [Part]) =
+            isPartial
+            ? (result, try parts(of: input).failed(knowing: groupBy))
+            : try markedGroups(result, of: input, groupBy, calls)
+        for part in try failed + parts(of: input).waiting {
             let keys: [Int] = groupBy.indices.filter { part.known.contains(groupBy[$0]) }
             // A running result must at least be right for some answers. It is not if it lacks a row that counts in any case.
             let held: Set<Int> = shown.filter {
-                guard keys.isEmpty, part.kind != .held else { return true }
+                guard keys.isEmpty, part.kind != .held, !part.hasFailed else { return true }
                 return groupBy.isEmpty && part.kind == .sure && calls[$0].columnsRead.isSubset(of: part.known)
             }
-            let read: Set<Int> = deciding.reduce(isPartial ? [] : held) { $0.union($1.columnsUsed) }
+            let isRunning: Bool = part.hasFailed ? isPartial : ignoresWaitingRows
+            let read: Set<Int> = deciding.reduce(isRunning ? [] : held) { $0.union($1.columnsUsed) }
             let changes: [Expression] = try calls.indices.filter { read.contains(groupBy.count + $0) }.map {
                 place throws(Failure) in try calls[place].mayChange(results[place], by: part, at: result.types.count)
             }
             guard !changes.isEmpty else { continue }
-            findings.holdsResults = findings.holdsResults || !isPartial && shown.contains { $0 >= groupBy.count }
+            if !isRunning, !part.hasFailed, shown.contains(where: { $0 >= groupBy.count }) {
+                findings.holdsResults = true
+            }
             let isSure: Bool = changes.contains { $0.literalValue == .boolean(true) }
-            rows = rows.joined(
-                .anti, part.rows,
-                Plan.Join(
-                    kind: .anti, leftKeys: keys, rightKeys: keys.map { groupBy[$0] }, nullSafe: Array(keys.indices),
-                    condition: isSure ? nil : changes.count == 1 ? changes[0] : .or(changes)))
+            let join = Plan.Join(
+                kind: .anti, leftKeys: keys, rightKeys: keys.map { groupBy[$0] }, nullSafe: Array(keys.indices),
+                condition: isSure ? nil : .any(changes))
+            rows = try without(part, on: join, rows)
         }
         return rows
     }
@@ -118,13 +166,13 @@ extension UnknownRows {
     // MARK: Running results
 
     private func doubts(of plan: Plan) throws(Failure) -> [Doubt] {
-        guard plan.mayWait, !isPartial, !plan.readsRecursion else { return [] }
+        guard plan.mayWait, !ignoresWaitingRows, !plan.readsRecursion else { return [] }
         switch plan {
         case .leaf: return try definition(of: plan).map(foreign.doubts) ?? []
         case .project(let input, let values): return moved(try doubts(of: input), by: values.map(\.columnsUsed))
         case .aggregate(let input, let groupBy, let calls):
             return moved(try doubts(of: input), by: groupBy.map { [$0] } + calls.map(\.columnsRead))
-                + (try parts(of: input)).filter { $0.known.isDisjoint(with: groupBy) }.map {
+                + (try parts(of: input)).waiting.filter { $0.known.isDisjoint(with: groupBy) }.map {
                     ($0.rows, Set(groupBy.count..<plan.types.count))
                 }
         case .unionAll(let inputs): return Array(try inputs.map(doubts).joined())
@@ -135,7 +183,7 @@ extension UnknownRows {
                 all += try doubts(of: plan.inputs[1]).map { ($0.rows, Set($0.columns.map { $0 + added.lowerBound })) }
             } else if let order = OrderedStep(plan) {
                 all = all.map { ($0.rows, $0.columns.union(added)) }
-                all += try parts(of: order.input).filter(order.changesAll).map { ($0.rows, Set(added)) }
+                all += try parts(of: order.input).waiting.filter(order.changesAll).map { ($0.rows, Set(added)) }
             }
             return all
         }

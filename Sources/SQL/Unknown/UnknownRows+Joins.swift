@@ -1,0 +1,211 @@
+internal import Dataflow
+
+/// Follows unknown rows through joins.
+extension UnknownRows {
+    /// Rows of a join's right side that may still match, and how.
+    struct Match {
+        var part: Part
+        var join: Plan.Join
+        /// Whether the rows themselves are there, and it is the join's condition that waits or fails.
+        var isOfCondition: Bool = false
+
+        init(_ part: Part, _ join: Plan.Join, isOfCondition: Bool = false) {
+            self.part = part
+            self.join = join
+            self.isOfCondition = isOfCondition
+            if part.hasFailed { self.join.failedSide = .right }
+        }
+    }
+
+    func parts(of left: Plan, _ right: Plan, _ join: Plan.Join, _ types: [DataType]) throws(Failure) -> [Part] {
+        let width: Int = left.types.count
+        let others: [Match] = try matches(of: right, join, width: width)
+        var all: [Part] = []
+        for part in try parts(of: left) {
+            guard join.kind.isWide else {
+                all.append(part)
+                continue
+            }
+            for own in part.resolved(join.leftKeys) { all += try pairs(of: own, right, others, join, types) }
+        }
+        for match in others { all += try pairs(of: left, match, right, join, types) }
+        guard join.kind == .full else { return all }
+        let mirrored: Plan.Join = join.mirrored(width: width, right.types.count)
+        for match in try matches(of: left, mirrored, width: right.types.count) {
+            all.append(try alone(right, match, left, mirrored, types, at: width))
+        }
+        return all
+    }
+
+    /// What may come of unknown rows on the left side of an inner or outer join.
+    private func pairs(of part: Part, _ right: Plan, _ others: [Match], _ join: Plan.Join, _ types: [DataType])
+        throws(Failure) -> [Part]
+    {
+        let width: Int = part.rows.types.count
+        let missing: [Part] = others.filter { !$0.isOfCondition }.map(\.part)
+        // A row that has failed may be unknown for long, so it is worth finding its partners among the unknown rows, too.
+        let findsPartners: Bool = part.hasFailed ? missing.allSatisfy(\.hasFailed) : others.isEmpty
+        if findsPartners, !right.isAnswers,
+            let partners: Part = ([Part(try present(right), hasFailed: part.hasFailed)] + missing).merged
+        {
+            var own: Plan.Join = join.weakened(width: width) {
+                $0 < width ? part.known.contains($0) : partners.known.contains($0 - width)
+            }
+            if part.hasFailed { own.failedSide = .left }
+            if !own.leftKeys.isEmpty || part.hasFailed && own.condition != nil {
+                // What is not known yet may still refute each of its partners.
+                let isExact: Bool =
+                    others.isEmpty && own.leftKeys == join.leftKeys
+                    && own.condition?.conjuncts.count == join.condition?.conjuncts.count
+                let kind: OperatorKind.Join.Kind = join.kind == .inner || !isExact ? .inner : .left
+                let pairs: Part = Self.pairs(part.rows.joined(kind, partners.rows, own), part, partners)
+                return join.kind != .inner && !isExact ? [pairs, part.unmatched(types, at: 0)] : [pairs]
+            }
+        }
+        return part.partnered(
+            types, at: 0, keys: zip(join.rightKeys.map { $0 + width }, right.isAnswers ? [] : join.leftKeys),
+            mayStayAlone: join.kind != .inner)
+    }
+
+    /// What may come of the rows that a match on the right side could meet.
+    private func pairs(of left: Plan, _ match: Match, _ right: Plan, _ join: Plan.Join, _ types: [DataType])
+        throws(Failure) -> [Part]
+    {
+        let width: Int = left.types.count
+        let part: Part = match.part
+        let rows = Part(try present(left), hasFailed: part.hasFailed)
+        guard join.kind.isWide else { return [rows.with(rows: rows.rows.joined(.semi, part.rows, match.join))] }
+        let meetsAll: Bool = match.join.leftKeys.isEmpty && match.join.condition == nil
+        if meetsAll || join.kind == .full && !part.hasFailed && !match.isOfCondition {
+            let pairs: [Part] = part.partnered(
+                types, at: width, keys: zip(join.leftKeys, join.rightKeys), mayStayAlone: join.kind == .full)
+            return join.kind == .inner ? pairs : pairs + [try alone(left, match, right, join, types, at: 0)]
+        }
+        let pairs: Part = Self.pairs(rows.rows.joined(.inner, part.rows, match.join), rows, part)
+        guard join.kind != .inner else { return [pairs] }
+        guard part.hasFailed else { return [pairs, try alone(left, match, right, join, types, at: 0)] }
+        // The pairs name the rows that may stay alone, so no further join has to keep the left side.
+        let ownRows: [Part] = join.kind == .full && !match.isOfCondition ? [part.unmatched(types, at: width)] : []
+        return [pairs, pairs.unmatched(types, at: 0, width: width)] + ownRows
+    }
+
+    /// The part for the rows of a join between two parts.
+    private static func pairs(_ joined: Plan, _ left: Part, _ right: Part) -> Part {
+        let width: Int = left.rows.types.count
+        var pairs: Part = left.with(rows: joined, knowing: right.known.map { $0 + width })
+        pairs.tried.formUnion(right.tried.map { $0 + width })
+        pairs.isSingle = left.isSingle && right.isSingle
+        return pairs
+    }
+
+    /// The rows of an outer join's side that a match could meet and that may stay without a partner, with their NULLs.
+    private func alone(
+        _ side: Plan, _ match: Match, _ other: Plan, _ join: Plan.Join, _ types: [DataType], at first: Int
+    )
+        throws(Failure) -> Part
+    {
+        var rows: Plan = try present(side).joined(.semi, match.part.rows, match.join)
+        if !match.part.hasFailed, join.condition?.dependsOnGoodValues != true {
+            rows = rows.joined(.anti, try guarded(other), join.weakened(width: side.types.count) { _ in true })
+        }
+        return Part(rows, hasFailed: match.part.hasFailed).unmatched(types, at: first)
+    }
+
+    func matches(of right: Plan, _ join: Plan.Join, width: Int) throws(Failure) -> [Match] {
+        let unknown: [Part] = try parts(of: right)
+        let read: Set<Int> = join.columnsRead(width: width).right
+        let failed: [Part] = unknown.filter(\.hasFailed).flatMap { $0.resolved(join.rightKeys) }
+        var all: [Match] = (unknown.waiting + failed.merged { $0.known.intersection(read) }).map { part in
+            Match(part, join.weakened(width: width) { $0 < width || part.known.contains($0 - width) })
+        }
+        guard let condition: Expression = join.condition else { return all }
+        if let test: Expression = lack(in: [condition]) {
+            var own: Plan.Join = join.weakened(width: width) { _ in true }
+            own.condition = test
+            all.append(Match(Part(try present(right), hasFailed: false), own, isOfCondition: true))
+        }
+        return try all + (condition.failsRows ? failingPairs(right, join, condition, width: width) : [])
+    }
+
+    /// The matches for the pairs in which a join's condition fails.
+    private func failingPairs(_ right: Plan, _ join: Plan.Join, _ condition: Expression, width: Int) throws(Failure)
+        -> [Match]
+    {
+        let partners = Part(try present(right), hasFailed: true)
+        let possible: Plan.Join = join.weakened(width: width) { _ in true }
+        var exact: Plan.Join = possible
+        exact.condition = Plan.conjunction((possible.condition?.conjuncts ?? []) + [condition.fails])
+        exact.range = join.range
+        let canSearch: Bool =
+            join.range != nil
+            || condition.conjuncts.contains { !$0.failsRows && $0.sidesRead(width: width).count == 2 }
+        // Without a condition to search by, each row would be compared with all rows of its key. That is not needed if only
+        // values of one side can fail.
+        guard !canSearch, let values: [Expression] = condition.failingValuesOfOneSide(width: width) else {
+            return [Match(partners, exact, isOfCondition: true)]
+        }
+        var matches: [Match] = []
+        let own: [Expression] = values.filter { $0.sidesRead(width: width) == [.right] }
+        if let test: Expression = own.map({ $0.mappingColumns { $0 - width } }).failureTest {
+            exact.range = nil
+            matches.append(Match(partners.with(rows: .filter(partners.rows, test)), exact, isOfCondition: true))
+        }
+        if let test: Expression = values.filter({ !own.contains($0) }).failureTest {
+            // One row for each key tells that there is a partner.
+            let columns: [Expression] = right.columns
+            let keys: [Expression] = join.rightKeys.map { columns[$0] } + [.literal(.boolean(true), type: .boolean)]
+            let distinct: Plan = .aggregate(.project(partners.rows, keys), groupBy: Array(keys.indices), calls: [])
+            let part = Part(distinct, hasFailed: true).repeatable.projected(right.types) { column in
+                join.rightKeys.firstIndex(of: column).map { .column($0, type: columns[column].type) }
+            }
+            var byLeft: Plan.Join = join.weakened(width: width) { $0 < width || part.known.contains($0 - width) }
+            byLeft.condition = Plan.conjunction((byLeft.condition?.conjuncts ?? []) + [test])
+            matches.append(Match(part, byLeft, isOfCondition: true))
+        }
+        return matches
+    }
+}
+
+extension Expression {
+    /// The sides of a join whose columns it reads. The left side has `width` columns.
+    fileprivate func sidesRead(width: Int) -> Set<OperatorKind.Join.Side> {
+        Set(columnsUsed.map { $0 < width ? .left : .right })
+    }
+
+    /// The largest parts of a join's condition that read only one side, and can fail. nil if the rest can fail too, or may keep
+    /// them from being computed.
+    fileprivate func failingValuesOfOneSide(width: Int) -> [Expression]? {
+        guard failsRows else { return [] }
+        guard sidesRead(width: width).count == 2 else { return [self] }
+        switch self {
+        case .call, .not, .and:
+            let operands: [Expression] = children.map { $0.failsRows ? .column(0, type: $0.type) : $0 }
+            let found: [[Expression]] = children.compactMap { $0.failingValuesOfOneSide(width: width) }
+            return with(children: operands).failsRows || found.count < operands.count ? nil : found.flatMap(\.self)
+        default: return nil
+        }
+    }
+}
+
+extension Plan.Join {
+    /// With its sides in each other's place. They have `width` and `count` columns.
+    func mirrored(width: Int, _ count: Int) -> Plan.Join {
+        var other: Plan.Join = self
+        swap(&other.leftKeys, &other.rightKeys)
+        other.condition = condition?.mappingColumns { $0 < width ? $0 + count : $0 - width }
+        other.range = nil
+        return other
+    }
+
+    /// With only those keys and conditions whose columns are known. A pair for which a condition fails may match.
+    func weakened(width: Int, _ isKnown: (Int) -> Bool) -> Plan.Join {
+        let kept: [Int] = leftKeys.indices.filter { isKnown(leftKeys[$0]) && isKnown(width + rightKeys[$0]) }
+        let tests: [Expression] = (condition?.conjuncts ?? []).filter {
+            $0.waits.isEmpty && $0.columnsUsed.allSatisfy(isKnown)
+        }
+        return Plan.Join(
+            kind: kind, leftKeys: kept.map { leftKeys[$0] }, rightKeys: kept.map { rightKeys[$0] },
+            nullSafe: kept.indices.filter { nullSafe.contains(kept[$0]) },
+            condition: Plan.conjunction(tests.map(\.mayHold)))
+    }
+}
