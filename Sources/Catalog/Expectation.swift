@@ -47,7 +47,12 @@ extension CatalogState {
         }
     }
 
-    /// The materialized views and sinks that an expectation holds while it is violated. Expectations go on, so that they
+    /// The expectations that hold one of these relations while they are violated.
+    package func expectations(holding ids: [RelationID]) -> [Relation] {
+        entries(with: .expectation).filter { $0.standby == nil && !behind($0).isDisjoint(with: ids) }
+    }
+
+    /// The views, functions and sinks that an expectation holds while it is violated. Expectations go on, so that they
     /// see the mending.
     package func behind(_ expectation: Relation) -> Set<RelationID> {
         guard let own: Expectation = expectation.expectation, own.action == .hold else { return [] }
@@ -55,7 +60,7 @@ extension CatalogState {
         for relation in ordered where relation.expectation == nil {
             guard relation.dependencies.contains(where: reached.contains) else { continue }
             reached.insert(relation.id)
-            if !relation.isInlined { held.insert(relation.id) }
+            held.insert(relation.id)
         }
         return held
     }

@@ -18,6 +18,8 @@ package final class KeptPlan: Sendable {
             (self.bound, self.generation, self.fixed) = (bound, generation, fixed)
             guard case .query(let plan, let read)? = bound, read.count == 1, let relation: Relation = catalog[read[0]]
             else { return }
+            // A look-up knows only whether its own relation is held.
+            guard catalog.state.expectations(holding: plan.inlined?.views ?? []).isEmpty else { return }
             keyQuery = KeyQuery(plan, of: relation, parameter: \.parameterIndex)
         }
 

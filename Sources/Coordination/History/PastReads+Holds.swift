@@ -5,6 +5,33 @@ internal import Log
 extension Coordinator {
     /// The expectations that hold views now.
     package var viewHolds: [ViewHold] { served.serving?.holds ?? [] }
+
+    /// The hold whose epoch a read of these relations gets instead of `point`. nil if none of them is held there.
+    ///
+    /// - Throws: `refused` if they were held at that point, and that hold has ended. Its last good epoch is then not known.
+    func hold(over relations: [RelationID], at point: ReadPoint, timeout: Duration) async throws(CoordinationError)
+        -> ViewHold?
+    {
+        if case .pinned(let pinned) = point { return pinned.holds.oldest(over: relations) }
+        let expectations: [Relation] = served.catalog.expectations(holding: relations)
+        guard !expectations.isEmpty else { return nil }
+        let violations: ViewRead = try await pastReads.read(
+            expectations.map(\.id), for: nil, at: point, timeout: timeout)
+        var holds: [ViewHold] = []
+        for expectation in expectations where violations.rows[expectation.id]?.contains(where: { $0.count > 0 }) == true
+        {
+            guard let hold: ViewHold = viewHolds.first(where: { $0.expectation == expectation.id }),
+                hold.since.epoch == violations.epoch || !hold.since.frontier.covers(violations.frontier)
+            else {
+                throw CoordinationError(
+                    .refused,
+                    "an expectation with ON VIOLATION HOLD was violated at that time, so the views behind it had no rows to show; choose a time before the violation or after its correction"
+                )
+            }
+            holds.append(hold)
+        }
+        return holds.min { $0.since.epoch < $1.since.epoch }
+    }
 }
 
 extension PastReads {
@@ -14,7 +41,8 @@ extension PastReads {
         timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
         // A statement that writes must never take the old rows of a table for its present ones.
-        if relations.contains(where: { catalog[$0]?.isQueryable != true || catalog[$0]?.expectation != nil }) {
+        let views: [RelationID] = relations.filter { query?.inlined?.tables.contains($0) != true }
+        if views.contains(where: { catalog[$0]?.isQueryable != true || catalog[$0]?.expectation != nil }) {
             throw CoordinationError(
                 .notReady,
                 "an expectation holds a view at epoch \(hold.since.epoch), and its old rows cannot be combined with those of tables or expectations; dataprism.expectations says which one"
@@ -22,7 +50,7 @@ extension PastReads {
         }
         let pinned: PinnedEpoch = PinnedEpoch(hold.moment, time: hold.since.clock ?? WallClock.microseconds)
         var rows: ViewRead = try await read(relations, for: query, at: .pinned(pinned), timeout: timeout)
-        rows.stoppedTables = Set(rows.stoppedTables + catalog.names(of: relations)).sorted()
+        rows.stoppedTables = Set(rows.stoppedTables + catalog.names(of: views + (query?.inlined?.views ?? []))).sorted()
         rows.hold = hold
         return rows
     }

@@ -12,9 +12,10 @@ extension Coordinator {
     package func read(
         _ relations: [RelationID], for query: QueryPlan?, at point: ReadPoint, timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
+        let named: [RelationID] = relations + (query?.inlined?.views ?? [])
         // The versions of a release are compared as they are.
-        if case .pinned(let pinned) = point, let hold: ViewHold = pinned.holds.oldest(over: relations),
-            relations.allSatisfy({ !served.catalog.standsBy($0) })
+        if named.allSatisfy({ !served.catalog.standsBy($0) }),
+            let hold: ViewHold = try await hold(over: named, at: point, timeout: timeout)
         {
             return try await pastReads.read(relations, for: query, heldBy: hold, served.catalog, timeout: timeout)
         }

@@ -192,7 +192,7 @@ extension Reports {
         }
         // The oldest hold of a relation comes last.
         for hold in (serving?.holds ?? []).sorted(by: { $0.since.epoch > $1.since.epoch }) {
-            for id in hold.behind where state.catalog[id]?.schema == nil {
+            for id in hold.behind where state.catalog[id]?.schema == nil && state.catalog[id]?.isInlined != true {
                 if serving?.stale[id] == nil { places[id] = lacking(id, hold.moment.frontier) }
                 found.flows[id, default: Measures.Flow()].heldBy = hold.expectation
             }

@@ -94,7 +94,7 @@ package struct ViewRead: Sendable {
         }
         while true {
             guard let serving = served.serving, !served.isOutlived else { throw served.catchingUp }
-            if let hold: ViewHold = serving.holds.oldest(over: relations) {
+            if let hold: ViewHold = serving.holds.oldest(over: relations + (query?.inlined?.views ?? [])) {
                 // The caller reads its epoch.
                 return ViewRead(
                     epoch: serving.epoch, frontier: serving.frontier, rows: [:], stoppedTables: [], hold: hold)

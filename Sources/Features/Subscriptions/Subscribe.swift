@@ -52,11 +52,11 @@ struct Subscribe: RowStatement {
             let settings = Mutex(SessionSettings())
             var action: Action = Self.action(plan.columns, needs: []) { context in
                 if context.rights?.mayDoAll != false, relations.count == 1, plan.readsSystem != true,
-                    let each = RowByRow(plan, over: relations[0])
+                    let each = RowByRow(plan, over: relations[0]), await !each.mayBeHeld(context.platform)
                 {
                     return ViewFeed(
                         try await Subscription(to: relations[0], options, for: context.caller.client, context.sessions),
-                        each)
+                        (each, context.platform))
                 }
                 return try await QueryFeed(text, plan, over: relations, options, settings.withLock { $0 }, context)
             }

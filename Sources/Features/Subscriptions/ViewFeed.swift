@@ -6,9 +6,9 @@ internal import Session
 /// The changes of a view, or what a query makes of each of its rows.
 struct ViewFeed: Feed {
     private let subscription: Subscription
-    private let query: RowByRow?
+    private let query: (each: RowByRow, platform: Platform)?
 
-    init(_ subscription: Subscription, _ query: RowByRow? = nil) {
+    init(_ subscription: Subscription, _ query: (each: RowByRow, platform: Platform)? = nil) {
         self.subscription = subscription
         self.query = query
     }
@@ -21,7 +21,13 @@ struct ViewFeed: Feed {
             return nil
         }
         var batches: ChangeBatches
-        if let query {
+        if let (query, platform) = query {
+            guard await !query.mayBeHeld(platform) else {
+                throw SessionError(
+                    .statement, .objectNotInPrerequisiteState,
+                    "a new expectation can hold a view that this query reads",
+                    hint: "Subscribe again.")
+            }
             batches = ChangeBatches(
                 try query.apply(changes.rows), of: query.plan.columns, epoch: changes.epoch, token: changes.token)
         } else {
@@ -41,6 +47,12 @@ struct RowByRow: Sendable {
     private let relation: RelationID
     /// Those of a table's hidden columns.
     private let hidden: [DataType]
+
+    /// Whether an expectation can hold a plain view in the query. The changes of the view's table would pass that hold.
+    func mayBeHeld(_ platform: Platform) async -> Bool {
+        guard let views: [RelationID] = plan.inlined?.views else { return false }
+        return await !platform.catalog().0.state.expectations(holding: views).isEmpty
+    }
 
     /// nil for any other query.
     init?(_ plan: QueryPlan, over relation: Relation) {

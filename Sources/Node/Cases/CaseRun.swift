@@ -3,6 +3,7 @@ internal import Commands
 internal import Dataflow
 internal import Foundation
 internal import Log
+internal import SQL
 
 /// Runs a case in one way, and finds the rows that it has at each expectation.
 struct CaseRun {
@@ -59,11 +60,24 @@ struct CaseRun {
                     try await Self.run(&alerts, on: workers)
                 }
                 (hasRecords, isBehind) = (false, false)
+                try await Self.refuseHeldRows(of: expectation, plan, workers)
                 let batches: [Delta] = try await Self.rows(of: expectation.query, over: expectation.relations, workers)
                 found.append(Self.texts(batches, expectation.columns.map(\.place)))
             }
         }
         await findUnexpected(plan, workers)
+    }
+
+    /// A held view shows its last good epoch. Which one that is depends on where epochs end, so a case cannot expect its rows.
+    private static func refuseHeldRows(of expectation: CasePlan.Expectation, _ plan: CasePlan, _ workers: CaseWorkers)
+        async throws
+    {
+        for holder in expectation.holders(in: plan.catalog) {
+            guard await workers.rows(of: holder.id).contains(where: { $0.count > 0 }) else { continue }
+            throw CommandFailure(
+                "line \(expectation.line): the expectation \"\(holder.name)\" is violated here, and holds \(expectation.subject). Correct the rows first, or expect the rows of \"\(holder.name)\""
+            )
+        }
     }
 
     /// Larger inputs go in so many epochs, because each takes its time.
@@ -136,5 +150,12 @@ struct CaseRun {
             return try await body(SnapshotStore(folder: folder))
         }
         throw CommandFailure("no temporary folder can be made: \(String(cString: strerror(errno)))")
+    }
+}
+
+extension CasePlan.Expectation {
+    /// The expectations of the pipeline that hold what this step looks at while they are violated.
+    func holders(in catalog: Catalog) -> [Relation] {
+        catalog.state.expectations(holding: relations + (query?.inlined?.views ?? []))
     }
 }

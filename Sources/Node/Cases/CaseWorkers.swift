@@ -21,6 +21,7 @@ final class CaseWorkers {
         let catalog: Catalog = plan.catalog
         var wanted: Set<RelationID> = plan.scanned
         wanted.formUnion(wanted.compactMap { $0.ownerOfDeadLetters.map { RelationID($0) } })
+        wanted.formUnion(plan.expectations.flatMap { $0.holders(in: catalog) }.map(\.id))
         wanted.formUnion(catalog.ordered.filter { $0.schema != nil }.map(\.id))
         var needed: Set<OperatorID> = Set(wanted.compactMap { catalog[$0]?.node })
         for node in catalog.nodes.reversed() where needed.contains(node.id) { needed.formUnion(node.inputs) }

@@ -28,6 +28,21 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     package var scansLogs: Bool?
     /// Whether it wants only a sample of the relation that it scans; nil for no.
     package var isSample: Bool?
+    /// nil if it names no plain view and no function in SQL.
+    package var inlined: Inlined?
+
+    /// What a query reads through plain views and functions. An expectation can hold these, although they keep no rows.
+    package struct Inlined: Hashable, Sendable, Codable {
+        /// The plain views and functions that the query itself names.
+        package var views: [RelationID]
+        /// The tables that the query reads only through them.
+        package var tables: [RelationID]
+
+        package init(views: [RelationID], tables: [RelationID]) {
+            self.views = views
+            self.tables = tables
+        }
+    }
 
     /// Rows that grow from themselves: `step` reads the newest rows, which it scans by `name`, and gives the next ones,
     /// until there are none.

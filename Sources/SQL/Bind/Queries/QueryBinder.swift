@@ -50,6 +50,8 @@ final class QueryBinder {
     var dependencies: [RelationID] { Set(bindings.values).sorted() }
     /// The relations that are scanned, including those inside inlined views.
     var scans: Set<RelationID> = []
+    /// The tables among them that the statement or a policy reads itself, and not through a view or a function.
+    var directScans: Set<RelationID> = []
     /// The tables of WITH. The innermost come last.
     var commonTables: [[String: BoundQuery]] = []
     /// The tables of WITH RECURSIVE that use themselves. Each comes after those that it reads.
@@ -455,6 +457,7 @@ final class QueryBinder {
                 mode == .adHoc && relation.isUncommittedVersion && relation.inheritance?.values != nil
                 ? relation.inheritance.flatMap { catalog[$0.from] } : nil
             if mode == .adHoc { scans.formUnion([relation.id, (former ?? relation).id]) }
+            if views.isEmpty { directScans.formUnion([relation.id, (former ?? relation).id]) }
             try lock(relation, at: location)
             let columns = relation.columns + TableSchema.metadataColumns
             var scope = columns.map(Self.scopeColumn)

@@ -206,6 +206,7 @@ extension RowCondition {
             )
         }
         outer.scans.formUnion(inner.scans)
+        outer.directScans.formUnion(inner.scans)
         if outer.mode == .maintained { for id in inner.dependencies { outer.note(id, as: id.rawValue) } }
         return (test, binder)
     }

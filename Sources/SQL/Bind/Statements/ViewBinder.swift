@@ -177,6 +177,16 @@ enum ViewBinder {
         }
         if binder.readsSystem { plan.readsSystem = true }
         if !binder.locks.isEmpty { plan.locks = binder.locks }
+        let views: [RelationID] = binder.dependencies.filter {
+            catalog[$0].map { $0.isInlined && !$0.dependencies.isEmpty } == true
+        }
+        if !views.isEmpty {
+            let tables: [RelationID] = binder.scans.subtracting(binder.directScans).filter {
+                catalog[$0]?.schema != nil
+            }
+            .sorted()
+            plan.inlined = QueryPlan.Inlined(views: views, tables: tables)
+        }
         return (plan, binder.scans.sorted(), lowering)
     }
 
