@@ -15,7 +15,9 @@ extension Expression {
     }
 
     /// Functions that only need equality and order, and cannot fail.
-    package static let comparisons: Set<String> = ["=", "<>", "<", "<=", ">", ">=", "is_distinct", "= any", Expression.listKey.functionName]
+    package static let comparisons: Set<String> = [
+        "=", "<>", "<", "<=", ">", ">=", "is_distinct", "= any", Expression.listKey.functionName,
+    ]
 
     /// Functions that give no more than a part or another case of what they are given, and the planner's own for times.
     private static let safeNames: Set<String> = [

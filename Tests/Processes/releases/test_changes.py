@@ -22,7 +22,7 @@ def test_renamed_relations_keep_rows_readers_and_files(cluster, folder):
     (node,) = cluster.start(1)
     node.sql(f"""CREATE TABLE t (a int);
         CREATE VIEW big AS SELECT a FROM t WHERE a > 1;
-        CREATE MATERIALIZED VIEW v AS SELECT sum(10 / a) AS s FROM t;
+        CREATE MATERIALIZED VIEW v WITH (partial = true) AS SELECT sum(10 / a) AS s FROM t;
         CREATE SINK out FROM t WITH (connector = 'file', path = '{out}', interval = '100 milliseconds')""")
     node.append("t", [{"a": 1}, {"a": 2}, {"a": 0}, {"a": "x"}])
     node.sql("""ALTER TABLE t RENAME TO u; ALTER MATERIALIZED VIEW v RENAME TO "Sums";
