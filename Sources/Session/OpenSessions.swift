@@ -29,6 +29,8 @@ package final class OpenSession: Sendable {
         case cancel
         /// Tell the client, and close.
         case terminate
+        /// Another transaction waits for a table's lock of this session. Close if the client has stalled.
+        case lockWanted
         /// Send this notice now, while the statement runs.
         case notice(String)
         /// Send this when no transaction is open. It takes the place of one of its channel that still waits.
@@ -104,6 +106,11 @@ extension SQLSession {
         connection?.rest(status)
         let limit: Duration = status == .idle ? settings.idleLimit : settings.idleInTransactionLimit
         return (status, limit == SessionSettings.noLimit ? nil : limit)
+    }
+
+    /// How long the client may be silent while others wait for this session's locks of tables. nil if it has none.
+    package var stallLimit: Duration? {
+        transaction?.turn == nil ? nil : min(settings.stalledClientLimit, settings.idleInTransactionLimit)
     }
 
     /// Calls `ending` when the transaction ends, or is rolled back to a savepoint from before now. It is told whether

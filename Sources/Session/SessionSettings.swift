@@ -18,6 +18,8 @@ package struct SessionSettings: Sendable {
     /// How long the client may be silent in a transaction, and outside of one, or ``noLimit``.
     package var idleInTransactionLimit: Duration = SessionSettings.noLimit
     package var idleLimit: Duration = SessionSettings.noLimit
+    /// How long the client may be silent while another transaction waits for its lock of a table, or ``noLimit``.
+    package var stalledClientLimit: Duration = .seconds(20)
     /// The earlier point at which queries read. nil for the newest epoch.
     package var asOf: AsOf?
     /// The name that the client gives itself.

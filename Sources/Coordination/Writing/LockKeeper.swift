@@ -128,6 +128,8 @@ internal import Log
         }
     }
 
+    func holder(of topic: String) -> Holder? { term?.locks.holder(of: topic) }
+
     func isTaken(prefix: String) -> Bool { term?.locks.topics.contains { $0.hasPrefix(prefix) } == true }
 
     /// Whether a transaction has ended without saying so.

@@ -25,8 +25,13 @@ package final class TableTurn: Sendable {
     fileprivate let number: UInt64 = .random(in: .min ... .max)
     fileprivate let state: Mutex<State> = Mutex(State())
     private let turns: Turns
+    /// Is called about twice a second while another transaction waits for one of these turns.
+    fileprivate let whenWanted: @Sendable () -> Void
 
-    fileprivate init(_ turns: Turns) { self.turns = turns }
+    fileprivate init(_ turns: Turns, whenWanted: @escaping @Sendable () -> Void) {
+        self.turns = turns
+        self.whenWanted = whenWanted
+    }
 
     deinit {
         let (turns, number, state): (Turns, UInt64, State) = (turns, number, state.withLock { $0 })
@@ -72,6 +77,11 @@ package final class TableTurn: Sendable {
 
 /// Asks the driver for what this node's transactions need, and answers such requests of other nodes.
 @NodeActor final class Turns {
+    /// A turn ends with its last reference, so this one is weak.
+    private struct OpenTurn {
+        weak var turn: TableTurn?
+    }
+
     private let context: NodeContext
     private let control: ControlLog
     private let seat: NodeSeat
@@ -80,7 +90,7 @@ package final class TableTurn: Sendable {
     private let keeper: LockKeeper
     private let numbering: Numbering
     /// This node's transactions that have asked for a turn.
-    private var open: Set<UInt64> = []
+    private var open: [UInt64: OpenTurn] = [:]
     nonisolated let gates: PushGates = PushGates()
     /// For each transaction that holds back pushes, the task that lets them go on when it ends.
     private var holding: [UInt64: Task<Void, Never>] = [:]
@@ -121,7 +131,12 @@ package final class TableTurn: Sendable {
         }
         switch request {
         case .take(let number, let topic, let held, let since):
-            return try await keeper.take(topic, for: holder(number), held: held, since: since)
+            let answer: WriteAnswer = try await keeper.take(topic, for: holder(number), held: held, since: since)
+            // A holder on another node hears of it when the keeper asks whether it is still open.
+            if case .no = answer, let other: LockTable.Holder = keeper.holder(of: topic), other.node == nil {
+                open[other.number]?.turn?.whenWanted()
+            }
+            return answer
         case .stage(let number, let held, let parts): try keeper.stage(appends(parts), for: holder(number), held: held)
         case .commit(let number, let held, let parts, let count):
             return .appended(
@@ -131,7 +146,9 @@ package final class TableTurn: Sendable {
         case .reports(let table):
             guard keeper.isDriver, generation.progress.isCaughtUp else { throw served.catchingUp }
             return .reports(reports: partitions(of: table).compactMap { generation.sourceReports[table, $0] })
-        case .isOpen(let number): return open.contains(number) ? .yes : .no
+        case .isOpen(let number):
+            guard let known: OpenTurn = open[number] else { return .no }
+            known.turn?.whenWanted()
         case .reach(let frontier, let version, let relations):
             guard let known: Frontier = Frontier(token: frontier) else { return .no }
             return try await reach(known, version, relations) ? .yes : .no
@@ -172,7 +189,7 @@ package final class TableTurn: Sendable {
         if control.state.catalog.commits.contains(where: { $0.rows.keys.contains(where: topics.contains) }) {
             return true
         }
-        return holder.node == nil ? open.contains(holder.number) : await !keeper.isGone(holder)
+        return holder.node == nil ? open[holder.number] != nil : await !keeper.isGone(holder)
     }
 
     private func reach(
@@ -227,7 +244,7 @@ package final class TableTurn: Sendable {
         _ topic: String, for turn: TableTurn, since: Int64?, until deadline: ContinuousClock.Instant
     ) async throws(CoordinationError) -> TableTurn.Outcome {
         try served.check()
-        open.insert(turn.number)
+        open[turn.number] = OpenTurn(turn: turn)
         while true {
             var state: TableTurn.State = turn.state.withLock { $0 }
             do throws(CoordinationError) {
@@ -286,7 +303,7 @@ package final class TableTurn: Sendable {
         WriteRequest.Part(partition: append.partition, records: append.packed ?? PackedRecords(append.records))
     }
 
-    fileprivate func forget(_ number: UInt64) { open.remove(number) }
+    fileprivate func forget(_ number: UInt64) { open[number] = nil }
 
     fileprivate func release(_ number: UInt64, at node: NodeID?) async {
         forget(number)
@@ -382,7 +399,12 @@ package final class TableTurn: Sendable {
 
 extension Coordinator {
     /// It has no topic yet.
-    package nonisolated func makeTurn() -> TableTurn { TableTurn(turns) }
+    package nonisolated func makeTurn() -> TableTurn { makeTurn {} }
+
+    /// - Parameter whenWanted: is called again and again while another transaction waits for one of its topics.
+    package nonisolated func makeTurn(whenWanted: @escaping @Sendable () -> Void) -> TableTurn {
+        TableTurn(turns, whenWanted: whenWanted)
+    }
 
     /// Returns when no transaction holds back the pushes to the topic. ``leaveGate(of:at:)`` must follow.
     package nonisolated func enterGate(of topic: String) async { await turns.gates.enter(topic) }

@@ -69,6 +69,9 @@ extension Conversation {
         _ answer: Answer, limit: Int, _ write: (Delta, inout Range<Int>, inout Output) -> Void
     ) async throws(SessionError) -> (count: Int, isSuspended: Bool) {
         let style: TextStyle = style
+        // Without locks, a client that reads slowly blocks nobody. A subscription has no time limit.
+        let isLimited: Bool = answer.cursor?.isEndless != true && session.assumeIsolated { $0.stallLimit != nil }
+        let deadline: ContinuousClock.Instant? = isLimited ? statementEnd : nil
         var count: Int = 0
         while count < limit {
             if answer.cursor?.wouldWait == true {
@@ -80,10 +83,11 @@ extension Conversation {
             while !slice.rows.isEmpty {
                 style.apply { write(slice.batch, &slice.rows, &link.out) }
                 guard link.out.isFull else { continue }
-                await link.drain()
-                guard Task.isCancelled else { continue }
+                await link.drain(until: deadline)
+                let isLate: Bool = deadline.map { .now >= $0 } ?? false
+                guard Task.isCancelled || isLate else { continue }
                 answer.cursor?.hasFailed = true
-                throw .cancelledByUser
+                throw isLate ? .late : .cancelledByUser
             }
         }
         return (count, true)

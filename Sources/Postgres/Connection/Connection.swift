@@ -104,6 +104,7 @@ actor Connection {
     private nonisolated func take(_ request: OpenSession.Request) {
         switch request {
         case .cancel: soon { $0.cancel() }
+        case .lockWanted: soon { $0.conversation?.endIfStalled() }
         case .terminate:
             end(SessionError(.execution, .adminShutdown, "terminating connection due to administrator command"))
         case .notification(let channel, let payload): soon { $0.conversation?.notify(channel, payload) }

@@ -116,8 +116,9 @@ extension Conversation {
         let (style, unfinished): (TextStyle, MemoryBudget.Share) = (style, memory.share(.buffers))
         link.out.copyResponse(isIn: true, isBinary: options.format == .binary, columns: target.columns.count)
         link.flush()
+        let deadline: ContinuousClock.Instant? = statementEnd
         while true {
-            switch try await link.next() {
+            switch try await link.next(until: deadline) {
             case .copyData(let piece):
                 let read: Result<[Delta], SessionError> = piece.withUnsafeReadableBytes { bytes in
                     style.apply { Result { () throws(SessionError) in try reader.read(ValueBytes.text(bytes)) } }

@@ -25,6 +25,9 @@ final class Cursor {
         (columns, self.rows, self.memory) = (rows.columns, rows, memory)
     }
 
+    /// Whether its rows are the changes of a subscription.
+    var isEndless: Bool { rows?.isEndless == true }
+
     /// Whether the next row belongs to an epoch that has yet to come.
     var wouldWait: Bool { position >= known && rows?.isAtHand == false }
 

@@ -1,4 +1,5 @@
 internal import Dataflow
+internal import Glibc
 internal import NIOCore
 internal import NIOTLS
 internal import Session
@@ -29,6 +30,8 @@ final class Link: ChannelInboundHandler {
     private var isLarge: Bool = false
     private var isReading: Bool = false
     private var sentBytes: Int = 0
+    /// Since when the client has been waited for. nil while the node works for it.
+    private var waitingSince: ContinuousClock.Instant?
 
     init(_ channel: any Channel, _ memory: MemoryBudget) {
         (self.channel, self.memory) = (channel, memory.share(.buffers))
@@ -36,20 +39,27 @@ final class Link: ChannelInboundHandler {
 
     /// Call it when all messages that have come were taken.
     func rest() {
+        waitingSince = .now
         decoder.tidy()
         if isLarge, decoder.heldBytes < Self.aheadBytes { isLarge = !memory.set(0) }
         readOn()
     }
 
-    /// Waits until something has happened.
-    func wait() async {
+    /// Waits until something has happened, or until the deadline.
+    func wait(until deadline: ContinuousClock.Instant? = nil) async {
         rest()
         guard ending == nil else { return }
+        let timer: Scheduled<Void>? = deadline.map { end in
+            channel.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(end - .now)) { self.wake() }
+        }
         await withUnsafeContinuation { waiter = $0 }
+        timer?.cancel()
+        waitingSince = nil
     }
 
     /// The next message, if it has come. nil also when the connection ends.
     func take() -> FrontendMessage? {
+        waitingSince = nil
         guard ending == nil else { return nil }
         do throws(SessionError) {
             return try decoder.next()
@@ -59,13 +69,15 @@ final class Link: ChannelInboundHandler {
         }
     }
 
-    /// Waits for the next message. It throws when the connection ends, or this task is cancelled.
-    func next() async throws(SessionError) -> FrontendMessage {
+    /// Waits for the next message. It throws when the connection ends, this task is cancelled, or the statement's
+    /// deadline has passed.
+    func next(until deadline: ContinuousClock.Instant? = nil) async throws(SessionError) -> FrontendMessage {
         while true {
+            if let deadline, .now >= deadline { throw .late }
             if let message: FrontendMessage = take() { return message }
             if let ending { throw ending }
             if Task.isCancelled { throw .cancelledByUser }
-            await wait()
+            await wait(until: deadline)
         }
     }
 
@@ -90,10 +102,12 @@ final class Link: ChannelInboundHandler {
         out.bytes.removeAll(keepingCapacity: out.bytes.capacity <= (out.isFull ? 4 * Output.fullBytes : 8192))
     }
 
-    /// Sends what is in ``out``, and waits until the client takes more, or until this task is cancelled.
-    func drain() async {
+    /// Sends what is in ``out``, and waits until the client takes more, until this task is cancelled, or until the deadline.
+    func drain(until deadline: ContinuousClock.Instant? = nil) async {
         flush()
-        while !channel.isWritable, ending == nil, !Task.isCancelled { await wait() }
+        while !channel.isWritable, ending == nil, !Task.isCancelled, deadline.map({ .now < $0 }) ?? true {
+            await wait(until: deadline)
+        }
         guard sentBytes >= Self.turnBytes else { return }
         sentBytes = 0
         // The loop looks at its other sockets only when it has nothing to run.
@@ -105,6 +119,17 @@ final class Link: ChannelInboundHandler {
     /// Ends the connection after this time, unless the result is cancelled.
     func end(after time: Duration, _ reason: SessionError) -> Scheduled<Void> {
         channel.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(time)) { self.end(reason) }
+    }
+
+    /// Ends the connection if its client has been waited for so long, and has taken no bytes meanwhile.
+    func end(ifSilentFor limit: Duration, _ reason: SessionError) {
+        guard let since: ContinuousClock.Instant = waitingSince, .now - since >= limit else { return }
+        guard let socket = channel as? any SocketOptionProvider else { return end(reason) }
+        // The kernel's buffer has megabytes, so only the kernel sees that a slow client still reads.
+        socket.getTCPInfo().assumeIsolated().whenComplete { result in
+            if case .success(let info) = result, .milliseconds(info.tcpi_last_data_sent) < limit { return }
+            if self.waitingSince == since { self.end(reason) }
+        }
     }
 
     /// Tells the client why it ends, and closes. What the client still sends is read for a moment, or a reset would

@@ -20,6 +20,9 @@ extension Setting {
         limit(
             "idle_in_transaction_session_timeout", \.idleInTransactionLimit,
             "How long a client may be silent in a transaction."),
+        limit(
+            "stalled_client_timeout", \.stalledClientLimit,
+            "How long a client may send and read nothing while another transaction waits for its lock of a table."),
         limit("idle_session_timeout", \.idleLimit, "How long a client may be silent outside of a transaction."),
         Setting(name: "as_of", summary: "The earlier point at which queries read. " + AsOf.forms) {
             $0.asOf?.text ?? ""

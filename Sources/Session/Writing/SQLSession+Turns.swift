@@ -98,7 +98,8 @@ extension SQLSession {
     func takeTurn(
         ofTopic topic: String, named name: String, in open: Transaction, waits: Bool = true
     ) async throws(SessionError) -> Frontier {
-        let turn: TableTurn = open.turn ?? platform.coordinator.makeTurn()
+        let turn: TableTurn =
+            open.turn ?? platform.coordinator.makeTurn { [weak connection] in connection?.ask(.lockWanted) }
         if let frontier: Frontier = turn.frontier(of: topic) { return frontier }
         if open.turn == nil {
             open.turn = turn
