@@ -16,6 +16,18 @@ bool is_same_word(std::string_view a, std::string_view b) {
     return true;
 }
 
+// A name in lower case, without the marks between its words. Marks at its start stay, so _id is not id.
+std::string without_style(std::string_view name) {
+    std::string word;
+    bool has_begun = false;
+    for (char c : name) {
+        bool is_mark = c == '_' || c == '-' || c == ' ';
+        if (!is_mark || !has_begun) word += lower(c);
+        has_begun |= !is_mark;
+    }
+    return word;
+}
+
 }  // namespace
 
 void dp_decoder::reserve(size_t more) {
@@ -49,6 +61,9 @@ Key dp_decoder::find(std::string_view raw, std::string_view name) const {
     }
     for (size_t i = 0; i < unknowns.size(); i++)
         if (unknowns[i].name == name) key.unknown = int(i);
+    if (!checks_names) return key;
+    auto resembled = plain_names.find(without_style(name));
+    if (resembled != plain_names.end()) key.resembled = resembled->second;
     return key;
 }
 
@@ -176,6 +191,11 @@ dp_decoder *dp_decoder_new(const dp_column *columns, size_t count, dp_parse_time
 
 void dp_decoder_free(dp_decoder *decoder) { delete decoder; }
 
+void dp_decoder_check_names(dp_decoder *decoder) {
+    decoder->checks_names = true;
+    for (size_t i = 0; i < decoder->columns.size(); i++) decoder->plain_names.emplace(without_style(decoder->columns[i].name), int(i));
+}
+
 void dp_decoder_set_default(dp_decoder *decoder, size_t column, const void *value, size_t length) {
     Column &target = decoder->columns[column];
     target.has_default = true;
@@ -207,11 +227,13 @@ dp_need *dp_need_add_member(dp_need *need, const char *key, size_t length) {
 dp_need *dp_need_add_elements(dp_need *need) { return (need->elements = std::make_unique<dp_need>()).get(); }
 
 int dp_epoch_time(int64_t number, dp_time_unit unit, int64_t *micros) {
-    if (unit == DP_FOUND && is_plausible(number, DP_MILLISECONDS)) {
+    const bool is_found = unit == DP_FOUND || unit == DP_PLAUSIBLE;
+    if (is_found && is_plausible(number, DP_MILLISECONDS)) {
         *micros = number * 1000;
         return 1;
     }
-    if (unit == DP_FOUND) unit = found_unit(number);
+    if (unit == DP_PLAUSIBLE && number != 0 && !dp_is_plausible_time(number)) return 0;
+    if (is_found) unit = found_unit(number);
     int64_t value = 0;
     if (unit == DP_NANOSECONDS) value = number / 1000 - (number % 1000 < 0);
     else if (__builtin_mul_overflow(number, 1000000 / units(unit), &value)) return 0;
@@ -224,6 +246,11 @@ int dp_epoch_time(int64_t number, dp_time_unit unit, int64_t *micros) {
 dp_time_unit dp_found_unit(int64_t number) { return found_unit(number); }
 
 int dp_is_plausible_time(int64_t number) { return is_plausible(number, found_unit(number)); }
+
+const char *dp_unclear_time(void) {
+    return " is no time between 2001 and 2100, so its unit is unclear: set the table's time_unit to 'seconds', 'milliseconds', "
+           "'microseconds' or 'nanoseconds', or send the time as text";
+}
 
 const char *dp_decoder_unknown(const dp_decoder *decoder, size_t index, size_t *length, int64_t *records) {
     if (index >= decoder->unknowns.size()) return nullptr;

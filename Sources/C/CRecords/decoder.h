@@ -3,6 +3,8 @@
 #pragma once
 #include "scalars.h"
 
+#include <unordered_map>
+
 namespace dp {
 
 // What a field of a record is.
@@ -12,6 +14,7 @@ struct Key {
     bool is_exact;
     int unknown;  // index into the unknown fields, or -1
     bool is_mark = false;  // of a deletion
+    int resembled = -1;  // for an unknown field, the column whose name it has in another style
 };
 
 struct Unknown {
@@ -46,6 +49,9 @@ struct dp_decoder {
     std::vector<dp::Column> columns;
     size_t rows = 0;
     bool has_key = false;
+    bool checks_names = false;
+    // For checking names: the columns by their names without case and without marks between words.
+    std::unordered_map<std::string, int> plain_names;
     dp_rules rules = DP_STRICT;
     dp_time_unit time_unit = DP_FOUND;
     dp_parse_time parse_time = nullptr;

@@ -27,6 +27,8 @@ class GeneralJSON {
     // The last record's keys by their places, since the next record probably has the same.
     std::vector<Key> keys;
     static constexpr size_t keys_max = 256;
+    // The record's unknown fields that have a column's name in another style: that column, and the field's name in the record.
+    std::vector<std::pair<size_t, const char *>> resemblances;
 
     const char *fail(const std::string &text) { return decoder.fail(text); }
     const char *fail(const Column &column, const char *text) { return decoder.fail(column, text); }
@@ -243,7 +245,8 @@ public:
                     return fail(column, "neither a timestamp nor whole milliseconds since 1970");
                 }
                 if (decoder.rules == DP_LENIENT) {
-                    if (!dp_epoch_time(millis, decoder.time_unit, &micros)) return fail(column, "out of range");
+                    if (!dp_epoch_time(millis, decoder.time_unit, &micros))
+                        return fail(column, decoder.time_unit == DP_PLAUSIBLE ? (std::string(token) + dp_unclear_time()).c_str() : "out of range");
                     column.put(micros);
                     return nullptr;
                 }
@@ -310,7 +313,7 @@ public:
         return is_marked && document.current_location().get(rest) != SUCCESS;
     }
 
-    dp_mark deletion_mark(const char *record, size_t length, bool reads_debezium) {
+    dp_mark deletion_mark(const char *record, size_t length, bool reads_usual, bool reads_debezium) {
         ondemand::document document;
         ondemand::object object;
         if (parser.iterate(padded_string_view(padded(record, length), length, length + padding)).get(document)) return DP_KEPT;
@@ -320,11 +323,35 @@ public:
             ondemand::raw_json_string key;
             ondemand::value value;
             if (field.error() || field.key().get(key) || field.value().get(value)) return DP_KEPT;
-            if (key == "_deleted" || (reads_debezium && key == "__deleted")) mark = mark_of(trimmed(value.raw_json_token()));
+            if ((reads_usual && key == "_deleted") || (reads_debezium && key == "__deleted")) mark = mark_of(trimmed(value.raw_json_token()));
             if (skip(value, 1)) return DP_KEPT;
         }
         const char *rest = nullptr;
         return document.current_location().get(rest) != SUCCESS ? mark : DP_KEPT;
+    }
+
+    // A field's name as the record has it, from behind its first quote.
+    static std::string_view written_name(const char *raw) {
+        size_t length = 0;
+        while (raw[length] != '"') length += raw[length] == '\\' ? 2 : 1;
+        return std::string_view(raw, length);
+    }
+
+    // See dp_decoder_check_names. `first` is the name of the record's first field, or NULL if it has none.
+    const char *check_names(const char *first, bool is_tombstone) {
+        auto quoted = [](const char *raw) {
+            std::string_view name = written_name(raw);
+            return name.size() <= 200 ? '"' + std::string(name) + '"' : std::string("with a very long name");
+        };
+        for (auto [index, raw] : resemblances) {
+            const Column &column = columns[index];
+            if (seen[index] != no || (is_tombstone && !column.is_key)) continue;
+            return fail(column, ("missing, but the record has the field " + quoted(raw) +
+                ": give the column and the field the same name, which may differ only in case").c_str());
+        }
+        if (!first || is_tombstone || std::any_of(seen.begin(), seen.end(), [](uint8_t how) { return how != no; })) return nullptr;
+        return fail("the record fills no column; its first field is " + quoted(first) +
+            ": name the fields as the columns, and send the rows without an object around them");
     }
 
     // The column of the field at this place of the record, by the lenient rules. It is only looked up if the last
@@ -334,6 +361,7 @@ public:
             column = key.column;
             is_exact = key.is_exact;
             is_mark = key.is_mark;
+            if (key.resembled >= 0) resemblances.emplace_back(size_t(key.resembled), raw);
             if (key.unknown >= 0) decoder.unknowns[size_t(key.unknown)].records++;
         };
         if (place < keys.size()) {
@@ -343,8 +371,7 @@ public:
                 return nullptr;
             }
         }
-        size_t length = 0;
-        while (raw[length] != '"') length += raw[length] == '\\' ? 2 : 1;
+        size_t length = written_name(raw).size();
         std::string_view name;
         if (field.unescaped_key().get(name)) return fail("a key is not a valid string");
         Key key = decoder.find(std::string_view(raw, length), name);
@@ -371,12 +398,15 @@ public:
         seen.assign(columns.size(), no);
         size_t next = 0, place = 0;
         std::string refusal;
+        const char *first = nullptr;
+        resemblances.clear();
         for (auto field : object) {
             ondemand::raw_json_string key;
             if (field.error() || field.key().get(key)) return fail(not_json);
             size_t found = columns.size();
             bool is_exact = true, is_mark = false;
             const char *raw = key.raw();
+            if (!first) first = raw;
             auto matches = [&](const Column &column) { return column.field.is_at(raw); };
             if (next < columns.size() && matches(columns[next])) {
                 found = next;
@@ -435,6 +465,8 @@ public:
         }
         const char *rest = nullptr;
         if (!document.current_location().get(rest)) return fail("more follows the JSON object");
+        if (decoder.checks_names)
+            if (auto problem = check_names(first, is_tombstone)) return problem;
         for (size_t i = 0; i < columns.size(); i++) {
             if (seen[i] == by_name || seen[i] == by_other_case) continue;
             if (seen[i] == by_several) return fail(columns[i], "given by several fields, whose names differ by the case of letters");
@@ -497,8 +529,8 @@ int dp_has_tombstone_mark(const char *record, size_t length) {
     return reader_of_marks().has_tombstone_mark(record, length) ? 1 : 0;
 }
 
-dp_mark dp_deletion_mark(const char *record, size_t length, int reads_debezium) {
+dp_mark dp_deletion_mark(const char *record, size_t length, int reads_usual, int reads_debezium) {
     static const char mark[] = "_deleted\"";
     if (!memmem(record, length, mark, sizeof mark - 1)) return DP_KEPT;
-    return reader_of_marks().deletion_mark(record, length, reads_debezium != 0);
+    return reader_of_marks().deletion_mark(record, length, reads_usual != 0, reads_debezium != 0);
 }

@@ -102,6 +102,7 @@ public:
                 found++;
             } else {
                 const char *value = at;
+                if (field->key.resembled >= 0) return false;
                 if (!(at = scanner.skip(at))) return false;
                 if (field->key.is_mark && !decoder.has_key && mark_of(std::string_view(value, size_t(at - value))) != DP_KEPT) return false;
                 uint32_t bit = field->key.unknown < 0 ? 0 : 1u << field->key.unknown;
@@ -109,7 +110,7 @@ public:
                 unknown |= bit;
             }
         } while (Scanner::is_next(',', at));
-        if (at != last || (found < seen.size() && !fill_missing())) return false;
+        if (at != last || (found < seen.size() && !fill_missing(found))) return false;
         for (; unknown; unknown &= unknown - 1) decoder.unknowns[size_t(__builtin_ctz(unknown))].records++;
         return true;
     }
@@ -161,7 +162,8 @@ private:
         return before->next = fields_by_name[text] = &field;
     }
 
-    bool fill_missing() {
+    bool fill_missing(size_t found) {
+        if (found == 0 && decoder.checks_names) return false;
         for (size_t index = 0; index < seen.size(); index++) {
             Column &column = decoder.columns[index];
             if (seen[index] == record) continue;

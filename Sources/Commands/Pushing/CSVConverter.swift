@@ -6,10 +6,12 @@ struct CSVConverter {
     /// The record as the log would hold it: with commas and doubled quotes, in the order of the columns.
     private var line: RecordBuilder
     private let columns: [(name: [UInt8], isText: Bool, isJSON: Bool)]
+    private let deletionMark: [UInt8]
     private var field: [UInt8] = []
 
     init(_ input: FormatInput) {
         line = RecordBuilder(input)
+        deletionMark = Array("\"\(TombstoneMark.name(among: input.table.columns))\":true".utf8)
         columns = input.table.columns.map {
             (
                 Array((JSON($0.name).text + ":").utf8), [.text, .character].contains($0.type),
@@ -36,7 +38,7 @@ struct CSVConverter {
     private mutating func appendObject(isDeleted: Bool, to body: inout [UInt8]) -> String? {
         body.append(UInt8(ascii: "{"))
         let (first, text): (Int, [UInt8]) = (body.count, line.bytes)
-        if isDeleted { body += "\"_deleted\":true".utf8 }
+        if isDeleted { body += deletionMark }
         var (position, count, hasSurplus): (Int, Int, Bool) = (0, 0, false)
         while position <= text.count {
             let isQuoted: Bool = position < text.count && text[position] == 0x22

@@ -1,6 +1,6 @@
 internal import Actors
 internal import Cluster
-internal import Dataflow
+package import Dataflow
 
 extension WireVersions {
     /// What a node must speak for ordered sinks, for keys and groups in Kafka, for virtual topics that expire,
@@ -12,6 +12,23 @@ extension WireVersions {
 }
 
 extension [CatalogOperation] {
+    /// Whether they create a table whose reading rules need ``WireVersions/safeDefaults``.
+    package var needUnambiguousRules: Bool {
+        deployments.contains { $0.relation.schema?.rules ?? 0 >= ReadingRules.unambiguous }
+    }
+
+    /// The same operations, but new tables have the reading rules that nodes before ``WireVersions/safeDefaults`` know.
+    package var withFormerRules: [CatalogOperation] {
+        map { operation in
+            guard case .create(var deployment) = operation, var table: TableSchema = deployment.relation.schema else {
+                return operation
+            }
+            table.rules = Swift.min(table.rules, ReadingRules.signedZeros)
+            deployment.relation.set(schema: table)
+            return .create(deployment)
+        }
+    }
+
     /// Whether they need ``WireVersions/topics``.
     var needTopics: Bool {
         func isNew(_ options: [String: String]) -> Bool {

@@ -57,6 +57,12 @@ internal import Log
     /// Lets the driver decide, wherever it is. Returns the new catalog version, or the epoch of a snapshot.
     @discardableResult
     func ask(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
+        var request: DriverRequest = request
+        // All members must read a table's records alike.
+        if case .change(var change) = request, state.member(below: WireVersions.safeDefaults) != nil {
+            change.operations = change.operations.withFormerRules
+            request = .change(change)
+        }
         guard let cluster = context.cluster, !generation.leads else { return try await decide(request) }
         guard let driver = seat.gate?.driver else { throw served.catchingUp }
         if case .change(let change) = request, !change.operations.onlyDrop {
@@ -66,7 +72,7 @@ internal import Log
         }
         let answer = try await cluster.actors.callPort(
             of: driver, within: context.configuration.changeLimit, unanswered: .indefinite
-        ) { try await $0.change(request) }
+        ) { [request] in try await $0.change(request) }
         do throws(CoordinationError) {
             try await served.take(answer.notice)
         } catch {
@@ -216,6 +222,7 @@ internal import Log
             after: request.after, operations: request.operations, author: seat.own?.incarnation,
             askedOf: other(request.askedOf))
         change.access = request.access
+        if request.operations.needUnambiguousRules { change.wire = max(change.wire, WireVersions.safeDefaults) }
         for case .connection(let name, let new?) in request.operations
         where new.options != state.catalog.connections[name]?.options
             && !state.catalog.externalTables(ofConnection: name).isEmpty

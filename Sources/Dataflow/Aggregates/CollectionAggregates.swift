@@ -22,22 +22,24 @@ enum CollectionAggregates {
                 continue
             }
             writer.reset()
-            if call.function == .jsonbAgg {
-                writer.beginArray()
-                for row in start..<end { JSONBBuilding.append(columns[0], row, &writer) }
-                writer.endArray()
-            } else {
-                if let failure = keyFailure(columns[0], start..<end) {
-                    failures.append(RowError(row: group, failure))
-                    builder.appendNull()
-                    continue
+            do throws(RowFailure) {
+                if call.function == .jsonbAgg {
+                    writer.beginArray()
+                    for row in start..<end { try JSONBBuilding.append(columns[0], row, &writer) }
+                    writer.endArray()
+                } else {
+                    if let failure = keyFailure(columns[0], start..<end) { throw failure }
+                    writer.beginObject()
+                    for row in start..<end {
+                        JSONBBuilding.key(columns[0], row, &writer)
+                        try JSONBBuilding.append(columns[1], row, &writer)
+                    }
+                    writer.endObject()
                 }
-                writer.beginObject()
-                for row in start..<end {
-                    JSONBBuilding.key(columns[0], row, &writer)
-                    JSONBBuilding.append(columns[1], row, &writer)
-                }
-                writer.endObject()
+            } catch {
+                failures.append(RowError(row: group, error))
+                builder.appendNull()
+                continue
             }
             writer.bytes.withUnsafeBufferPointer { builder.append(utf8: $0) }
         }

@@ -31,7 +31,7 @@ package enum JSONBBuilding {
     static let templates: [FunctionTemplate] = [
         FunctionTemplate("to_jsonb", [.any], result: "jsonb", "The value as JSON.") { types in
             build("to_jsonb", types, isStrict: true) { (columns, row, writer) throws(RowFailure) in
-                append(columns[0], row, &writer)
+                try append(columns[0], row, &writer)
             }
         },
         FunctionTemplate(
@@ -39,7 +39,7 @@ package enum JSONBBuilding {
         ) { types in
             build("jsonb_build_array", types) { (columns, row, writer) throws(RowFailure) in
                 writer.beginArray()
-                for column in columns { append(column, row, &writer) }
+                for column in columns { try append(column, row, &writer) }
                 writer.endArray()
             }
         },
@@ -54,7 +54,7 @@ package enum JSONBBuilding {
                 for index in stride(from: 0, to: columns.count, by: 2) {
                     try checkKey(columns[index], row, null: "argument \(index + 1): key must not be null")
                     key(columns[index], row, &writer)
-                    append(columns[index + 1], row, &writer)
+                    try append(columns[index + 1], row, &writer)
                 }
                 writer.endObject()
             }
@@ -119,17 +119,20 @@ package enum JSONBBuilding {
 
     // MARK: values
 
-    package static func append(_ column: Column, _ row: Int, _ writer: inout JSONBWriter) {
+    package static func append(_ column: Column, _ row: Int, _ writer: inout JSONBWriter) throws(RowFailure) {
         if column.isNull(row) { return writer.null() }
-        column.withRaw(row) { append(column.type, $0, &writer) }
+        try column.withRaw(row) { raw in Result { () throws(RowFailure) in try append(column.type, raw, &writer) } }
+            .get()
     }
 
     /// Appends a value in the form of ``Column/withRaw(_:_:)``.
-    package static func append(_ type: DataType, _ raw: UnsafeRawBufferPointer, _ writer: inout JSONBWriter) {
+    package static func append(_ type: DataType, _ raw: UnsafeRawBufferPointer, _ writer: inout JSONBWriter)
+        throws(RowFailure)
+    {
         switch type {
         case .boolean: writer.boolean(ValueBytes.load(raw, as: UInt8.self) & 1 != 0)
         case .jsonb: writer.value(JSONB(raw))
-        case .json: JSONText(ValueBytes.text(raw)).write(to: &writer)
+        case .json: try JSONText(ValueBytes.text(raw)).write(to: &writer)
         case .text, .character: writer.string(ValueBytes.text(raw))
         case .array(let element):
             let array = ArrayBytes(raw, element: element.type)
@@ -137,7 +140,7 @@ package enum JSONBBuilding {
             let sizes = array.partSizes
             for index in 0..<array.count {
                 for size in sizes where index % size == 0 { writer.beginArray() }
-                if let raw = array.raw(index) { append(element.type, raw, &writer) } else { writer.null() }
+                if let raw = array.raw(index) { try append(element.type, raw, &writer) } else { writer.null() }
                 for size in sizes where (index + 1) % size == 0 { writer.endArray() }
             }
             writer.endArray()

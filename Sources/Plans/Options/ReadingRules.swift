@@ -14,6 +14,10 @@ package enum ReadingRules {
     package static let exact: Int = 5
     /// Also keeps the sign of a zero in a JSON array of floats.
     package static let signedZeros: Int = 6
-    /// What a new table gets. While nodes of an older build run, it gets the first rules that its source needs.
-    package static let newest = signedZeros
+    /// Refuses what the earlier rules guess or pass over: a number whose unit of time is unclear, a record that fills no
+    /// column or misspells a column's name, a record that is too large once it is decoded, and MySQL's zero dates. A
+    /// column `_deleted` is only a column.
+    package static let unambiguous: Int = 7
+    /// What a new table gets. While nodes of an older build run, it gets the newest rules that they know.
+    package static let newest = unambiguous
 }

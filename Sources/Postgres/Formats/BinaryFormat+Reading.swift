@@ -60,7 +60,7 @@ extension BinaryFormat {
             let text: Bytes = ValueBytes.text(try reader.take(reader.remaining))
             if let failure: RowFailure = UTF8Check.failure(in: text) { throw failure }
             if wire.type == .jsonb { return try JSONBParser.parse(text).withUnsafeBytes(take) }
-            if wire.type == .json { _ = try JSONBParser.parse(text) }
+            if wire.type == .json { try JSONBParser.check(text) }
             take(bytes)
         case .range(let bound): try range(&reader, wire.part(bound.type)).withUnsafeBytes(take)
         case .array(let element): try array(&reader, wire, element.type).withUnsafeBytes(take)

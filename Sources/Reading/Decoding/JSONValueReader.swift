@@ -11,6 +11,11 @@ final class JSONValueReader {
     /// The last error message, ending with a zero byte.
     private var message: UnsafeMutablePointer<CChar>
 
+    /// By how much the values of the present record may still grow.
+    var budget = GrowthBudget()
+    /// For each column, whether nobody reads it. Its documents are then only checked.
+    var isUnread: [Bool]
+
     private static let withPoint = InputText(ReadingOptions(["decimal": "."]))
 
     /// Longer messages are cut to this many bytes.
@@ -19,6 +24,7 @@ final class JSONValueReader {
     init(_ columns: [ColumnSchema], lenient: InputText? = nil) {
         self.columns = columns.map { ($0.type, $0.modifier) }
         self.lenient = lenient
+        isUnread = columns.map { _ in false }
         bytes = .allocate(capacity: capacity)
         message = .allocate(capacity: Self.messageBytesMax + 1)
     }
@@ -37,17 +43,25 @@ final class JSONValueReader {
         }
         if isString, type.element == .text, modifier == nil, readWords(text) { return nil }
         do throws(RowFailure) {
+            if type == .jsonb, isUnread[column] {
+                try JSONBParser.check(text, within: &budget)
+                count = 0
+                return nil
+            }
             if type == .jsonb {
-                try JSONBParser.parse(text).withUnsafeBytes { store($0) }
+                try JSONBParser.parse(text, within: &budget).withUnsafeBytes { store($0) }
                 return nil
             }
             if type == .json {
-                _ = try JSONBParser.parse(text)
+                try JSONBParser.check(text)
                 store(UnsafeRawBufferPointer(text))
                 return nil
             }
             var value = try datum(text, isString: isString, type, modifier)
-            if let modifier { value = try modifier.applied(to: value, isExplicit: false) }
+            if let modifier {
+                try budget.take(paddingOf: value, by: modifier)
+                value = try modifier.applied(to: value, isExplicit: false)
+            }
             if lenient == nil, value.hasWideNumeric { return refuse("out of range") }
             if case .wideNumeric(let block) = value {
                 // It stays in the scratch memory until the decoder's columns exist.
@@ -120,11 +134,12 @@ final class JSONValueReader {
     ) throws(RowFailure) -> Datum {
         if lenient != nil, !isString, type == .text || type == .character {
             // An object or an array keeps its original text.
-            _ = try JSONBParser.parse(text)
+            try JSONBParser.check(text)
             let written = String(decoding: text, as: UTF8.self)
             return type == .text ? .text(written) : .character(written)
         }
         guard let element = type.element else {
+            try budget.take(growthOf: text, as: type)
             if let lenient, isString { return try lenient.datum(text, type, modifier) }
             // A number of JSON has a decimal point, whatever the options say.
             if lenient != nil, type.isNumeric { return try Self.withPoint.datum(text, type, modifier) }
@@ -136,16 +151,23 @@ final class JSONValueReader {
         if isString {
             do throws(RowError) {
                 return try ArrayText.parse(
-                    text, element: element, isRecord: modifier?.isVector != true, isFlat: lenient == nil)
+                    text, element: element, isRecord: modifier?.isVector != true, isFlat: lenient == nil,
+                    within: &budget)
             } catch {
                 throw RowFailure(error.code, error.message)
             }
         }
         let isFloat = element == .real || element == .double
-        let bytes = try JSONBParser.parse(text, keepsNegativeZero: isFloat && lenient?.keepsNegativeZero == true)
+        // The digits of floats are not kept, so they do not count for the record.
+        var ofFloats = GrowthBudget(limit: GrowthBudget.storedBytes)
+        let bytes: [UInt8] =
+            isFloat
+            ? try JSONBParser.parse(text, keepsNegativeZero: lenient?.keepsNegativeZero == true, within: &ofFloats)
+            : try JSONBParser.parse(text, within: &budget)
         return try bytes.withUnsafeBufferPointer { bytes throws(RowFailure) -> Datum in
             let json = JSONB(bytes)
             guard json.kind == .array else { throw RowFailure(.invalidTextRepresentation, "not an array") }
+            if element != .jsonb, GrowthBudget.mayGrow(element) { try measureStrings(in: json, as: element) }
             if lenient != nil, element != .jsonb, element != .json, json.count > 0, json.element(0).kind == .array {
                 let array = try json.array(of: element) { (part) throws(RowFailure) in try self.element(part, element) }
                 return array.withUnsafeBytes { ValueBytes.datum(type, $0) }
@@ -155,6 +177,13 @@ final class JSONValueReader {
             for index in 0..<json.count { values.append(try self.element(json.element(index), element)) }
             return .array(values, element)
         }
+    }
+
+    /// Takes from the budget what the strings of an array grow by as elements, before any of them is computed.
+    private func measureStrings(in json: JSONB, as type: DataType) throws(RowFailure) {
+        if json.kind == .string { try budget.take(growthOf: json.text, as: type) }
+        guard json.kind == .array else { return }
+        for index in 0..<json.count { try measureStrings(in: json.element(index), as: type) }
     }
 
     /// One element of an array, in the type's JSON form.

@@ -25,6 +25,8 @@ final class TextRecordParser: RecordParser {
     /// nil unless lines of fields have other columns than the table.
     private var lines: NamedFields?
     private let isLenient: Bool
+    /// The most bytes of a record once it is decoded.
+    private let decodedBytesMax: Int
     /// nil for the columns that somebody reads.
     private var unread: [UnreadColumn?]
     /// The defaults that depend on the append time, by column.
@@ -39,7 +41,9 @@ final class TextRecordParser: RecordParser {
         self.isLenient = isLenient
         unread = schema.columns.map { _ in nil }
         precondition(isLenient || !readsFields, "fields by the first rules have a parser of their own")
-        let timeUnit = TimeUnit.code(options.timeUnit)
+        let isUnambiguous: Bool = schema.rules >= ReadingRules.unambiguous
+        decodedBytesMax = isUnambiguous ? SourceDecoder.recordBytesMax : GrowthBudget.storedBytes
+        let timeUnit: dp_time_unit = TimeUnit.code(options.timeUnit, rules: schema.rules)
         reader = JSONValueReader(schema.columns, lenient: isLenient ? InputText(options, rules: schema.rules) : nil)
         if readsFields { lines = schema.lineage?.fields.ofLines.map { NamedFields($0, of: schema) } }
         // The decoder gets a column's other names behind its own.
@@ -96,6 +100,7 @@ final class TextRecordParser: RecordParser {
             }
             return made
         }
+        if isUnambiguous { dp_decoder_check_names(decoder) }
         for (index, value) in defaults where !value.readsClock { setDefault(index, value) }
     }
 
@@ -147,12 +152,13 @@ final class TextRecordParser: RecordParser {
     }
 
     /// With more blanks, a batch of short records could outgrow its column.
-    private static let paddedMax: Int = 1024
+    private static let paddedMax: Int = GrowthBudget.smallPadding
 
     func build(_ needs: [Need]) {
         for (index, column) in columns.enumerated() {
             Self.set(dp_decoder_need(decoder, index), to: needs[index])
             unread[index] = needs[index] == .nothing ? UnreadColumn(column.type) : nil
+            reader.isUnread[index] = needs[index] == .nothing
         }
     }
 
@@ -180,6 +186,8 @@ final class TextRecordParser: RecordParser {
 
     func addOrdinary(_ records: RawRecords, from first: Int, size: Int, position: inout Int) -> Int {
         guard isLenient, lines == nil else { return 0 }
+        // A record that grows is not ordinary: only the general reader adds up its values.
+        reader.budget = GrowthBudget(limit: 0)
         return dp_decoder_add_ordinary(
             decoder, readsFields ? 1 : 0, records.bytes.assumingMemoryBound(to: CChar.self), size, &position,
             records.lengths.assumingMemoryBound(to: Int32.self) + 2 * first, records.count - first,
@@ -204,7 +212,18 @@ final class TextRecordParser: RecordParser {
         }
     }
 
+    /// Whether the last record was refused for its decoded size.
+    var wasTooLarge: Bool { reader.budget.isExceeded }
+
     func add(_ record: UnsafeRawBufferPointer, readable: Int, isTombstone: Bool) -> String? {
+        reader.budget = GrowthBudget(limit: decodedBytesMax, used: record.count)
+        guard let problem: String = decode(record, readable: readable, isTombstone: isTombstone) else { return nil }
+        guard wasTooLarge else { return problem }
+        return "the record has more than \(decodedBytesMax) bytes once its exponents are written out and its values "
+            + "are padded: send smaller values, or read them into a column of type text or json"
+    }
+
+    private func decode(_ record: UnsafeRawBufferPointer, readable: Int, isTombstone: Bool) -> String? {
         if readsFields, record.first == NamedFields.mark {
             return add(object: UnsafeRawBufferPointer(rebasing: record[1...]), isTombstone: isTombstone)
         }

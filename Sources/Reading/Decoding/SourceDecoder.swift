@@ -225,7 +225,8 @@ package final class SourceDecoder {
                 ? noValue
                 : parser.add(row, readable: total - start - (record.count - row.count), isTombstone: isTombstone)
             if let problem {
-                dead.add(index, .malformed, problem, row)
+                let isTooLarge: Bool = !row.isEmpty && (parser as? TextRecordParser)?.wasTooLarge == true
+                dead.add(index, isTooLarge ? .tooLarge : .malformed, problem, row)
             } else {
                 if let partial, !schema.primaryKey.isEmpty {
                     keeping.append((numbers.count, partial.weight(in: schema)))

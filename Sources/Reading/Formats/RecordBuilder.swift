@@ -81,6 +81,7 @@ package struct RecordBuilder {
             case .marked: TombstoneMark.isSet(in: record) ? .deleted : .kept
             case .objectWithMark: TombstoneMark.read(record, readsDebezium: false)
             case .objectWithAnyMark: TombstoneMark.read(record, readsDebezium: true)
+            case .objectWithOtherMark: TombstoneMark.read(record, readsUsual: false, readsDebezium: true)
             default: .kept
             }
         if mark == .malformed {

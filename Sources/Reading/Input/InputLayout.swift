@@ -42,6 +42,8 @@ package struct InputLayout: Hashable, Sendable, Codable {
         /// A JSON object. If the table has a key, a record may be a deletion, marked by the field `_deleted` or also by
         /// `__deleted` (``TombstoneMark``).
         case object, objectWithMark, objectWithAnyMark
+        /// A JSON object for a table with a key and a column `_deleted`. Only `__deleted` marks a deletion.
+        case objectWithOtherMark
         case fields
     }
 
@@ -90,7 +92,12 @@ package struct InputLayout: Hashable, Sendable, Codable {
             self.init(.lines, .object)
             return
         }
-        self.init(.lines, table.columns.contains { $0.name == "__deleted" } ? .objectWithMark : .objectWithAnyMark)
+        let hasOtherName: Bool = table.columns.contains { $0.name == TombstoneMark.otherName }
+        if table.rules >= ReadingRules.unambiguous, table.columns.contains(where: { $0.name == TombstoneMark.name }) {
+            self.init(.lines, hasOtherName ? .object : .objectWithOtherMark)
+        } else {
+            self.init(.lines, hasOtherName ? .objectWithMark : .objectWithAnyMark)
+        }
     }
 
     /// How many bytes of a file or request a format looks at.

@@ -5,10 +5,12 @@ internal import CRecords
 struct InputText {
     private let options: ReadingOptions
     private let takesHourForYear: Bool
+    private let unit: dp_time_unit
     let keepsNegativeZero: Bool
 
     init(_ options: ReadingOptions, rules: Int = ReadingRules.newest) {
         self.options = options
+        unit = TimeUnit.code(options.timeUnit, rules: rules)
         takesHourForYear = rules < ReadingRules.origins
         keepsNegativeZero = rules >= ReadingRules.signedZeros
     }
@@ -64,6 +66,11 @@ struct InputText {
                             .invalidDatetimeFormat,
                             "\(String(decoding: text, as: UTF8.self)) may be only a part of a time: write all of it, "
                                 + "as in 2026-03-17 10:00, or set time_unit if it counts from 1970")
+                    }
+                    if unit == DP_PLAUSIBLE, time != 0 {
+                        throw RowFailure(
+                            .invalidDatetimeFormat,
+                            String(decoding: text, as: UTF8.self) + String(cString: dp_unclear_time()))
                     }
                     return type == .timestamp ? .timestamp(time) : .timestamptz(time)
                 }
@@ -191,13 +198,13 @@ struct InputText {
             position += 1
         }
         guard position > start, options.timeUnit != nil || dp_is_plausible_time(number) != 0 else { return nil }
-        var unit = TimeUnit.code(options.timeUnit)
+        var unit: dp_time_unit = unit
         var time: Int64 = 0
         guard dp_epoch_time(isNegative ? -number : number, unit, &time) != 0 else { return nil }
         guard position < text.count else { return time }
         guard text[position] == 0x2E, position + 1 < text.count else { return nil }
         // Fractions of a unit count down to microseconds.
-        if unit == DP_FOUND { unit = dp_found_unit(number) }
+        if options.timeUnit == nil { unit = dp_found_unit(number) }
         var part: Int64 = unit == DP_SECONDS ? 1_000_000 : unit == DP_MILLISECONDS ? 1000 : 1
         for digit in text[(position + 1)...] {
             guard digit &- 0x30 <= 9 else { return nil }
@@ -210,9 +217,9 @@ struct InputText {
 
 extension TimeUnit {
     /// nil: the unit that gives a plausible time.
-    static func code(_ unit: TimeUnit?) -> dp_time_unit {
+    static func code(_ unit: TimeUnit?, rules: Int) -> dp_time_unit {
         switch unit {
-        case nil: DP_FOUND
+        case nil: rules >= ReadingRules.unambiguous ? DP_PLAUSIBLE : DP_FOUND
         case .seconds: DP_SECONDS
         case .milliseconds: DP_MILLISECONDS
         case .microseconds: DP_MICROSECONDS

@@ -62,8 +62,10 @@ enum Limits {
             chains[chains.count - 1] = count
             kept[kept.count - 1] = count
         }
+        var budget = GrowthBudget(limit: statementBytesMax, used: text.count)
         for token in tokens {
             switch token.kind {
+            case .number: try checkNumber(token, text, within: &budget)
             case .symbol(UInt8(ascii: "(")), .symbol(UInt8(ascii: "[")):
                 open()
             case .symbol(UInt8(ascii: ")")), .symbol(UInt8(ascii: "]")):
@@ -86,6 +88,22 @@ enum Limits {
             chains[chains.count - 1] += 1
             total += 1
             if chains.count > nestingMax || total > chainMax { throw tooDeep(at: token.range.lowerBound) }
+        }
+    }
+
+    /// A number counts with all digits that its exponent stands for, unless a float could have that exponent.
+    private static func checkNumber(_ token: Token, _ text: [UInt8], within budget: inout GrowthBudget) throws(Failure)
+    {
+        guard text[token.range].reversed().prefix(while: { $0 &- 0x30 <= 9 }).count > 3 else { return }
+        do throws(RowFailure) {
+            try text[token.range].withUnsafeBufferPointer { number throws(RowFailure) in
+                try budget.take(exponentOf: number)
+            }
+        } catch {
+            throw Failure(
+                .programLimitExceeded,
+                "the statement has more than \(statementBytesMax) bytes once the exponents of its numbers are written out",
+                at: token.range.lowerBound, hint: "Split it into several statements.")
         }
     }
 

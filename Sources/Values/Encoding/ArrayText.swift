@@ -49,19 +49,28 @@ package enum ArrayText {
 
     /// Reads the input text of an array. Errors have the row 0. `isFlat` is for the first reading rules: the array has
     /// one dimension that begins at 1, and its upper bound is not checked.
-    package static func parse(_ text: UnsafeBufferPointer<UInt8>, element: DataType, isRecord: Bool, isFlat: Bool)
-        throws(RowError) -> Datum
-    {
+    package static func parse(
+        _ text: UnsafeBufferPointer<UInt8>, element: DataType, isRecord: Bool, isFlat: Bool,
+        within budget: inout GrowthBudget
+    ) throws(RowError) -> Datum {
         // A vector has other brackets.
         if element == .real, !isRecord, case let list = TextFormat.trim(text), list.first == UInt8(ascii: "["),
             list.last == UInt8(ascii: "]")
         {
             return try ([UInt8(ascii: "{")] + list.dropFirst().dropLast() + [UInt8(ascii: "}")]).withUnsafeBufferPointer
             { own throws(RowError) in
-                try parse(own, element: element, isRecord: false, isFlat: true)
+                try parse(own, element: element, isRecord: false, isFlat: true, within: &budget)
             }
         }
-        var parser = Parser(text: text, element: element, isRecord: isRecord, isFlat: isFlat)
+        var parser = Parser(text: text, element: element, isRecord: isRecord, isFlat: isFlat, budget: budget)
+        defer { budget = parser.budget }
+        // Huge numbers take long to compute, so all elements are measured before the first is read.
+        if GrowthBudget.mayGrow(element), text.contains(where: { $0 | 0x20 == UInt8(ascii: "e") }) {
+            parser.onlyMeasures = true
+            _ = try parser.parse()
+            parser.onlyMeasures = false
+            parser.position = 0
+        }
         return try parser.parse()
     }
 
@@ -70,6 +79,10 @@ package enum ArrayText {
         let element: DataType
         let isRecord: Bool
         let isFlat: Bool
+        /// All elements share it.
+        var budget: GrowthBudget
+        /// If set, it takes the growth of each element from the budget, and reads the element as NULL.
+        var onlyMeasures: Bool = false
         var position = 0
 
         private var malformed: RowError {
@@ -231,7 +244,11 @@ package enum ArrayText {
                 if !isEscaped, ArrayText.isNullWord(cell[...]) { return .null }
             }
             return try cell.withUnsafeBufferPointer { bytes throws(RowError) in
-                try TextFormat.parse(bytes, as: element, isRecord: isRecord)
+                guard onlyMeasures else { return try TextFormat.parse(bytes, as: element, isRecord: isRecord) }
+                do throws(RowFailure) { try budget.take(growthOf: bytes, as: element) } catch {
+                    throw RowError(row: 0, error)
+                }
+                return .null
             }
         }
 

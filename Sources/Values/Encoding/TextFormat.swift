@@ -127,17 +127,20 @@ package enum TextFormat {
             guard let value = UUIDText.parse(text) else { throw invalid() }
             return .uuid(value)
         case .jsonb:
-            let bytes = try failing { () throws(RowFailure) in try JSONBParser.parse(text) }
+            var budget = GrowthBudget(limit: isRecord ? GrowthBudget.storedBytes : GrowthBudget.standardBytes)
+            let bytes = try failing { () throws(RowFailure) in try JSONBParser.parse(text, within: &budget) }
             return bytes.withUnsafeBytes { ValueBytes.datum(.jsonb, $0) }
         case .json:
-            _ = try failing { () throws(RowFailure) in try JSONBParser.parse(text) }
+            try failing { () throws(RowFailure) in try JSONBParser.check(text) }
             return .json(String(decoding: text, as: UTF8.self))
         case .range(let bound):
             let bytes = try RangeText.parse(text, of: bound.type, isRecord: isRecord)
             return bytes.withUnsafeBytes { ValueBytes.datum(type, $0) }
         case .array(let element):
+            var budget = GrowthBudget(limit: isRecord ? GrowthBudget.storedBytes : GrowthBudget.standardBytes)
             return try ArrayText.parse(
-                text, element: element.type, isRecord: isRecord && modifier?.isVector != true, isFlat: isRecord)
+                text, element: element.type, isRecord: isRecord && modifier?.isVector != true, isFlat: isRecord,
+                within: &budget)
         case .date:
             do throws(TimeTextError) {
                 return .date(try TimestampText.parseDate(text, isRecord: isRecord))

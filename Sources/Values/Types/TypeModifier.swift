@@ -65,6 +65,8 @@ package enum TypeModifier: Hashable, Sendable, Codable {
             return datum
         }
         if case .array(let values, let element, let starts) = datum {
+            var budget = GrowthBudget(limit: GrowthBudget.storedBytes)
+            try budget.take(paddingOf: datum, by: self)
             var results: [Datum] = []
             for value in values { results.append(try applied(to: value, isExplicit: isExplicit)) }
             return .array(results, element, starts: starts)

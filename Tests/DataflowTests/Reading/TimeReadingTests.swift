@@ -20,11 +20,17 @@ import Dataflow
         #expect(try Self.table(.csv).read(number + "\n") == .init(rows: [time]))
     }
 
-    @Test func anyOtherNumberCountsMilliseconds() throws {
-        #expect(try Self.table(.json).read("{\"at\":60000}").rows == ["1970-01-01 00:01:00"])
+    @Test(arguments: [(TableSchema.Format.json, "{\"at\":9000}"), (.json, "{\"at\":\"9000\"}"), (.csv, "9000\n")])
+    func anyOtherNumberCountsMillisecondsOnlyInOldTables(_ format: TableSchema.Format, _ text: String) throws {
+        var table = Self.table(format)
+        #expect(try table.read(text).refused.first?.contains("set the table's time_unit") == true)
+        table.schema.rules = ReadingRules.signedZeros
+        #expect(try table.read(text).rows == ["1970-01-01 00:00:09"])
+    }
+
+    @Test func anOptionNamesTheUnit() throws {
         #expect(try Self.table(.json, ["time_unit": "seconds"]).read("{\"at\":60000}").rows == ["1970-01-01 16:40:00"])
         #expect(try Self.table(.csv, ["time_unit": "seconds"]).read("60000\n").rows == ["1970-01-01 16:40:00"])
-        #expect(try Self.table(.csv).read("9000\n").rows == ["1970-01-01 00:00:09"])
         // A spreadsheet's number is no time.
         let refused = try Self.table(.csv).read("46065.25\n").refused
         #expect(refused.first?.contains("a spreadsheet's number for 2026-02-12") == true)

@@ -53,12 +53,17 @@ typedef const char *(*dp_parse_value)(void *context, size_t column, int is_strin
 typedef enum { DP_STRICT, DP_LENIENT } dp_rules;
 
 // The unit of a number where a time is expected. DP_FOUND: seconds, microseconds or nanoseconds if that gives a time in
-// the years 2001 to 2100, else milliseconds.
-typedef enum { DP_FOUND, DP_SECONDS, DP_MILLISECONDS, DP_MICROSECONDS, DP_NANOSECONDS } dp_time_unit;
+// the years 2001 to 2100, else milliseconds. DP_PLAUSIBLE: the same, but a number other than 0 is refused unless it
+// gives a time in those years.
+typedef enum { DP_FOUND, DP_SECONDS, DP_MILLISECONDS, DP_MICROSECONDS, DP_NANOSECONDS, DP_PLAUSIBLE } dp_time_unit;
 
 dp_decoder *dp_decoder_new(const dp_column *columns, size_t count, dp_parse_time parse_time, dp_parse_value parse_value,
                            void *context, dp_rules rules, dp_time_unit time_unit);
 void dp_decoder_free(dp_decoder *decoder);
+
+// Before its first record: the decoder refuses a JSON record that has fields but fills no column, and one that lacks a
+// column but has its name in another style, such as orderId for order_id.
+void dp_decoder_check_names(dp_decoder *decoder);
 
 // The value of a column if a JSON record has no field for it. If its type has a fixed size, the bytes must not exceed
 // the column's stride.
@@ -104,6 +109,8 @@ int dp_epoch_time(int64_t number, dp_time_unit unit, int64_t *micros);
 // The unit that DP_FOUND means for a number, and whether the time is then in the years 2001 to 2100.
 dp_time_unit dp_found_unit(int64_t number);
 int dp_is_plausible_time(int64_t number);
+// What follows the number in the message for a time that DP_PLAUSIBLE refuses.
+const char *dp_unclear_time(void);
 
 // Fields of records that match no column, by name, with the number of records that have them. Only the first 32 names
 // are kept. Returns 0 if there is no such field.
@@ -125,9 +132,9 @@ int dp_has_tombstone_mark(const char *record, size_t length);
 
 typedef enum { DP_KEPT, DP_DELETED, DP_MARK_MALFORMED } dp_mark;
 
-// What a JSON object says by its field "_deleted" and, if asked for, "__deleted": true, 1, or one of them as a string
+// What a JSON object says by its fields "_deleted" and "__deleted", as far as they are asked for: true, 1, or one of them as a string
 // deletes; false, 0, null or no such field does not. May be called from any thread.
-dp_mark dp_deletion_mark(const char *record, size_t length, int reads_debezium);
+dp_mark dp_deletion_mark(const char *record, size_t length, int reads_usual, int reads_debezium);
 
 // A field of a record with delimiters, without its quotes.
 typedef struct {

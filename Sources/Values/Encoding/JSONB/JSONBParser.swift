@@ -5,6 +5,10 @@ package struct JSONBParser {
     private var writer: JSONBWriter
     private var scratch: [UInt8] = []
     private var keepsNegativeZero: Bool = false
+    /// False if the text is only checked. Then exponents are not written out.
+    private var writesNumbers: Bool = true
+    /// nil if numbers may have any size.
+    private var budget: GrowthBudget?
 
     /// How deeply containers may be nested. PostgreSQL's limit depends on its stack and is some thousands.
     package static let depthMax = 512
@@ -16,19 +20,44 @@ package struct JSONBParser {
 
     /// The value in its binary form. The text must be UTF-8.
     package static func parse(_ text: UnsafeBufferPointer<UInt8>) throws(RowFailure) -> [UInt8] {
-        try parse(text, keepsNegativeZero: false)
+        var budget = GrowthBudget()
+        return try parse(text, within: &budget)
     }
 
     /// - Parameter keepsNegativeZero: for numbers that become floats. A value of type jsonb has no such zero.
-    package static func parse(_ text: UnsafeBufferPointer<UInt8>, keepsNegativeZero: Bool) throws(RowFailure) -> [UInt8]
-    {
+    package static func parse(
+        _ text: UnsafeBufferPointer<UInt8>, keepsNegativeZero: Bool = false, within budget: inout GrowthBudget
+    ) throws(RowFailure) -> [UInt8] {
         var parser = JSONBParser(text)
         parser.keepsNegativeZero = keepsNegativeZero
-        parser.skipBlanks()
-        try parser.value(0)
-        parser.skipBlanks()
-        guard parser.position == text.count else { throw invalid }
+        parser.budget = budget
+        defer { budget = parser.budget ?? budget }
+        try parser.document()
         return parser.writer.bytes
+    }
+
+    /// Throws unless the text is JSON. For values that keep their text, so no limit holds for their decoded size.
+    package static func check(_ text: UnsafeBufferPointer<UInt8>) throws(RowFailure) {
+        var parser = JSONBParser(text)
+        parser.writesNumbers = false
+        try parser.document()
+    }
+
+    /// Throws just as ``parse(_:keepsNegativeZero:within:)`` would, but writes out no exponent.
+    package static func check(_ text: UnsafeBufferPointer<UInt8>, within budget: inout GrowthBudget) throws(RowFailure)
+    {
+        var parser = JSONBParser(text)
+        parser.writesNumbers = false
+        parser.budget = budget
+        defer { budget = parser.budget ?? budget }
+        try parser.document()
+    }
+
+    private mutating func document() throws(RowFailure) {
+        skipBlanks()
+        try value(0)
+        skipBlanks()
+        guard position == text.count else { throw Self.invalid }
     }
 
     private static let invalid = RowFailure(.invalidTextRepresentation, "invalid input syntax for type json")
@@ -136,7 +165,10 @@ package struct JSONBParser {
             break
         }
         scratch.removeAll(keepingCapacity: true)
-        try JSONBNumber.append(UnsafeBufferPointer(rebasing: text[start..<position]), to: &scratch)
+        let token = UnsafeBufferPointer(rebasing: text[start..<position])
+        try budget?.take(exponentOf: token)
+        try JSONBNumber.append(token, to: &scratch, onlyChecks: !writesNumbers)
+        guard writesNumbers else { return writer.null() }
         if keepsNegativeZero, text[start] == UInt8(ascii: "-"), scratch[0] != text[start] {
             scratch.insert(text[start], at: 0)
         }
@@ -205,7 +237,11 @@ package enum JSONBNumber {
     private static let fractionDigitsMax = 16_383
 
     /// Appends the digits of a number in JSON's grammar. Exponents are written out, and trailing zeros stay.
-    package static func append(_ token: UnsafeBufferPointer<UInt8>, to text: inout [UInt8]) throws(RowFailure) {
+    ///
+    /// - Parameter onlyChecks: it throws the same errors, but appends nothing.
+    package static func append(_ token: UnsafeBufferPointer<UInt8>, to text: inout [UInt8], onlyChecks: Bool = false)
+        throws(RowFailure)
+    {
         let invalid = RowFailure(.invalidTextRepresentation, "invalid input syntax for type json")
         var position = 0
         func isDigit(_ at: Int) -> Bool { at < token.count && token[at] >= 0x30 && token[at] <= 0x39 }
@@ -252,6 +288,7 @@ package enum JSONBNumber {
         digits.removeFirst(leading)
         point -= leading
         guard point <= wholeDigitsMax else { throw overflow }
+        guard !onlyChecks else { return }
         if negative, !isZero { text.append(UInt8(ascii: "-")) }
         if point <= 0 {
             text.append(0x30)

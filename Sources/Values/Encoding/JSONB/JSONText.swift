@@ -34,13 +34,9 @@ package struct JSONText {
         return Array(try JSONBParser.parse(bytes).dropFirst())
     }
 
-    package func write(to writer: inout JSONBWriter) {
-        // Values of type json were checked before.
-        do throws(RowFailure) {
-            try JSONBParser.parse(bytes).withUnsafeBufferPointer { writer.value(JSONB($0)) }
-        } catch {
-            preconditionFailure("a json value that is no JSON: \(error.message)")
-        }
+    /// - Throws: if the value is too large as `jsonb`, which writes exponents out.
+    package func write(to writer: inout JSONBWriter) throws(RowFailure) {
+        try JSONBParser.parse(bytes).withUnsafeBufferPointer { writer.value(JSONB($0)) }
     }
 
     /// Passes on the elements of an array, until `body` returns false.
