@@ -6,6 +6,8 @@ internal import Reading
 protocol BusConnector: ConsumingConnector {
     /// The sink's option with the routing key, topic or subject.
     static var routeOption: String { get }
+    /// The byte between the levels of a routing key, topic or subject.
+    static var levelMark: UInt8 { get }
 
     func access(_ options: OptionValues) throws(OptionError) -> BrokerAccess
     func bus(_ table: TableSchema, _ access: BrokerAccess) -> any Bus
@@ -15,11 +17,12 @@ protocol BusConnector: ConsumingConnector {
 extension BusConnector {
     static func sink(_ help: String, options: [ConnectorOption], notice: String) -> ConnectorDescription.Sink {
         let name: String = routeOption
+        let mark: UInt8 = levelMark
         return ConnectorDescription.Sink(
             help: help, options: options + [.interval("100 milliseconds"), .onError, .sinkTasks],
             check: BrokerAccess.check,
             checkColumns: { (options, columns, _) throws(OptionProblem) in
-                _ = try RowTemplate(options[name] ?? "", option: name, columns: columns)
+                _ = try RouteTemplate(options[name] ?? "", option: name, levelMark: mark, columns: columns)
             }, notice: { _ in notice })
     }
 
@@ -28,12 +31,13 @@ extension BusConnector {
     }
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
-        let route: RowTemplate
+        let route: RouteTemplate
         do throws(OptionProblem) {
-            route = try RowTemplate(
-                sink.options[Self.routeOption] ?? "", option: Self.routeOption, columns: sink.columns)
+            route = try RouteTemplate(
+                sink.options[Self.routeOption] ?? "", option: Self.routeOption, levelMark: Self.levelMark,
+                columns: sink.columns)
         } catch {
-            throw OptionError(table: sink.name, option: Self.routeOption, "cannot be used: \(error.message)")
+            throw OptionError(table: sink.name, option: Self.routeOption, error.advice)
         }
         return BusSink(
             sink, RoutedFormat(inner: context.format, route: route, sink: sink), try access(context.options), self)

@@ -95,6 +95,9 @@ actor BusSink: SinkTarget {
         begun.slices = max(begun.slices, part?.slice ?? 0)
         if let range: Range<Int> = part?.rows { return try send(begun.slices, range, kept, name: name) }
         let before: Int = begun.slices
+        if before == 0, retains, sink.tasks == 1, sink.removesUnescapedKeys(in: batch) {
+            try clearUnescapedRoutes(of: batch, slices: count)
+        }
         while begun.slices < count {
             guard !Task.isCancelled else { throw .cancelled }
             do { try send(begun.slices, nil, kept, name: name) } catch {
@@ -103,6 +106,34 @@ actor BusSink: SinkTarget {
             begun.slices += 1
         }
         self.kept = nil
+    }
+
+    /// Removes the retained messages under the rows' former routes. All rows are sent afterwards, because one row's former
+    /// route may be the present route of another.
+    private func clearUnescapedRoutes(of batch: SinkBatch, slices: Int) throws(ConnectorError) {
+        guard let publisher: any BusPublisher = self.publisher else { throw ConnectorError("the broker has gone") }
+        var former: RoutedFormat = format
+        former.writesUnescapedRoutes = true
+        let text = SinkText(batch, of: sink, former, slices: slices, isMessages: true)
+        var failure: ConnectorError?
+        for slice in 0..<slices {
+            text.rows(ofSlice: slice).forEach { _, line, _ in
+                let (route, empty) = RoutedFormat.split(line)
+                guard failure == nil, publisher.refusal(route: route, bodyBytes: 0) == nil else { return }
+                do throws(ConnectorError) {
+                    try publisher.send(empty, route: route, id: .init(rebasing: line.dropLast()), isRemoved: true)
+                } catch {
+                    failure = error
+                }
+            }
+        }
+        do throws(ConnectorError) {
+            if let failure { throw failure }
+            try publisher.confirm()
+        } catch {
+            self.publisher = nil
+            throw error
+        }
     }
 
     private func send(_ slice: Int, _ range: Range<Int>?, _ kept: KeptText, name: [UInt8]) throws(ConnectorError) {
@@ -163,11 +194,10 @@ actor BusSink: SinkTarget {
 /// Writes a row's route and a zero byte before what a format writes.
 struct RoutedFormat: RecordFormat {
     let inner: any RecordFormat
-    let route: RowTemplate
+    let route: RouteTemplate
     let sink: SinkDefinition
-
-    /// It stands for NULL in a route. No text has it.
-    private static let null: UInt8 = 0xFF
+    /// If set, it writes only the route that a row has without escapes, and an empty one if that is its present route.
+    var writesUnescapedRoutes: Bool = false
 
     var description: FormatDescription { inner.description }
 
@@ -178,7 +208,7 @@ struct RoutedFormat: RecordFormat {
         var own: FormatOutput = FormatOutput(
             columns: output.columns, key: sink.key, hasRemovals: !sink.isAppendOnly, isMessages: true)
         own.options = output.options
-        return inner.writer(own).map { Writer($0, route) }
+        return inner.writer(own).map { Writer($0, route, writesUnescapedRoutes: writesUnescapedRoutes) }
     }
 
     static func split(_ line: UnsafeRawBufferPointer) -> (route: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer) {
@@ -187,21 +217,31 @@ struct RoutedFormat: RecordFormat {
     }
 
     func refusal(of text: UnsafeRawBufferPointer) -> BusRefusal? {
-        guard text.contains(Self.null) else { return nil }
+        guard text.contains(RouteTemplate.null) else { return nil }
         let names: String = route.columns.map { "\"\(sink.columns[$0].name)\"" }.joined(separator: " or ")
         return BusRefusal(reason: "\(names) is NULL, but says where the message goes")
     }
 
     private final class Writer: RowWriter {
         private let inner: any RowWriter
-        private let route: RowTemplate
+        private let route: RouteTemplate
+        private let writesUnescapedRoutes: Bool
+        private var value: [UInt8] = []
 
-        init(_ inner: any RowWriter, _ route: RowTemplate) { (self.inner, self.route) = (inner, route) }
+        init(_ inner: any RowWriter, _ route: RouteTemplate, writesUnescapedRoutes: Bool) {
+            self.inner = inner
+            self.route = route
+            self.writesUnescapedRoutes = writesUnescapedRoutes
+        }
 
         func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
-            route.append(to: &bytes) { column, bytes in
-                guard !columns[column].isNull(row) else { return bytes.append(RoutedFormat.null) }
-                TextFormat.append(columns[column], row: row, to: &bytes)
+            let start: Int = bytes.count
+            route.append(columns, row: row, value: &value, to: &bytes)
+            if writesUnescapedRoutes {
+                var former: [UInt8] = []
+                route.append(columns, row: row, escapes: false, value: &value, to: &former)
+                bytes.replaceSubrange(start..., with: bytes[start...].elementsEqual(former) ? [] : former)
+                return bytes.append(0)
             }
             bytes.append(0)
             inner.append(columns, row: row, isRemoved: isRemoved, to: &bytes)

@@ -1,24 +1,67 @@
+internal import Actors
 internal import Dataflow
 
 /// A text with the values of a row's columns in it, such as `orders.{region}`. `{{` and `}}` stand for braces.
+///
+/// Whoever fills it escapes the bytes of a value that would look like the text behind that value. So the result shows
+/// where each value ends, and different values give different results.
 struct RowTemplate: Sendable {
     enum Piece {
         case text([UInt8])
-        case column(Int)
+        case column(Slot)
     }
 
-    let pieces: [Piece]
+    /// The place of a column's value.
+    struct Slot {
+        let column: Int
+        let type: DataType
+        /// Whether the template begins with this column.
+        let isAtStart: Bool
+        /// The text between this column and the next one. nil for the last column.
+        var separator: [UInt8]?
 
-    init(_ pieces: [Piece]) { self.pieces = pieces }
+        /// How many bytes at the start of a value cannot be its end, whatever they are: the sign of a number, or a date
+        /// with its dashes.
+        var fixedBytes: Int {
+            switch type {
+            case .smallint, .integer, .bigint, .numeric, .real, .double: 1
+            case .bytea: 2
+            case .time: 8
+            case .date: 10
+            case .timestamp, .timestamptz: 19
+            case .uuid, .boolean: .max
+            case .interval: separator?.first == UInt8(ascii: ":") ? .max : 0
+            default: 0
+            }
+        }
+
+        /// Whether a reader would find the separator at this place of a value.
+        func looksLikeEnd(at index: Int, of value: [UInt8]) -> Bool {
+            guard let separator, separator.first == value[index], index >= fixedBytes else { return false }
+            return (value[index...].prefix(separator.count) + separator).starts(with: separator)
+        }
+    }
+
+    private(set) var pieces: [Piece] = []
+
+    /// The columns with a text between them.
+    init(prefix: String, joining indexes: [Int], with separator: String, columns: [ColumnSchema]) {
+        add(prefix[...])
+        for (place, index) in indexes.enumerated() {
+            if place > 0 { add(separator[...]) }
+            add(column: index, of: columns)
+        }
+    }
 
     /// - Parameter option: the name of the option that has the text.
-    init(_ text: String, option: String, columns: [ColumnSchema]) throws(OptionProblem) {
-        var (pieces, rest): ([Piece], Substring) = ([], text[...])
+    init(prefix: String = "", _ text: String, option: String, columns: [ColumnSchema]) throws(OptionProblem) {
+        add(prefix[...])
+        var rest: Substring = text[...]
         while let brace: Substring.Index = rest.firstIndex(where: { $0 == "{" || $0 == "}" }) {
-            pieces.append(.text(Array(rest[..<brace].utf8)))
+            add(rest[..<brace])
             rest = rest[brace...]
             if rest.hasPrefix("{{") || rest.hasPrefix("}}") {
-                pieces.append(.text(Array(rest.prefix(1).utf8)))
+                add(rest.prefix(1))
                 rest = rest.dropFirst(2)
                 continue
             }
@@ -33,21 +76,70 @@ struct RowTemplate: Sendable {
                     "column \"\(name)\" of option \"\(option)\" does not exist",
                     hint: "The columns are \(columns.map(\.name).joined(separator: ", ")).", option: option)
             }
-            pieces.append(.column(column))
+            add(column: column, of: columns)
             rest = rest[end...].dropFirst()
         }
-        self.pieces = pieces + [.text(Array(rest.utf8))]
+        add(rest)
     }
 
-    var columns: [Int] { pieces.compactMap { if case .column(let index) = $0 { index } else { nil } } }
+    private mutating func add(_ text: Substring) {
+        guard !text.isEmpty else { return }
+        guard case .text(let before)? = pieces.last else { return pieces.append(.text(Array(text.utf8))) }
+        pieces[pieces.count - 1] = .text(before + text.utf8)
+    }
+
+    private mutating func add(column: Int, of columns: [ColumnSchema]) {
+        var separator: [UInt8] = []
+        var place: Int = pieces.count - 1
+        if case .text(let text)? = pieces.last {
+            separator = text
+            place -= 1
+        }
+        if place >= 0, case .column(var previous) = pieces[place] {
+            previous.separator = separator
+            pieces[place] = .column(previous)
+        }
+        pieces.append(.column(Slot(column: column, type: columns[column].type, isAtStart: pieces.isEmpty)))
+    }
+
+    private var slots: [Slot] { pieces.compactMap { if case .column(let slot) = $0 { slot } else { nil } } }
+
+    var columns: [Int] { slots.map(\.column) }
+
+    /// Refuses a template in which no escape can show where a value ends.
+    ///
+    /// - Parameter isUsable: whether a text that is not empty can be told from the escapes.
+    func checkSeparators(option: String, columns: [ColumnSchema], isUsable: ([UInt8]) -> Bool) throws(OptionProblem) {
+        for slot in slots {
+            guard let separator: [UInt8] = slot.separator else { continue }
+            if separator.isEmpty ? [.uuid, .boolean, .date].contains(slot.type) : isUsable(separator) { continue }
+            let name: String = columns[slot.column].name
+            throw OptionProblem(
+                "option \"\(option)\" does not show where {\(name)} ends, so different rows could get the same \(option)",
+                hint: "Put a separator such as : or - behind {\(name)}, or join the columns in a view.", option: option)
+        }
+    }
 
     /// - Parameter value: appends that of a column.
-    func append(to bytes: inout [UInt8], value: (_ column: Int, inout [UInt8]) -> Void) {
+    func append(to bytes: inout [UInt8], value: (Slot, inout [UInt8]) -> Void) {
         for piece in pieces {
             switch piece {
             case .text(let text): bytes.append(contentsOf: text)
-            case .column(let index): value(index, &bytes)
+            case .column(let slot): value(slot, &bytes)
             }
         }
+    }
+}
+
+extension OptionProblem {
+    /// What follows the name of a stored sink's option in the sink's error.
+    var advice: String { "cannot be used: \(message)" + (hint.map { ". \($0)" } ?? "") }
+}
+
+extension SinkDefinition {
+    /// Whether a batch begins by removing what a release up to 0.6.0 wrote under keys whose values it did not escape. That
+    /// is the batch with which a sink of that time writes all its rows again.
+    func removesUnescapedKeys(in batch: SinkBatch) -> Bool {
+        options["escaped"] == nil && input != nil && batch.record.from == nil
     }
 }

@@ -11,6 +11,12 @@ struct RedisCommands: RecordFormat {
     private let valueColumn: Int?
     /// In milliseconds.
     let expiry: [UInt8]?
+    /// Why two rows may get the same key. Only a sink that a release up to 0.6.0 has created can have such a key.
+    let collision: String?
+    /// If set, it only deletes the key that a row had before values were escaped, unless that is its present key.
+    var removesUnescapedKeys: Bool = false
+
+    private static let backslash = UInt8(ascii: "\\")
 
     init(_ options: [String: String], columns: [ColumnSchema], key own: [Int], format: any RecordFormat)
         throws(OptionProblem)
@@ -24,41 +30,32 @@ struct RedisCommands: RecordFormat {
         for name in ["value_column", "format"] where isHash && options[name] != nil {
             throw OptionProblem("option \"\(name)\" is for type = 'string'", option: name)
         }
-        var pieces: [RowTemplate.Piece] = Array(own.flatMap { [.text([UInt8(ascii: ":")]), .column($0)] }.dropFirst())
-        if let text: String = options["key"] { pieces = try RowTemplate(text, option: "key", columns: columns).pieces }
-        guard !pieces.isEmpty else {
-            throw OptionProblem(
-                "the rows have no key, so the sink needs the option \"key\"",
-                hint: "Name the columns that identify a row: key = '{\(columns.first?.name ?? "id")}'.")
-        }
-        key = RowTemplate([.text(Array((options["prefix"] ?? "").utf8))] + pieces)
-    }
-
-    /// For each column of the key but the last: the byte behind it. nil if the next column follows at once.
-    private var separators: [UInt8?] {
-        var found: [UInt8?] = []
-        for piece in key.pieces {
-            switch piece {
-            case .column: found.append(nil)
-            case .text(let text): if let last: UInt8? = found.popLast() { found.append(last ?? text.first) }
+        let prefix: String = options["prefix"] ?? ""
+        if let text: String = options["key"] {
+            key = try RowTemplate(prefix: prefix, text, option: "key", columns: columns)
+        } else {
+            guard !own.isEmpty else {
+                throw OptionProblem(
+                    "the rows have no key, so the sink needs the option \"key\"",
+                    hint: "Name the columns that identify a row: key = '{\(columns.first?.name ?? "id")}'.")
             }
+            key = RowTemplate(prefix: prefix, joining: own, with: ":", columns: columns)
         }
-        return found.dropLast()
-    }
-
-    /// Why two rows may get the same key. nil if they cannot, or if nothing is known about the rows.
-    func collision(in sink: SinkDefinition) -> String? {
-        let start: String = "two rows may get the same key in Redis, because the option key"
-        if let missing: Int = sink.key.first(where: { !key.columns.contains($0) }) {
-            return "\(start) lacks {\(sink.columns[missing].name)}"
+        // An escaped N would look like NULL.
+        try key.checkSeparators(option: "key", columns: columns) {
+            !$0.contains(Self.backslash) && $0.first != UInt8(ascii: "N")
         }
-        for (index, separator) in zip(key.columns, separators) where separator != UInt8(ascii: ":") {
-            let column: ColumnSchema = sink.columns[index]
-            let isPlain: Bool = [.smallint, .integer, .bigint, .boolean, .date, .uuid].contains(column.type)
-            if separator != nil, isPlain { continue }
-            return "\(start) does not show where {\(column.name)} ends: put a colon behind it"
+        let missing: Int? = own.first { [key] in !key.columns.contains($0) }
+        collision = missing.map {
+            "two rows may get the same key in Redis, because the option key lacks {\(columns[$0].name)}"
         }
-        return nil
+        if let collision, options["escaped"] != nil {
+            throw OptionProblem(
+                collision,
+                hint:
+                    "Name all columns of the rows' key, or make a view with one row for each key, as with DISTINCT ON.",
+                option: "key")
+        }
     }
 
     var description: FormatDescription { inner.description }
@@ -99,12 +96,15 @@ struct RedisCommands: RecordFormat {
         private let commands: RedisCommands
         private let inner: any RowWriter
         private let names: [[UInt8]]
-        private let escapes: Bool
+        private let hasSeveralColumns: Bool
         private var key: [UInt8] = []
         private var value: [UInt8] = []
 
         init(_ commands: RedisCommands, _ inner: any RowWriter, names: [[UInt8]]) {
-            (self.commands, self.inner, self.names, escapes) = (commands, inner, names, commands.key.columns.count > 1)
+            self.commands = commands
+            self.inner = inner
+            self.names = names
+            hasSeveralColumns = commands.key.columns.count > 1
         }
 
         func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
@@ -117,6 +117,12 @@ struct RedisCommands: RecordFormat {
                 RedisCommands.append("$", name.utf8CodeUnitCount - 2, to: &bytes)
                 name.withUTF8Buffer { bytes.append(contentsOf: $0) }
                 RedisCommands.append(word: key, to: &bytes)
+            }
+            if commands.removesUnescapedKeys {
+                let present: [UInt8] = key
+                setKey(columns, row, isFormer: true)
+                if key != present, !key.starts(with: "_dataprism:".utf8) { begin("DEL\r\n", arguments: 0) }
+                return
             }
             if isRemoved || commands.valueColumn.map({ columns[$0].isNull(row) }) == true {
                 return begin("DEL\r\n", arguments: 0)
@@ -150,21 +156,41 @@ struct RedisCommands: RecordFormat {
             TextFormat.append(column, row: row, to: &value)
         }
 
-        /// No two rows get the same key by where their colons or NULLs are.
-        private func setKey(_ columns: [Column], _ row: Int) {
+        /// No two rows get the same key by where their separators or NULLs are.
+        ///
+        /// - Parameter isFormer: for the key that releases up to 0.6.0 gave the row. They escaped only colons in texts.
+        private func setKey(_ columns: [Column], _ row: Int, isFormer: Bool = false) {
             var key: [UInt8] = exchange(&self.key, with: [])
             key.removeAll(keepingCapacity: true)
-            commands.key.append(to: &key) { column, key in
-                guard !columns[column].isNull(row) else { return key.append(contentsOf: "\\N".utf8) }
-                setValue(columns[column], row)
-                let isText: Bool = columns[column].type == .text
-                guard escapes && isText || value.elementsEqual("\\N".utf8) else { return key.append(contentsOf: value) }
-                for byte in value {
-                    if byte == UInt8(ascii: ":") || byte == UInt8(ascii: "\\") { key.append(UInt8(ascii: "\\")) }
+            commands.key.append(to: &key) { slot, key in
+                guard !columns[slot.column].isNull(row) else { return key.append(contentsOf: "\\N".utf8) }
+                setValue(columns[slot.column], row)
+                let escapesColons: Bool = hasSeveralColumns && slot.type == .text
+                guard escapesColons || slot.separator != nil && !isFormer else {
+                    if isFormer ? value.elementsEqual("\\N".utf8) : looksReserved(in: slot) {
+                        key.append(RedisCommands.backslash)
+                    }
+                    return key.append(contentsOf: value)
+                }
+                for (index, byte) in value.enumerated() {
+                    let isSpecial: Bool =
+                        byte == RedisCommands.backslash && index >= slot.fixedBytes
+                        || byte == UInt8(ascii: ":") && escapesColons
+                    if isSpecial || !isFormer && slot.looksLikeEnd(at: index, of: value) {
+                        key.append(RedisCommands.backslash)
+                    }
                     key.append(byte)
                 }
             }
             self.key = key
+        }
+
+        /// Whether a value without escapes would look like NULL or like the marker of a sink, or like such a value with
+        /// backslashes before it.
+        private func looksReserved(in slot: RowTemplate.Slot) -> Bool {
+            let rest: ArraySlice<UInt8> = value.drop { $0 == RedisCommands.backslash }
+            return rest.count < value.count && rest.elementsEqual("N".utf8)
+                || slot.isAtStart && rest.starts(with: "_dataprism:".utf8)
         }
     }
 }

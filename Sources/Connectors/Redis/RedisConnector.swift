@@ -44,7 +44,7 @@ struct RedisConnector: ConnectorKind {
                 sink, try RedisCommands(sink.options, columns: sink.columns, key: sink.key, format: context.format),
                 access)
         } catch {
-            throw OptionError(table: sink.name, option: error.option ?? "key", "cannot be used: \(error.message)")
+            throw OptionError(table: sink.name, option: error.option ?? "key", error.advice)
         }
     }
 

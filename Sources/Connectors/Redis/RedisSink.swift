@@ -20,7 +20,6 @@ actor RedisSink: SinkTarget {
 
     /// Its key is what makes a row's key in Redis.
     private let sink: SinkDefinition
-    private let rowKey: [Int]
     private var findings: [String] = []
     private let commands: RedisCommands
     private let access: BrokerAccess
@@ -35,7 +34,9 @@ actor RedisSink: SinkTarget {
     init(_ sink: SinkDefinition, _ commands: RedisCommands, _ access: BrokerAccess) {
         var keyed: SinkDefinition = sink
         keyed.key = commands.key.columns
-        (self.sink, self.commands, self.access, rowKey) = (keyed, commands, access, sink.key)
+        self.sink = keyed
+        self.commands = commands
+        self.access = access
         marker = sink.options["marker"] ?? "_dataprism:\(sink.plainName)-\(sink.id):\(sink.options["prefix"] ?? "")"
         rowsMax = access.options.text("batch_rows").flatMap { Int($0) } ?? 1
     }
@@ -87,10 +88,8 @@ actor RedisSink: SinkTarget {
     }
 
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
-        var rows: SinkDefinition = sink
-        rows.key = rowKey
         link = nil
-        findings = [commands.collision(in: rows), await eviction(try await connected())].compactMap(\.self)
+        findings = [commands.collision, await eviction(try await connected())].compactMap(\.self)
         // An earlier watch must not end the next transaction.
         (link, last) = (nil, nil)
         let link: RedisLink = try await connected()
@@ -119,10 +118,20 @@ actor RedisSink: SinkTarget {
             guard mark.arrived < mark.slices else { break }
             var (bytes, count): ([UInt8], Int) = ([], 3)
             RedisCommands.append(["MULTI"], to: &bytes)
-            text.rows(ofSlice: mark.arrived).forEach { _, line, _ in
-                count += Int(line[0])
-                bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: line.dropFirst()))
+            func add(_ rows: SinkRows) {
+                rows.forEach { _, line, _ in
+                    count += Int(line[0])
+                    bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: line.dropFirst()))
+                }
             }
+            // One row's former key may be the present key of another, so these go before any row is written.
+            if mark.arrived == 0, sink.removesUnescapedKeys(in: batch) {
+                var removals: RedisCommands = commands
+                removals.removesUnescapedKeys = true
+                let former = SinkText(batch, of: sink, removals, slices: mark.slices, isMessages: true)
+                for slice in 0..<mark.slices { add(former.rows(ofSlice: slice)) }
+            }
+            add(text.rows(ofSlice: mark.arrived))
             mark.arrived += 1
             RedisCommands.append(["SET", marker, mark.text], to: &bytes)
             RedisCommands.append(["EXEC"], to: &bytes)

@@ -10,7 +10,7 @@ extension RedisConnector: ComparingConnector {
     func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
         async throws(ConnectorError) -> any Counterpart
     {
-        let format: any RecordFormat = sink.reader(registry).format
+        let format: any RecordFormat = sink.format(in: registry)
         guard ["json", "csv", "raw"].contains(format.description.name) else {
             throw ConnectorError(
                 "values in the format \"\(format.description.name)\" cannot be compared", isFinal: true)
@@ -20,7 +20,7 @@ extension RedisConnector: ComparingConnector {
             commands = try RedisCommands(sink.options, columns: sink.columns, key: sink.key, format: format)
             access = try BrokerAccess(options, reach, port: 6379, tlsPort: 6379)
         } catch { throw ConnectorError("\(error)", isFinal: true) }
-        if let collision: String = commands.collision(in: sink) { throw ConnectorError(collision, isFinal: true) }
+        if let collision: String = commands.collision { throw ConnectorError(collision, isFinal: true) }
         let link: RedisLink = try await access.connect { (access) async throws(ConnectorError) in
             try await RedisLink(access)
         }

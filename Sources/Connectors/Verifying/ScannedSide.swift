@@ -168,9 +168,20 @@ extension SinkRecord {
 }
 
 extension SinkDefinition {
+    func format(in registry: ConnectorRegistry) -> any RecordFormat {
+        options["format"].flatMap { registry.formats[$0] } ?? JSONRecordFormat()
+    }
+
+    private var marksFormulas: Bool { OptionValues(name, options, []).isOn("spreadsheet") }
+
+    /// Makes our rows what ``reader(_:)`` makes of them once the sink has written them.
+    var projection: @Sendable ([Delta]) -> [Delta] {
+        { [marksFormulas] rows in marksFormulas ? GuardedCSV.unmarked(rows) : rows }
+    }
+
     /// A table that reads what the sink has written.
     func reader(_ registry: ConnectorRegistry) -> (table: TableSchema, format: any RecordFormat) {
-        let format: any RecordFormat = options["format"].flatMap { registry.formats[$0] } ?? JSONRecordFormat()
+        let format: any RecordFormat = marksFormulas ? GuardedCSV() : format(in: registry)
         var table: TableSchema = TableSchema(
             name: name, topic: options["topic"] ?? "",
             columns: columns.map { ColumnSchema(name: $0.name, type: $0.type) },

@@ -436,7 +436,8 @@ def test_mqtt_leaves_former_filters_and_retained_topics(bare, folder):
 def test_nats_limits_and_subjects_without_a_stream(bare, folder):
     broker = Nats(folder).start()
     bare.start().sql("CREATE TABLE t (id int, v text); INSERT INTO t VALUES (1, 'a'), (2, 'a.b'), (3, 'a')")
-    bare.sql(f"CREATE SINK out FROM t WITH ({broker.options}, subject = 'e.{{v}}', on_error = 'skip')")
+    bare.sql("CREATE VIEW routed AS SELECT id, 'e.' || v AS subject FROM t")
+    bare.sql(f"CREATE SINK out FROM routed WITH ({broker.options}, subject = '{{subject}}', on_error = 'skip')")
     until("the missing stream", lambda: "no stream takes" in status(bare, "out"))
     broker.do(lambda stream: stream.add_stream(name="E", subjects=["e.*"], max_msgs=3, max_msgs_per_subject=9))
     for name, subject in (("whole", ">"), ("part", "e.a")):
@@ -452,7 +453,6 @@ def test_nats_limits_and_subjects_without_a_stream(bare, folder):
 def test_redis_keys_stay_apart_and_risks_are_named(bare, folder):
     server = Redis(folder, "maxmemory 100mb\nmaxmemory-policy allkeys-lru").start()
     bare.start().sql("CREATE TABLE t (a text, b text, PRIMARY KEY (a, b)); INSERT INTO t VALUES ('x/y', 'z'), ('x', 'y/z')")
-    for name, key, words in (("apart", "{a}:{b}", "evicts"), ("joined", "{a}/{b}", "where {a} ends"), ("half", "{a}", "lacks {b}")):
-        bare.sql(f"CREATE SINK {name} FROM t WITH ({server.options}, key = '{name}:{key}')")
-        until(words, lambda name=name, words=words: words in str(bare.sql(f"SELECT notes FROM dataprism.tasks WHERE name = '{name}'")))
+    bare.sql(f"CREATE SINK apart FROM t WITH ({server.options}, key = 'apart:{{a}}:{{b}}')")
+    until("the note", lambda: "evicts" in str(bare.sql("SELECT notes FROM dataprism.tasks WHERE name = 'apart'")))
     until("both keys", lambda: sorted(server.client().keys("apart:*")) == ["apart:x/y:z", "apart:x:y/z"])

@@ -7,6 +7,7 @@ struct AMQPConnector: BusConnector {
     let reach: Reach
 
     static let routeOption: String = "routing_key"
+    static let levelMark = UInt8(ascii: ".")
     private static let parts: [BusPart] = [.routingKey, .headers, .time]
 
     let description: ConnectorDescription = ConnectorDescription(

@@ -7,6 +7,7 @@ struct MQTTConnector: BusConnector {
     let reach: Reach
 
     static let routeOption: String = "topic"
+    static let levelMark = UInt8(ascii: "/")
     private static let parts: [BusPart] = [.topic, .headers]
 
     let description: ConnectorDescription = ConnectorDescription(

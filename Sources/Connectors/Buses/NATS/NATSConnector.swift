@@ -7,6 +7,7 @@ struct NATSConnector: BusConnector {
     let reach: Reach
 
     static let routeOption: String = "subject"
+    static let levelMark = UInt8(ascii: ".")
     private static let parts: [BusPart] = [.subject, .headers, .time, .sequence]
 
     let description: ConnectorDescription = ConnectorDescription(

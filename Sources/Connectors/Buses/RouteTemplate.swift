@@ -1,0 +1,63 @@
+internal import Dataflow
+
+/// The MQTT topic, NATS subject or AMQP routing key of a row.
+///
+/// A value stays within its own level of the route: a byte that would end it is written as `%` and two hexadecimal
+/// digits. Only a template that is nothing but one column has no structure of its own, and takes the value as it is.
+struct RouteTemplate: Sendable {
+    private let template: RowTemplate
+    /// The byte between the levels of a route.
+    private let levelMark: UInt8
+
+    /// It stands for NULL in a route. No text has it.
+    static let null: UInt8 = 0xFF
+    private static let percent = UInt8(ascii: "%")
+    private static let digits: [UInt8] = Array("0123456789ABCDEF".utf8)
+
+    init(_ text: String, option: String, levelMark: UInt8, columns: [ColumnSchema]) throws(OptionProblem) {
+        template = try RowTemplate(text, option: option, columns: columns)
+        self.levelMark = levelMark
+        try template.checkSeparators(option: option, columns: columns) {
+            $0.contains(levelMark) || !$0.contains(Self.percent)
+        }
+    }
+
+    var columns: [Int] { template.columns }
+
+    /// - Parameters:
+    ///   - escapes: false for the route that releases up to 0.6.0 gave the row.
+    ///   - value: scratch space.
+    func append(_ columns: [Column], row: Int, escapes: Bool = true, value: inout [UInt8], to bytes: inout [UInt8]) {
+        template.append(to: &bytes) { slot, bytes in
+            guard !columns[slot.column].isNull(row) else { return bytes.append(Self.null) }
+            guard escapes, template.pieces.count > 1 else {
+                return TextFormat.append(columns[slot.column], row: row, to: &bytes)
+            }
+            value.removeAll(keepingCapacity: true)
+            TextFormat.append(columns[slot.column], row: row, to: &value)
+            var isEscaped: Bool = false
+            for (index, byte) in value.enumerated() {
+                // The later bytes of a character follow its first.
+                if byte & 0xC0 != 0x80 { isEscaped = needsEscape(at: index, of: value, in: slot) }
+                guard isEscaped else {
+                    bytes.append(byte)
+                    continue
+                }
+                bytes += [Self.percent, Self.digits[Int(byte >> 4)], Self.digits[Int(byte & 15)]]
+            }
+        }
+    }
+
+    private func needsEscape(at index: Int, of value: [UInt8], in slot: RowTemplate.Slot) -> Bool {
+        switch value[index] {
+        case levelMark: return true
+        // Brokers keep the routes that begin with it for themselves.
+        case UInt8(ascii: "$") where index == 0 && slot.isAtStart: return true
+        case Self.percent:
+            // It stays as it is unless a reader could take it for an escape. The next value may begin with any digit.
+            let following = value[(index + 1)...].prefix(2) + (slot.separator.map { $0 + "00".utf8 } ?? [])
+            return following.prefix(2).count { Character(Unicode.Scalar($0)).isHexDigit } == 2
+        default: return slot.looksLikeEnd(at: index, of: value)
+        }
+    }
+}
