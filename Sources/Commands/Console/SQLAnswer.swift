@@ -55,16 +55,6 @@ package struct SQLAnswer {
         }
     }
 
-    /// The first name or text that spreadsheets would run. nil if there is none.
-    var firstFormula: String? {
-        var first: String?
-        _ = grid { formula in
-            first = first ?? formula
-            return formula
-        }
-        return first
-    }
-
     var table: [String] {
         TableText.lines(names, cells.map { $0.map { $0 ?? TableText.null } }, isNumber: isNumber)
     }

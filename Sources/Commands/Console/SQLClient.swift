@@ -77,12 +77,6 @@ package final class SQLClient {
         } else {
             let rows = SQLAnswer(answer, time: time)
             try output.show(style.lines(rows, columns: output.columns))
-            if style.rows == .csv, let formula: String = rows.firstFormula {
-                let shown: String = TableText.printable(String(formula.prefix(40)))
-                complain(
-                    "dataprism: warning: spreadsheets run a text such as \"\(shown)\" as a formula; for them, use --spreadsheet"
-                )
-            }
         }
         return true
     }

@@ -104,8 +104,8 @@ package final class SQLConsole {
           \\du           lists roles          \\dp   lists rights
           \\d NAME       shows the columns of a table or view
           \\x            turns on rows shown column by column, or off (\\x off: always tables)
-          \\csv          turns on comma-separated values, or off
-          \\spreadsheet  the same for spreadsheets, which then run no text as a formula
+          \\csv          turns on comma-separated values, or off. A ' comes before each formula
+          \\csv exact    the same for programs, with all texts as they are
           \\watch [S]    repeats the last statement every S seconds (default 2) until Ctrl-C
           \\o [FILE]     sends answers to a file; without a name, to the screen again
           \\i FILE       runs the statements in a file
@@ -138,8 +138,9 @@ package final class SQLConsole {
         case "\\du": return .done(try await execute("SHOW ALL ROLES"))
         case "\\dp": return .done(try await execute("SHOW ALL GRANTS"))
         case "\\x": return .done(setRows(argument, .columnByColumn))
-        case "\\csv": return .done(setRows(argument, .csv))
-        case "\\spreadsheet": return .done(setRows(argument, .spreadsheet))
+        case "\\csv" where argument == "exact": return .done(setRows("on", .csv))
+        case "\\csv" where argument.isEmpty && client.style.rows == .csv: return .done(setRows("off", .csv))
+        case "\\csv", "\\spreadsheet": return .done(setRows(argument, .spreadsheet))
         case "\\o":
             return .done(
                 try await forgiving {
@@ -185,8 +186,8 @@ package final class SQLConsole {
         case .fitting: print("Rows are shown as a table if it fits, otherwise column by column.")
         case .table: print("Rows are shown as a table.")
         case .columnByColumn: print("Rows are shown column by column.")
-        case .csv: print("Rows are shown as comma-separated values.")
-        case .spreadsheet: print("Rows are shown as comma-separated values for spreadsheets.")
+        case .csv: print("Rows are shown as comma-separated values, exactly as they are.")
+        case .spreadsheet: print("Rows are shown as comma-separated values.")
         }
         return true
     }

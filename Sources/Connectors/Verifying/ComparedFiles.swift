@@ -40,6 +40,7 @@ extension FileConnector: ComparingConnector {
                 try files.scan(path, columns: table.columns.count) { visit($0, .init(split: index, rank: rank)) }
             }
         }
+        side.projection = sink.projection
         var mender: SinkDefinition = sink
         // Unlike a whole sink, a task never takes a new folder for its own.
         mender.task = 0
@@ -74,6 +75,7 @@ extension BucketConnector: ComparingConnector {
         var side: ScannedSide = try objects(table, format, options, columns: table.columns.count) {
             TableFiles.rank(of: $0.name, by: sink.plainName)
         }
+        side.projection = sink.projection
         side.mend(through: sink, registry)
         return side
     }

@@ -31,6 +31,7 @@ extension KafkaConnector: ComparingConnector {
         for part in KafkaPart.allCases { table.options[part.name] = nil }
         table.options["key_format"] = sink.keyFormat?.rawValue
         var side: ScannedSide = try await side(table, format, options, columns: table.columns.count)
+        side.projection = sink.projection
         var mender: SinkDefinition = sink
         mender.options["delivery"] = "at_least_once"
         side.mend(through: mender, registry)

@@ -16,7 +16,7 @@ struct SQLCommand: AsyncParsableCommand {
               dataprism sql -c 'SELECT * FROM revenue ORDER BY total DESC LIMIT 5'
               dataprism sql -f more-views.sql --url http://127.0.0.1:7070
               dataprism sql --csv -c 'SELECT * FROM revenue' > revenue.csv
-              dataprism sql --spreadsheet -c 'SELECT * FROM comments' > comments.csv
+              dataprism sql --csv --no-spreadsheet -c 'SELECT * FROM comments' | ./import
               echo 'SELECT * FROM revenue;' | dataprism sql --json
             """)
 
@@ -26,21 +26,30 @@ struct SQLCommand: AsyncParsableCommand {
     @Option(name: .shortAndLong, help: ArgumentHelp("A file of statements to run.", valueName: "file"))
     var file: String?
 
-    @Flag(help: "Print rows as comma-separated values with a header, exactly as they are. For scripts.")
+    @Flag(
+        help:
+            "Print rows as comma-separated values with a header. A ' comes before each text that spreadsheets would run as a formula, such as =1+1."
+    )
     var csv = false
 
-    @Flag(help: "The same for spreadsheets: a ' comes before each text that they would run as a formula, such as =1+1.")
+    @Flag(help: "The same as --csv.")
     var spreadsheet: Bool = false
+
+    @Flag(help: "With --csv: print all texts exactly as they are. For files that programs read.")
+    var noSpreadsheet: Bool = false
 
     @OptionGroup var flags: ClientFlags
 
     func validate() throws {
         if csv, flags.json { throw ValidationError("--csv and --json cannot be combined") }
         if spreadsheet, flags.json { throw ValidationError("--spreadsheet and --json cannot be combined") }
+        if noSpreadsheet, spreadsheet || !csv {
+            throw ValidationError("--no-spreadsheet needs --csv, without --spreadsheet")
+        }
     }
 
     func run() async throws {
-        let style = AnswerStyle(rows: spreadsheet ? .spreadsheet : csv ? .csv : .fitting)
+        let style = AnswerStyle(rows: noSpreadsheet ? .csv : csv || spreadsheet ? .spreadsheet : .fitting)
         var isRight = true
         let text: String? = if let file, command == nil { try SQLConsole.read(file) } else { command }
         if let text {

@@ -84,11 +84,12 @@ def change(node, luck):
 def deploy(node, folder, form):
     statements = [f"CREATE TABLE added ({declared(ALL)})", f"CREATE TABLE kept (id int PRIMARY KEY, {declared(ALL)})"]
     reading = ", header = 'true', blank_lines = 'read'" if form == "csv" else ""
+    writing = ", spreadsheet = false" if form == "csv" else ""
     for name, (columns, key, query) in VIEWS.items():
         unique = f", UNIQUE NULLS NOT DISTINCT ({', '.join(key)})" if key else ""
         statements += [
             f"CREATE MATERIALIZED VIEW {name} AS {query}",
-            f"CREATE SINK {name}_out FROM {name} WITH (connector = 'file', path = '{folder}', format = '{form}', interval = '0 s')",
+            f"CREATE SINK {name}_out FROM {name} WITH (connector = 'file', path = '{folder}', format = '{form}', interval = '0 s'{writing})",
             f"CREATE TABLE {name}_copy ({declared(columns)}{unique}) WITH (format = '{form}'{reading})"]
     node.deploy(";\n".join(statements))
 
@@ -152,7 +153,7 @@ def test_copy_of_postgresql_reads_what_a_sink_and_the_command_write(node, folder
                                f"DELETE FROM {name} USING batch WHERE {same}",
                                f"INSERT INTO {name} SELECT {', '.join(columns)} FROM batch WHERE NOT gone", "TRUNCATE batch"]
             statements.append("DROP TABLE batch")
-        printed = subprocess.run([binary(), "sql", "--csv", "--url", f"127.0.0.1:{node.port}", "-c", "SELECT * FROM one_text"],
+        printed = subprocess.run([binary(), "sql", "--csv", "--no-spreadsheet", "--url", f"127.0.0.1:{node.port}", "-c", "SELECT * FROM one_text"],
                                  capture_output=True, check=True, timeout=120).stdout
         Path(place, "printed.csv").write_bytes(printed)
         os.chmod(f"{place}/printed.csv", 0o644)

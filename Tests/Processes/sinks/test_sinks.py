@@ -351,26 +351,26 @@ def test_a_table_with_the_former_name_of_another_has_dead_letters_of_its_own(bar
 
 def test_spreadsheets_get_no_formulas(node, folder):
     formulas = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", '="a,b"', "\uff1d1"]
-    texts = [*formulas, "Ada", "a;=1", "a-b", "'x"]
+    texts = [*formulas, "Ada", "a;=1", "a-b", "'x", "'=1"]
     node.deploy(f"""CREATE TABLE t (id int, "=v" text, n numeric);
-        CREATE SINK out FROM t WITH (connector = 'file', path = '{folder}', format = 'csv', spreadsheet = 'true', {OFTEN});""")
+        CREATE SINK out FROM t WITH (connector = 'file', path = '{folder}', format = 'csv', {OFTEN});
+        CREATE SINK exact FROM t WITH (connector = 'file', path = '{folder}', format = 'csv', spreadsheet = false, {OFTEN});""")
     push(node, "t", [{"id": number, "=v": text, "n": -1.5} for number, text in enumerate(texts)])
 
     def cells(text):
         head, *rows = csv.reader(io.StringIO(text, newline=""))
         return [head, *sorted(rows, key=lambda row: int(row[0]))]
 
-    def printed(flag, query="SELECT * FROM t"):
-        return subprocess.run([binary(), "sql", flag, "--url", f"127.0.0.1:{node.port}", "-c", query],
+    def printed(*flags):
+        return subprocess.run([binary(), "sql", *flags, "--url", f"127.0.0.1:{node.port}", "-c", "SELECT * FROM t"],
                               capture_output=True, text=True, check=True, timeout=120)
 
     guarded = [["id", "'=v", "n"], *([f"{number}", "'" * (text in formulas) + text, "-1.5"] for number, text in enumerate(texts))]
     written = until("the file", lambda: list(folder.glob("out-*.csv")))[0].read_text()
-    shown = printed("--spreadsheet")
-    assert cells(written) == cells(shown.stdout) == guarded and shown.stderr == ""
+    shown = printed("--csv")
+    assert cells(written) == cells(shown.stdout) == cells(printed("--spreadsheet").stdout) == guarded and shown.stderr == ""
     assert '"a;=1"' in written and '"a;=1"' in shown.stdout
-    exact = printed("--csv")
-    assert [row[1] for row in cells(exact.stdout)] == ["=v", *texts] and "--spreadsheet" in exact.stderr
-    assert printed("--csv", "SELECT id, n FROM t").stderr == ""
+    for exact in (printed("--csv", "--no-spreadsheet").stdout, until("the file", lambda: list(folder.glob("exact-*.csv")))[0].read_text()):
+        assert [row[1] for row in cells(exact)] == ["=v", *texts]
     with pytest.raises(Refused, match="only for CSV"):
         node.sql(f"CREATE SINK other FROM t WITH (connector = 'file', path = '{folder}', spreadsheet = 'true')")

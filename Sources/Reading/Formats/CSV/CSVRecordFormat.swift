@@ -25,8 +25,8 @@ package struct CSVRecordFormat: LogForm {
             options: [
                 ConnectorOption(
                     "spreadsheet", .boolean,
-                    "For CSV: puts `'` before each text and name that [spreadsheets](#spreadsheets) would run as a formula.",
-                    standard: "false")
+                    "For CSV: puts `'` before each text and name that [spreadsheets](#spreadsheets) would run as a formula. By default, it is on."
+                )
             ]), logForm: .csv
     ) { (table, given) throws(OptionProblem) in
         guard table.columns.suffix(given.count).allSatisfy({ given.contains($0.name) }) else {
