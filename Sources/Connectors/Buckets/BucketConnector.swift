@@ -18,7 +18,8 @@ struct BucketConnector: ConnectorKind {
                     "interval", .interval(orNone: false), "How often it looks for new objects.", standard: "10 seconds"),
                 ConnectorOption(
                     "overlap", .interval(orNone: false),
-                    "How long an upload may take. An object has the time at which its upload began.", standard: "1 day"),
+                    "How long it remembers an object that is no longer listed, counted from that object's time to the newest one's.",
+                    standard: "1 day"),
                 .tasks(),
             ],
             rules: ReadingRules.origins,

@@ -66,8 +66,9 @@ struct BucketObject: Comparable, Sendable {
 
 /// Appends the records of each object once. Each object is a split, and its name decides its task.
 ///
-/// An object that was begun has a position: its time, and how many of its records are in the log. A floor follows the newest
-/// object at the distance `overlap`. Objects below it count as read, and need no positions.
+/// An object that was begun has a position: its time, and how many of its records are in the log. The position stays for as
+/// long as the bucket lists the object, so an object is read however late it appears. Releases up to 0.6.0 removed the
+/// positions of old objects, and stored a floor instead. The objects below such a floor count as read.
 struct BucketSource: SplitSource {
     private let table: FedTable
     private let access: BucketAccess
@@ -98,14 +99,13 @@ struct BucketSource: SplitSource {
             let positions: [String: [UInt8]] = try await task.positions()
             let floor: Int64 = Self.numbers(positions["floor"]).first ?? .min
             var (own, first, newest): ([BucketObject], [BucketObject], Int64) = ([], [], .min)
-            /// The time of the first object that any task still has to read.
-            var unread: Int64 = .max
+            /// The objects that have positions, and are no longer listed.
+            var gone: Set<String> = task.index == 0 ? Set(positions.keys).subtracting(["floor"]) : []
             try await BucketObject.list(bucket, access) { object in
                 newest = max(newest, object.time)
-                guard object.time >= floor, Self.numbers(positions[Self.split(object)]).last != Self.done else {
-                    return
-                }
-                unread = min(unread, object.time)
+                let split: String = Self.split(object)
+                gone.remove(split)
+                guard object.time >= floor, Self.numbers(positions[split]).last != Self.done else { return }
                 if task.owns(object.name) { own.append(object) }
                 if positions.isEmpty { first.append(object) }
                 if own.count > 2 * Self.roundMax { own = Array(own.sorted().prefix(Self.roundMax)) }
@@ -113,9 +113,7 @@ struct BucketSource: SplitSource {
             }
             own = Array(own.sorted().prefix(Self.roundMax))
             if newest > .min { try await task.announce(first.map { Origin(id: $0.id) }, in: table) }
-            if task.index == 0, newest > .min {
-                try await forget(before: min(unread, newest - overlap), floor, positions, task)
-            }
+            if newest > .min { try await forget(gone, before: newest - overlap, positions, task) }
             for (done, object) in own.enumerated() {
                 task.report(SourceLag(microseconds: max(0, WallClock.microseconds - object.time)))
                 task.show("reading object \(done + 1) of \(own.count): \(object.name)", of: table)
@@ -129,17 +127,13 @@ struct BucketSource: SplitSource {
         }
     }
 
-    /// Moves the floor up, and removes the positions behind it.
+    /// Removes the positions of objects that were deleted or replaced. Recent ones stay, in case a list was incomplete.
     private func forget(
-        before time: Int64, _ floor: Int64, _ positions: [String: [UInt8]], _ task: SourceTask
+        _ gone: Set<String>, before time: Int64, _ positions: [String: [UInt8]], _ task: SourceTask
     ) async throws(ConnectorError) {
         var batch: TaskBatch = TaskBatch()
-        for (name, position) in positions where name != "floor" && Self.numbers(position).first ?? .max < time {
-            batch.set(name, to: nil)
-        }
-        guard !batch.isEmpty else { return }
-        batch.set("floor", to: Array("\(max(time, floor))".utf8))
-        try await task.append(batch)
+        for name in gone where Self.numbers(positions[name]).first ?? .max < time { batch.set(name, to: nil) }
+        if !batch.isEmpty { try await task.append(batch) }
     }
 
     private func read(

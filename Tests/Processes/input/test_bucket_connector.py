@@ -131,6 +131,30 @@ def test_odd_names_bad_objects_and_a_short_overlap(bucket, bare):
     assert counts(bare) == (written[0] + 1, written[0] + 1)
 
 
+def test_an_upload_that_takes_longer_than_the_overlap_is_read(bucket, bare, monkeypatch):
+    """As in S3, the object has the time at which its upload began."""
+    bare.environment |= bucket.environment()
+    bucket.put("in/0.json", '{"id": 0}')
+    create(bare.start(), bucket, overlap="1 second")
+    upload = {"Bucket": bucket.name, "Key": "in/slow.json"}
+    upload["UploadId"] = bucket.client.create_multipart_upload(**upload)["UploadId"]
+    part = bucket.client.upload_part(**upload, PartNumber=1, Body=b'{"id": -1}')
+    began = bucket.client.head_object(Bucket=bucket.name, Key="in/0.json")["LastModified"]
+    written = [1]
+
+    def is_later() -> bool:
+        bucket.put(name := f"in/{written[0]}.json", json.dumps({"id": written[0]}))
+        written[0] += 1
+        until("the row", lambda: counts(bare)[1] == written[0])
+        return (bucket.client.head_object(Bucket=bucket.name, Key=name)["LastModified"] - began).seconds > 4
+
+    until("later objects", is_later)
+    # The mock would stamp the object with the end of its upload.
+    monkeypatch.setattr("moto.s3.models.utcnow", lambda: began.replace(tzinfo=None))
+    bucket.client.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
+    until("the slow object", lambda: counts(bare) == (written[0] + 1, written[0] + 1))
+
+
 def test_a_sink_writes_each_row_once_in_folders_by_time(bucket, bare):
     bare.environment |= bucket.environment()
     bare.start().sql(f"""CREATE CONNECTION lake WITH (connector = 's3', {listed(bucket.connection())});
