@@ -20,7 +20,7 @@ struct KafkaConnector: ConnectorKind {
                 standard: "earliest"),
             ConnectorOption(
                 "on_gap", .oneOf(["stop", "continue"]),
-                "What to do if records were deleted before they were read. `continue` reports the gap as a dead letter.",
+                "What to do if records were deleted before they were read, or a compacted topic may have forgotten deletions. `continue` reports the gap as a dead letter.",
                 standard: "stop"),
             ConnectorOption(
                 "kafka_topic", .text,

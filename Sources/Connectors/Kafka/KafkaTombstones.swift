@@ -6,6 +6,8 @@ internal import Log
 struct KafkaTombstones {
     /// In microseconds.
     private let life: Int64
+    /// Whether the table goes on although deletions may be missing.
+    private let continues: Bool
     private var hasTold: Bool = false
 
     /// nil unless the table has a key, and its topic is known to be compacted.
@@ -21,9 +23,12 @@ struct KafkaTombstones {
             let time: Int64 = settings["delete.retention.ms"].flatMap({ Int64($0) }).flatMap(KafkaTime.microseconds)
         else { return nil }
         life = time
+        continues = table.options["on_gap"] == "continue"
     }
 
     /// Notes the time in the position, and returns what may be missing.
+    ///
+    /// - Throws: if deletions may be missing, unless the table has `on_gap = 'continue'`.
     mutating func look(at cursors: [KafkaCursor], _ position: inout KafkaPosition, _ asker: KafkaConsumer)
         async throws(ConnectorError) -> [(partition: Int, text: String)]
     {
@@ -44,10 +49,18 @@ struct KafkaTombstones {
                 young[TopicPartition($0.topic, $0.partition)] ?? 0 > $0.place.next
             })
         else { return [] }
-        hasTold = true
         let text: String =
             "deletions may be missing: the source was behind for longer than the topic's delete.retention.ms of \(life / 1000). "
             + "To be sure of its rows, drop the source and its topic in the log, and create it again"
+        guard continues else {
+            throw ConnectorError(
+                kafka: LogError(
+                    .offsetOutOfRange,
+                    text
+                        + ". To go on with rows that may have been deleted, say ALTER TABLE … SET (on_gap = 'continue')"
+                ))
+        }
+        hasTold = true
         return [(behind.partition, text)]
     }
 }

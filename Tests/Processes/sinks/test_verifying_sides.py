@@ -91,3 +91,37 @@ def test_a_compacted_topic(bare: Bare, broker: kafka.Broker, monkeypatch: pytest
     assert producer.flush(60) == 0
     assert differing(bare, "out") == ["id = 1", "id = 3", "id = 4"]
     until("the repair's records", lambda: bare.sql("SELECT * FROM rows ORDER BY id") == bare.sql("SELECT * FROM t ORDER BY id"))
+
+
+def test_the_marks_before_formulas_are_no_difference(bare: Bare, folder: Path) -> None:
+    bare.start().sql("""CREATE TABLE t (id text PRIMARY KEY, "=note" text, span interval);
+        INSERT INTO t VALUES ('-a', '=1,"2"', '-1 day'), ('b', '''=1', NULL), ('c', E' \\n@x', '1 day'), ('d', '"''=1', NULL); TABLE t""")
+    bare.sql(f"CREATE SINK out FROM t WITH (connector = 'file', path = '{folder}', format = 'csv', interval = '10 milliseconds')")
+    assert differing(bare, "out") == []
+    max(folder.glob("out-*")).unlink()
+    assert len(differing(bare, "out")) == 4
+    assert "'-a," in max(folder.glob("out-*")).read_text()
+
+
+@pytest.mark.seconds(40)
+def test_a_source_stops_if_a_compacted_topic_may_have_forgotten_deletions(bare: Bare, broker: kafka.Broker, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("TEST_LOG")
+    client = {"bootstrap.servers": broker.address, "log_level": 0}
+    admin, producer = AdminClient(client), Producer(client)
+    admin.create_topics([NewTopic("rows", 1, 1, config={"cleanup.policy": "compact", "delete.retention.ms": "1"})])["rows"].result()
+
+    def produce(key: int) -> None:
+        producer.produce("rows", json.dumps({"id": key}), f'{{"id":{key}}}')
+        assert producer.flush(60) == 0
+
+    produce(1)
+    bare.start().sql(f"CREATE SOURCE rows {COLUMNS} WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'rows')")
+    until("the first row", lambda: bare.sql("TABLE rows"))
+    bare.kill()
+    produce(2)
+    bare.start()
+    until("the stop", lambda: "on_gap = 'continue'" in str(bare.sql("SELECT error FROM dataprism.tasks")))
+    assert len(bare.sql("TABLE rows")) == 1
+    bare.sql("ALTER TABLE rows SET (on_gap = 'continue')")
+    until("the second row", lambda: len(bare.sql("TABLE rows")) == 2)
+    assert "deletions may be missing" in bare.sql("SELECT message FROM rows.dead")[0]["message"]
