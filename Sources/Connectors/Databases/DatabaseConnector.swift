@@ -20,6 +20,10 @@ struct DatabaseConnector: ConsumingConnector {
             standard: "1GB")
         let skipped: ConnectorOption = ConnectorOption(
             "skip_tables", .text, "Patterns of new tables that get no source by themselves, with commas between them.")
+        let zeroDates = ConnectorOption(
+            "zero_dates", .oneOf(["refuse", "null"]),
+            "For sources: whether a date such as `0000-00-00` makes its row a dead letter, or becomes NULL.",
+            standard: "refuse")
         description = ConnectorDescription(
             name: kind.product.connector,
             source: .init(
@@ -47,7 +51,7 @@ struct DatabaseConnector: ConsumingConnector {
                 options: [table, .interval("100 milliseconds"), .onError, .sinkTasks, TableFamily.option],
                 hasFormat: false),
             connection: DatabaseAccess.options(port: kind.product.port) + [memory, skipped, .followColumns, .verify]
-                + kind.ownOptions)
+                + (kind.product.connector == "mysql" ? [zeroDates] : []) + kind.ownOptions)
     }
 
     @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {

@@ -48,6 +48,8 @@ final class RowEncoder {
     private var twins: [(first: Int, later: Int)] = []
     /// Of the key's fields whose values may not fit.
     private var limits: [(index: Int, limit: KeyLimit)] = []
+    /// The fields whose rows are refused if MySQL has a zero date there.
+    private var strictDates: [Int] = []
     private var buffer: UnsafeMutablePointer<UInt8> = malloc(1).assumingMemoryBound(to: UInt8.self)
     private var capacity: Int = 1
     private(set) var size: Int = 0
@@ -103,6 +105,9 @@ final class RowEncoder {
             guard field.isKey, field.remote.schema().isWider(than: field.own) else { return nil }
             return KeyLimit(field.own).map { (index, $0) }
         }
+        strictDates = fields.indices.filter { index in
+            isMySQLDate(fields[index]) && !fields[index].nullsZeroDates && fields[index].own.type != .text
+        }
         for field in fields {
             let start: Int = names.count
             Array(field.own.name.utf8).withUnsafeBufferPointer { JSONFormat.appendString($0, to: &names) }
@@ -118,9 +123,20 @@ final class RowEncoder {
         case .json, .jsonb: own != .json && own != .jsonb ? .text : field.keepsJSONNull ? .exactDocument : .document
         case .boolean: own == .boolean ? .boolean : .text
         case .bytea where isMySQL: .bytes
-        case .date where isMySQL, .timestamp where isMySQL, .timestamptz where isMySQL: .calendar
+        case _ where isMySQLDate(field) && field.nullsZeroDates: .calendar
         default: remote.isNumeric && own.isNumeric ? .number : .text
         }
+    }
+
+    private func isMySQLDate(_ field: TableBinding.Field) -> Bool {
+        isMySQL && [.date, .timestamp, .timestamptz].contains(field.remote.type)
+    }
+
+    /// Whether the year, the month or the day of a date of MySQL is zero.
+    @inline(__always)
+    private static func isZeroDate(_ cell: Cell) -> Bool {
+        guard cell.count >= 10, let text: UnsafePointer<UInt8> = cell.start else { return false }
+        return text[5] | text[6] == 0x30 || text[8] | text[9] == 0x30 || memcmp(text, "0000", 4) == 0
     }
 
     // MARK: Adding
@@ -148,6 +164,10 @@ final class RowEncoder {
         }
         guard hasKey else { return refuse(cells, "a row was changed in the database, but the table has no key") }
         if hasFormer, hasKeyChanged { add(former, onlyKey: true) }
+        // The new version will be refused, and the former one must not stay in its place.
+        if strictDates.contains(where: { !columns[$0].isKey && Self.isZeroDate(cells[$0]) }) {
+            add(cells, onlyKey: true)
+        }
         add()
     }
 
@@ -200,6 +220,16 @@ final class RowEncoder {
             encode(row, onlyKey: true)
             return addRefusal(
                 take(from: start).bytes, because: "the key does not fit \"\(own.name)\", which is \(own.typeName)")
+        }
+        for index in strictDates where Self.isZeroDate(row[index]) && (!onlyKey || columns[index].isKey) {
+            let start: Mark = mark
+            encode(row, onlyKey: onlyKey)
+            return addRefusal(
+                take(from: start).bytes,
+                because:
+                    "column \"\(fields[index].own.name)\": \(String(decoding: row[index].bytes, as: UTF8.self)) is no date. "
+                    + "Correct it in MySQL, declare the column as text, or give the connection zero_dates = 'null' and reset the source"
+            )
         }
         encode(row, onlyKey: onlyKey)
     }
@@ -335,10 +365,7 @@ final class RowEncoder {
         // NaN and Infinity need quotes.
         case .number where text[cell.count &- 1] &- 0x30 <= 9, .document, .exactDocument: put(text, cell.count, &out)
         case .boolean: put(text[0] == UInt8(ascii: "t") ? "true" : "false", &out)
-        case .calendar
-        where cell.count >= 10
-            && (text[5] | text[6] == 0x30 || text[8] | text[9] == 0x30 || memcmp(text, "0000", 4) == 0):
-            put("null", &out)
+        case .calendar where isZeroDate(cell): put("null", &out)
         case .bytes:
             put("\"\\\\x", &out)
             for index in 0..<cell.count { put(hexadecimal: text[index], &out) }
@@ -354,4 +381,9 @@ final class RowEncoder {
         }
         put(UInt8(ascii: "\""), &out)
     }
+}
+
+extension TableSchema {
+    /// Whether MySQL's zero dates become NULL in this table. Otherwise their rows are refused.
+    var nullsZeroDates: Bool { options["zero_dates"].map { $0 == "null" } ?? (rules < ReadingRules.unambiguous) }
 }

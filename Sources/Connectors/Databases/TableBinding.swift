@@ -55,6 +55,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         let isKey: Bool
         /// Whether the JSON value null stays apart from NULL. Nodes of earlier releases cannot read that.
         var keepsJSONNull: Bool = true
+        /// Whether a zero date of MySQL becomes NULL. Otherwise its row is refused, unless our column is of type text.
+        var nullsZeroDates: Bool = true
 
         /// Such a column cannot be widened, because its records would then belong to other partitions.
         var roundsKey: Bool { isKey && KeyLimit(own) == nil && remote.schema().isWider(than: own) }
@@ -70,7 +72,7 @@ struct TableBinding: Sendable, Equatable, Codable {
             table.columns.first { $0.id == ids[own.name] }.map {
                 Field(
                     own: own, place: place, remote: $0, isKey: schema.primaryKey.contains(place),
-                    keepsJSONNull: schema.rules >= ReadingRules.exact)
+                    keepsJSONNull: schema.rules >= ReadingRules.exact, nullsZeroDates: schema.nullsZeroDates)
             }
         }
     }

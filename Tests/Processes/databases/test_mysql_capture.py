@@ -53,6 +53,7 @@ def test_first_copy_of_every_type_under_writes_and_kills(bare: Bare, my: Databas
         some = dice.randrange(1, count)
         session(dice.choice([f"UPDATE every SET n = n + 1 WHERE id BETWEEN {some} AND {some + 3}", f"DELETE FROM every WHERE id = {some}",
                              f"UPDATE IGNORE every SET id = -id WHERE id = {some}", f"REPLACE INTO every VALUES ({some}, 7, {values})"]))
+    bare.sql("ALTER CONNECTION shop SET (zero_dates = 'null')")
     databases.copy_under_kills(bare, my, "every", count, kills, step)
     my("SET binlog_transaction_compression = ON" if MYSQLD else "SET GLOBAL log_bin_compress = ON, GLOBAL log_bin_compress_min_len = 10",
        "FLUSH BINARY LOGS", f"INSERT INTO every VALUES (0, 0, {values})")
@@ -60,6 +61,21 @@ def test_first_copy_of_every_type_under_writes_and_kills(bare: Bare, my: Databas
     same(bare, my, "SELECT id, n FROM every ORDER BY id")
     # Copied rows and captured ones are alike.
     assert rows(bare, f"SELECT DISTINCT {', '.join(f'c{place}::text' for place in range(len(TYPES)))} FROM every") == [tuple(kind[2] for kind in TYPES)]
+
+
+def test_a_zero_date_does_not_become_null_unasked(bare: Bare, my: Database) -> None:
+    my("SET sql_mode = ''", "SET GLOBAL sql_mode = ''", "CREATE TABLE t (id int PRIMARY KEY, day date)",
+       "INSERT INTO t VALUES (1, '0000-00-00'), (2, '2026-03-17'), (3, '2026-03-17'), (4, NULL)")
+    capture(bare, "t")
+    bare.sql("CREATE SOURCE texts (id int PRIMARY KEY, day text) WITH (connection = 'shop', table = 't')")
+    copied(bare, "t", "texts")
+    my("UPDATE t SET day = '2026-00-05' WHERE id = 2")
+    until("two dead letters", lambda: ["zero_dates" in message for (message,) in rows(bare, "SELECT message FROM t.dead")] == [True] * 2)
+    assert rows(bare, "SELECT id FROM t ORDER BY id") == [(3,), (4,)]
+    same(bare, my, "SELECT id, CAST(day AS char) FROM t ORDER BY id", "SELECT * FROM texts ORDER BY id")
+    bare.sql("ALTER CONNECTION shop SET (zero_dates = 'null')")
+    bare.sql("ALTER SOURCE t RESET")
+    until("all rows", lambda: rows(bare, "SELECT id FROM t WHERE day IS NULL ORDER BY id") == [(1,), (2,), (4,)])
 
 
 @pytest.mark.parametrize("reads", [15, 100])
