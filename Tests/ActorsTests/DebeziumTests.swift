@@ -209,8 +209,19 @@ import Testing
         #expect(Self.read(Self.table(.double), tiny) == "1|1e-100")
     }
 
-    @Test func anOldTableKeepsItsRules() {
-        let table = Self.table(.text, rules: ReadingRules.lenient)
+    /// Its log holds converted records, so its replay stays as it was.
+    @Test func anOldStoredTableDecodesNewRecords() {
+        let times = Self.table(.timestamp, rules: ReadingRules.lenient)
+        let micros = Self.change("946684800000000", field: Self.named("debezium.time.MicroTimestamp"))
+        #expect(Self.read(times, micros) == "1|2000-01-01 00:00:00")
+        #expect(Self.read(times, Self.change("1767225600000", field: nil)) == "1|2026-01-01 00:00:00")
+        #expect(Self.read(times, Self.change("946684800000", field: nil)).contains("set time_unit"))
+        let prices = Self.table(.numeric, rules: ReadingRules.lenient)
+        #expect(Self.read(prices, Self.change(#""BNI=""#, field: Self.decimal(2))) == "1|12.34")
+    }
+
+    @Test func anOldVirtualTableKeepsItsRules() {
+        let table = Self.table(.text, ["storage": "virtual"], rules: ReadingRules.lenient)
         #expect(Self.read(table, Self.change(#""aGk=""#, field: #""type":"bytes""#)) == "1|aGk=")
     }
 

@@ -36,7 +36,7 @@ private final class DebeziumReader: RecordReader {
     private let truncates: Bool
     /// Whether a column is named like the mark of a deletion. In a change with an operation, it is only a column.
     private let hasMarkColumn: Bool
-    /// They decode the values of rows and of keys. nil if the table's rules take values as they are.
+    /// They decode the values of rows and of keys. nil if the table takes values as they are.
     private let rows: DebeziumRows?
     private let keys: DebeziumRows?
     private var fields = JSONFields()
@@ -48,8 +48,11 @@ private final class DebeziumReader: RecordReader {
         truncates = input.table.rules >= ReadingRules.origins
         hasMarkColumn =
             input.table.rules >= ReadingRules.origins && input.table.columns.contains { $0.name == TombstoneMark.name }
-        let decodes = input.table.rules >= ReadingRules.messages
-        (rows, keys) = decodes ? (DebeziumRows(input), DebeziumRows(input)) : (nil, nil)
+        let decodes: Bool = input.table.rules >= ReadingRules.messages
+        // Records are converted before they are appended, so an older table's replay does not depend on this. Only a
+        // virtual table converts its records again.
+        rows = decodes || input.table.options["storage"] != "virtual" ? DebeziumRows(input) : nil
+        keys = decodes ? DebeziumRows(input) : nil
     }
 
     func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {

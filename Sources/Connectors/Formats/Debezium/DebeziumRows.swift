@@ -13,6 +13,8 @@ final class DebeziumRows {
     /// Those that can keep their stored values.
     private let keepable: Set<String>
     private let key: Set<String>
+    /// False for a table whose first rows were not decoded. Its keys must go on finding these rows.
+    private let decodesKey: Bool
     private var values: DebeziumValues
     private var fields = JSONFields()
     private var former = JSONFields()
@@ -35,7 +37,9 @@ final class DebeziumRows {
         key = Set(input.table.primaryKey.map { input.table.columns[$0].name })
         let mayKeep: Bool = input.table.rules >= ReadingRules.origins && !key.isEmpty
         keepable = mayKeep ? input.keepable : []
+        decodesKey = input.table.rules >= ReadingRules.messages
         values = DebeziumValues(input.table.options)
+        values.takesPlausibleMilliseconds = !decodesKey
     }
 
     /// Sets the schema of the next row: that of a whole change, or that of the row itself.
@@ -65,7 +69,7 @@ final class DebeziumRows {
             text.append(UInt8(ascii: "\""))
             text.append(contentsOf: field.name)
             text.append(contentsOf: "\":".utf8)
-            guard let index = slots[place].column, slots[place].isKey || !onlyKey else {
+            guard let index = slots[place].column, slots[place].isKey ? decodesKey : !onlyKey else {
                 text.append(contentsOf: field.value)
                 continue
             }

@@ -13,6 +13,9 @@ struct DebeziumValues {
 
     /// How long the text of the row may become.
     var bytesMax = 0
+    /// Whether a number without a schema counts milliseconds if that gives a time in the years 2001 to 2100. Tables of
+    /// 0.2.0 have always read such times, and rightly.
+    var takesPlausibleMilliseconds: Bool = false
     private let timeUnit: TimeUnit?
     /// Whether strings for numbers are Base64. nil if the table does not say.
     private let isPrecise: Bool?
@@ -134,6 +137,7 @@ struct DebeziumValues {
         guard let number = Self.integer(value), number != 0, number.magnitude <= millisecondsMax else {
             return .microseconds
         }
+        if takesPlausibleMilliseconds, (978_307_200_000..<4_133_980_800_000).contains(number) { return .milliseconds }
         throw RecordRefusal(
             "\(number) may count milliseconds or microseconds: set time_unit = 'milliseconds' or 'microseconds', "
                 + "or send the schema")
