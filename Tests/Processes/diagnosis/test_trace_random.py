@@ -61,7 +61,8 @@ TABLES = """CREATE TABLE a (id int, k int, g int, v bigint, at timestamp) WITH (
 
 
 def insert(table: str, record: dict) -> str:
-    return f"INSERT INTO {table} VALUES ({', '.join('NULL' if value is None else repr(value) for value in record.values())});"
+    conflict = " ON CONFLICT (k) DO UPDATE SET id = excluded.id, g = excluded.g, v = excluded.v" * (table == "u")
+    return f"INSERT INTO {table} VALUES ({', '.join('NULL' if value is None else repr(value) for value in record.values())}){conflict};"
 
 
 def fill(chance: random.Random) -> tuple[list[str], dict[str, list[Row]]]:

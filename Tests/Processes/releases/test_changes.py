@@ -103,7 +103,7 @@ def test_transaction_that_fails_changes_nothing(node):
 def test_table_is_replaced_with_its_readers(node):
     node.deploy("CREATE TABLE t (a int); CREATE MATERIALIZED VIEW v AS SELECT sum(a) AS s FROM t;")
     node.sql("SELECT * FROM v", after=node.append("t", [{"a": 1, "b": 10}])["token"])
-    node.sql("""BEGIN; DROP TABLE t CASCADE; CREATE TABLE t (a int, b int);
+    node.sql("""BEGIN; DROP TABLE t CASCADE; CREATE TABLE t (a int, b int) WITH (topic = 't');
         CREATE MATERIALIZED VIEW v AS SELECT sum(a + b) AS s FROM t; COMMIT""")
     assert node.sql("SELECT * FROM v", after=node.append("t", [{"a": 2, "b": 20}])["token"]) == [{"s": 33}]
 

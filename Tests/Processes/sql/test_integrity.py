@@ -184,7 +184,9 @@ def test_answers_and_constraints(db, postgres):
     with pytest.raises(errors.ForeignKeyViolation), db.cursor().copy("COPY l FROM STDIN") as copy:
         copy.write("2\n")
     db.execute("CREATE TABLE loose (a int REFERENCES p NOT ENFORCED, enforced int REFERENCES p ENFORCED)")
-    db.execute("ALTER TABLE loose ADD b int REFERENCES p (up)")
+    with pytest.raises(errors.InvalidForeignKey):
+        db.execute("ALTER TABLE loose ADD b int REFERENCES p (up)")
+    db.execute("ALTER TABLE loose ADD b int REFERENCES p (up) NOT ENFORCED")
     db.execute("INSERT INTO loose VALUES (1, NULL, 1)")
     with pytest.raises(errors.ForeignKeyViolation):
         db.execute("INSERT INTO loose VALUES (1, 1)")

@@ -360,8 +360,9 @@ def test_show_create_makes_the_same_relations_again(bare, folder):
                          "    CONSTRAINT b_tags_key UNIQUE (tags)\n) WITH (topic = 'b');")
     assert "memory = '64MB'" in before[3] and "IS 'o'" in before[4] and before[0].count("COMMENT") == 3
     assert rows[2:4] == [[{"n": 1, "the name": "x"}], [{"n": 1}]]
-    bare.sql('DROP TABLE a, "New"."select" CASCADE')
+    bare.sql('DROP TABLE a, "New"."select" CASCADE; DROP UNREAD TOPICS')
     bare.sql("\n".join(before))
+    bare.sql("""INSERT INTO "New"."select" VALUES (1, 'x', '2020-01-01'); INSERT INTO a VALUES (1)""")
     assert (definitions(), contents()) == (before, rows)
     with pytest.raises(Refused, match="is not a table"):
         bare.sql("SHOW CREATE TABLE v")
