@@ -60,11 +60,18 @@ final class Gate: Sendable {
     /// Whether everybody may do everything. While the node starts, its file tells whether it has had users.
     var isOpen: Bool { !needsLogIn && !(coordinator.lastPolicy?.hasUsers ?? keeper.exists) }
 
+    /// Whether the node knows that no user exists. A node that cannot read the control log may have missed the first one.
+    var isSurelyOpen: Bool { !needsLogIn && coordinator.currentPolicy?.hasUsers == false }
+
+    /// Like ``isSurelyOpen``, but it waits a moment for a node that is behind, and fails if that stays behind.
+    func confirmOpen(acceptsOldRights: Bool) async throws(Failure) -> Bool {
+        guard isOpen else { return false }
+        return try await !policy(acceptsOldRights).hasUsers
+    }
+
     /// The admission of this connection, if nothing has changed since. It never waits.
     func known(_ header: String?, _ peer: ClientPeer, _ connection: ClientConnection?) -> Admission? {
-        if !needsLogIn, coordinator.lastPolicy?.hasUsers == false {
-            return Admission(anyoneAt: peer)
-        }
+        if isSurelyOpen { return Admission(anyoneAt: peer) }
         guard var last: Admission = connection?.admission.with({ $0 }), peer.isPrivate,
             last.proof == [header, peer.certificateName], WallClock.microseconds < last.expires,
             last.rights.map({ $0.policy === coordinator.currentPolicy }) ?? true

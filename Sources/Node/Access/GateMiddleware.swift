@@ -48,11 +48,15 @@ struct GateMiddleware: RouterMiddleware {
             guard StartMiddleware.open.contains(request.uri.path) else { throw Failure(await coordinator.catchingUp) }
             return Admission(anyoneAt: context.peer)
         }
+        // Metrics are needed most when the log is down. So is the status, and an open node has no token for it.
+        let acceptsOldRights: Bool = rule == .monitor || rule == .nobody
+        if try await gate.confirmOpen(acceptsOldRights: acceptsOldRights || rule == .operate && request.method == .get)
+        {
+            return Admission(anyoneAt: context.peer)
+        }
         do {
             if rule == .nobody, header == nil, context.peer.certificateName == nil { return nil }
-            // Metrics are needed most when the log is down.
-            return try await gate.admit(
-                header, context.peer, connection, acceptsOldRights: rule == .monitor || rule == .nobody)
+            return try await gate.admit(header, context.peer, connection, acceptsOldRights: acceptsOldRights)
         } catch {
             if rule == .nobody { return nil }
             throw error

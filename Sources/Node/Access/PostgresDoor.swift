@@ -24,9 +24,17 @@ struct PostgresDoor: Door {
             throw SessionError(.node(.notReady), .cannotConnectNow, "the node is starting up; try again soon")
         }
         let peer: ClientPeer = peer(visitor)
-        guard !gate.isOpen else {
+        let isOpen: Bool
+        do throws(Failure) { isOpen = try await gate.confirmOpen(acceptsOldRights: false) } catch {
+            throw Self.error(error)
+        }
+        guard !isOpen else {
             let entry: Entry = Entry(Client(.anyone, address: peer.address), user: PostgresServer.name, share: nil) {
-                [gate] in gate.isOpen ? nil : Self.refusal("this node asks for a log-in now")
+                [gate] in
+                if gate.isSurelyOpen { return nil }
+                guard gate.isOpen else { return Self.refusal("this node asks for a log-in now") }
+                return Self.error(
+                    Failure(.notReady, "the node cannot read the control log, so it does not know your rights"))
             }
             return .nothing(entry)
         }
