@@ -9,7 +9,8 @@ extension KafkaConnector: KeepingConnector {
         let (topic, asker): (String, KafkaConsumer)
         do {
             (topic, asker) = (
-                probe.table?.topic ?? "", try await KafkaConsumer(KafkaAccess(probe.options, reach).settings())
+                probe.table?.topic ?? "",
+                try await KafkaConsumer(KafkaAccess(probe.options, reach, of: probe.table).settings())
             )
         } catch {
             throw ConnectorError("\(error)")

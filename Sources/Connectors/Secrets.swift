@@ -12,6 +12,8 @@ package struct Secrets: Sendable {
     /// - Parameter folders: what sources may read files of.
     package init(folders: FileFolders) { self.folders = folders }
 
+    var own: OwnPlaces? { folders.own }
+
     /// The secret that `file:PATH` or `env:NAME` names, without line ends behind it.
     package func value(_ reference: String) throws(ConnectorError) -> String {
         if reference.hasPrefix("env:") {
@@ -19,6 +21,11 @@ package struct Secrets: Sendable {
             guard name.hasPrefix(OptionType.secretVariablePrefix) else {
                 throw ConnectorError(
                     "cannot use \(reference): names of secrets begin with \(OptionType.secretVariablePrefix)")
+            }
+            guard own?.variables.contains(name) != true else {
+                throw ConnectorError(
+                    "cannot use \(reference): the node logs in to its own log with it. Give connectors a log-in of their own",
+                    isFinal: true)
             }
             guard let value = getenv(name) else {
                 throw ConnectorError("the node's environment has no variable \(name)")
@@ -28,7 +35,18 @@ package struct Secrets: Sendable {
         guard reference.hasPrefix("file:") else {
             throw ConnectorError("a secret is named as file:PATH or env:\(OptionType.secretVariablePrefix)NAME")
         }
-        let path = String(reference.dropFirst(5))
+        var folders: FileFolders = folders
+        folders.opensSecrets = true
+        return try Self.text(of: String(reference.dropFirst(5)), in: folders)
+    }
+
+    /// The text that `file:PATH` names for an option that is no secret, such as a schema. Errors may quote it, so it cannot
+    /// be the file of a secret.
+    func publicText(_ reference: String) throws(ConnectorError) -> String {
+        try Self.text(of: String(reference.dropFirst(5)), in: folders)
+    }
+
+    private static func text(of path: String, in folders: FileFolders) throws(ConnectorError) -> String {
         let descriptor = try folders.open(path)
         defer { close(descriptor) }
         var bytes = [UInt8](repeating: 0, count: Self.bytesMax + 1)

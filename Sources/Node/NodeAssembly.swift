@@ -33,6 +33,9 @@ struct NodeAssembly {
     let postgresAddress: Mutexed<String?> = Mutexed(nil)
 
     init(_ settings: NodeSettings, logger: Logger) async throws {
+        var settings: NodeSettings = settings
+        let own = OwnPlaces(settings)
+        settings.files.own = own
         self.settings = settings
         let fields = LogFields()
         var handler = logger.handler
@@ -88,6 +91,7 @@ struct NodeAssembly {
         isHeld = opening.home.held != nil
         configuration.trap = TrapFile.watch(path: settings.data + "/trap")
         coordinator = Coordinator(log: log, configuration: configuration, logger: logger, cluster: seat)
+        own.follow(coordinator, log: log)
         sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all) { [queries] in queries.record($0) }
     }
 

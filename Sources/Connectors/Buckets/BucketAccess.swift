@@ -46,7 +46,9 @@ struct BucketAccess: Sendable {
         if key == nil, id == nil, endpoint == nil, isLent || OwnIdentity.isLent(for: address) {
             var own: [String: String] = ProcessInfo.processInfo.environment
             if let region: String = options.text("region"), region != Self.standardRegion { own["AWS_REGION"] = region }
-            return S3Bucket(try S3Location(address, environment: own))
+            var bucket = S3Bucket(try S3Location(address, environment: own))
+            bucket.hidden = reach.secrets.own?.buckets ?? []
+            return bucket
         }
         let secret: String = try options.text("secret_access_key").map(reach.secrets.value) ?? ""
         let location: S3Location = try S3Location(

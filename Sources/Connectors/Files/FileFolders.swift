@@ -4,11 +4,15 @@ import Glibc
 /// The folders whose files sources may read. All such files are opened here.
 package struct FileFolders: Sendable, Equatable {
     /// The real paths without links, as the kernel gives them. nil allows all folders.
-    private let folders: [[UInt8]]?
+    private let folders: [String]?
+    /// What is refused within these folders. nil outside of a node.
+    package var own: OwnPlaces?
+    /// Whether the files of secrets may be opened.
+    var opensSecrets: Bool = false
 
     /// - Throws: an error if one of them is not a folder.
     package init(_ paths: [String]) throws(ConnectorError) {
-        var folders: [[UInt8]] = []
+        var folders: [String] = []
         for path in paths {
             var status = stat()
             guard stat(path, &status) == 0, let resolved = Self.resolved(path) else {
@@ -26,7 +30,11 @@ package struct FileFolders: Sendable, Equatable {
 
     /// Opens a regular file of one of the folders for reading.
     package func open(_ path: String) throws(ConnectorError) -> Int32 {
-        try check(path)
+        var judge: FileJudge? = judge()
+        if var known: FileJudge = judge {
+            try Self.check(path, with: &known)
+            judge = known
+        }
         // Do not open other kinds of files: opening a FIFO wakes its writer, and a device may do anything.
         try Self.checkKind(path) { stat(path, &$0) }
         let descriptor = Glibc.open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)
@@ -34,7 +42,8 @@ package struct FileFolders: Sendable, Equatable {
         do throws(ConnectorError) {
             // Another file may have taken its place.
             try Self.checkKind(path) { fstat(descriptor, &$0) }
-            if folders != nil, !isInside(Self.target("/proc/self/fd/\(descriptor)")) { throw Self.outside(path) }
+            let opened: String = Self.target("/proc/self/fd/\(descriptor)") ?? Self.resolved(path) ?? path
+            try Self.follow(judge?.verdict(on: opened, isFolder: false) ?? .allowed, on: path)
         } catch {
             close(descriptor)
             throw error
@@ -42,7 +51,7 @@ package struct FileFolders: Sendable, Equatable {
         return descriptor
     }
 
-    /// The files that a path stands for. A pattern matches only regular files. Known files are not examined again.
+    /// The files that a path stands for. A pattern matches only regular files that are not a node's own. Known files are not examined again.
     func files(matching path: String, known: Set<String> = []) throws(ConnectorError) -> [String] {
         let isPattern = FilePattern.isPattern(path)
         // Names outside the folders must stay secret, too.
@@ -51,23 +60,32 @@ package struct FileFolders: Sendable, Equatable {
             let slash = start.lastIndex(of: UInt8(ascii: "/"))
             try check(slash.map { String(decoding: start[...$0], as: UTF8.self) } ?? ".")
         }
+        var judge: FileJudge? = isPattern ? judge() : nil
         return FilePattern.files(matching: path).filter { path in
             var status = stat()
-            return !isPattern || known.contains(path) || stat(path, &status) != 0 || status.st_mode & S_IFMT == S_IFREG
+            guard isPattern, !known.contains(path), stat(path, &status) == 0 else { return true }
+            guard status.st_mode & S_IFMT == S_IFREG else { return false }
+            guard own != nil, let real: String = Self.resolved(path) else { return true }
+            return ![.own, .secret].contains(judge?.verdict(on: real, isFolder: false))
         }
     }
 
-    /// Checks that the path is in one of the folders, whether or not it exists. It reveals nothing about other places.
+    /// Checks that the path may be used, whether or not it exists. It reveals nothing about other places.
     func check(_ path: String) throws(ConnectorError) {
-        guard folders != nil else { return }
+        guard var judge: FileJudge = judge() else { return }
+        try Self.check(path, with: &judge)
+    }
+
+    private static func check(_ path: String, with judge: inout FileJudge) throws(ConnectorError) {
         var place = Array(path.utf8)
         while true {
-            if let found = Self.resolved(String(decoding: place, as: UTF8.self)) {
-                guard isInside(found) else { throw Self.outside(path) }
-                return
+            if let found = resolved(String(decoding: place, as: UTF8.self)) {
+                var status = stat()
+                let isFolder: Bool = stat(found, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+                return try follow(judge.verdict(on: found, isFolder: isFolder), on: path)
             }
             // The working directory may have been removed.
-            guard place != [UInt8(ascii: ".")], place != [UInt8(ascii: "/")] else { throw Self.outside(path) }
+            guard place != [UInt8(ascii: ".")], place != [UInt8(ascii: "/")] else { throw outside(path) }
             guard let slash = place.lastIndex(of: UInt8(ascii: "/")) else {
                 place = [UInt8(ascii: ".")]
                 continue
@@ -76,12 +94,24 @@ package struct FileFolders: Sendable, Equatable {
         }
     }
 
-    private func isInside(_ path: [UInt8]?) -> Bool {
-        guard let folders else { return true }
-        guard let path else { return false }
-        return folders.contains { folder in
-            path == folder
-                || path.starts(with: folder.last == UInt8(ascii: "/") ? folder : folder + [UInt8(ascii: "/")])
+    /// nil if every file may be used.
+    private func judge() -> FileJudge? {
+        guard folders != nil || own != nil else { return nil }
+        return FileJudge(folders: folders, own: own?.paths, secrets: opensSecrets ? [] : own?.secretFiles ?? [])
+    }
+
+    private static func follow(_ verdict: FileJudge.Verdict, on path: String) throws(ConnectorError) {
+        switch verdict {
+        case .allowed: return
+        case .outside: throw outside(path)
+        case .own:
+            throw ConnectorError(
+                "\"\(path)\" belongs to a node's own data, keys or process, which no statement may use. Keep your files "
+                    + "outside of the data directory, or start the node with --files for their own folder in it",
+                isFinal: true)
+        case .secret:
+            throw ConnectorError(
+                "\"\(path)\" is the file of a secret, which only options for secrets may name", isFinal: true)
         }
     }
 
@@ -112,15 +142,15 @@ package struct FileFolders: Sendable, Equatable {
             isFinal: true)
     }
 
-    private static func resolved(_ path: String) -> [UInt8]? {
+    private static func resolved(_ path: String) -> String? {
         guard let text = realpath(path, nil) else { return nil }
         defer { free(text) }
-        return Array(UnsafeBufferPointer(start: text, count: strlen(text))).map { UInt8(bitPattern: $0) }
+        return String(cString: text)
     }
 
-    private static func target(_ link: String) -> [UInt8]? {
+    private static func target(_ link: String) -> String? {
         var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
         let size = readlink(link, &buffer, buffer.count)
-        return size > 0 ? buffer.prefix(size).map { UInt8(bitPattern: $0) } : nil
+        return size > 0 ? String(decoding: buffer.prefix(size).map { UInt8(bitPattern: $0) }, as: UTF8.self) : nil
     }
 }

@@ -2,7 +2,7 @@ package import Actors
 
 /// Where sinks may post to. A statement must not reach through the node what its author cannot.
 package struct PostTargets: Sendable, Equatable {
-    /// `host` or `host:port`; empty for all servers but those that ``refusal(of:)`` names.
+    /// `host` or `host:port`, where `*.example.com` stands for all hosts below it; empty for all servers but those that ``refusal(of:)`` names.
     private let named: Set<String>
     /// Only users of this machine reach the node, so they reach the machine's other ports, too.
     private let allowsOwnMachine: Bool
@@ -26,7 +26,11 @@ package struct PostTargets: Sendable, Equatable {
     /// - Returns: nil if it is refused, since others are named.
     package func isNamed(_ host: String, port: Int) -> Bool? {
         let host = host.lowercased()
-        if named.contains(host) || named.contains("\(host):\(port)") { return true }
+        for name in [host, "\(host):\(port)"] {
+            if named.contains(where: { $0.hasPrefix("*.") ? name.hasSuffix($0.dropFirst()) : name == $0 }) {
+                return true
+            }
+        }
         return named.isEmpty ? false : nil
     }
 

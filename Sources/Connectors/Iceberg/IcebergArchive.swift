@@ -6,6 +6,8 @@ package struct IcebergArchive: ArchivePlace {
     package var home: String = ""
     package let files: any FileStore
 
+    package var address: String { files.address }
+
     /// This does no I/O.
     package init(_ address: String, environment: [String: String]) throws(ConnectorError) {
         files =

@@ -9,8 +9,9 @@ struct KafkaAccess: Sendable {
     /// By option name.
     private let properties: [String: String]
     private let reach: Reach
-    /// Statements of earlier releases may reach any broker. They have no connection.
-    var isLimited: Bool
+    /// The topic that it is for. nil for a connection alone.
+    private let topic: String?
+    private let filter: BrokerFilter
 
     static let brokers = ConnectorOption(
         "brokers", .address, "The brokers of the Kafka cluster, separated by commas.",
@@ -60,14 +61,24 @@ struct KafkaAccess: Sendable {
 
     private static let all = properties + writing
 
-    init(_ options: OptionValues, _ reach: Reach) throws(OptionError) {
+    /// - Parameter table: the table that reads a topic. A sink's topic is among its options.
+    init(_ options: OptionValues, _ reach: Reach, of table: TableSchema? = nil) throws(OptionError) {
         brokers = try options.required("brokers")
         var properties: [String: String] = [:]
         for option in Self.all where options.text(option.name) != option.standard {
             properties[option.name] = options.text(option.name)
         }
         self.properties = properties
-        (self.reach, isLimited) = (reach, options.text(Connection.option) != nil)
+        self.reach = reach
+        topic = table?.kafkaTopic ?? options.text("topic")
+        filter = BrokerFilter { host, port, address in
+            switch reach.targets.isNamed(host, port: port) {
+            case true: nil
+            case false where reach.targets.refusal(of: address) == nil: nil
+            default:
+                "the cluster names the broker \(host):\(port), which connectors may not reach: start the node with --post-to \(host), too"
+            }
+        }
     }
 
     @Sendable static func check(_ options: [String: String]) throws(OptionProblem) {
@@ -82,7 +93,7 @@ struct KafkaAccess: Sendable {
 
     /// With the secrets as they are now.
     func settings() async throws(LogError) -> KafkaSettings {
-        if isLimited { try await checkBrokers() }
+        try await checkBrokers()
         var values: [String: String] = [:]
         for option in Self.all {
             guard var value = properties[option.name] else { continue }
@@ -116,7 +127,15 @@ struct KafkaAccess: Sendable {
             values["sasl.oauthbearer.client.id"] = values["sasl.username"]
             values["sasl.oauthbearer.client.secret"] = values["sasl.password"]
         }
-        return KafkaSettings(brokers: brokers, values: values)
+        var settings = KafkaSettings(brokers: brokers, values: values)
+        settings.filter = filter
+        if let topic, try await reach.secrets.own?.isOfLog(topic, at: settings) == true {
+            throw LogError(
+                .nameInvalid,
+                "the topic \"\(topic)\" belongs to the node's own log, which no connector may use: read or write its table instead"
+            )
+        }
+        return settings
     }
 
     private func check(endpoint: String) async throws(LogError) {

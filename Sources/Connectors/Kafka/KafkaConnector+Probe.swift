@@ -9,9 +9,7 @@ extension KafkaConnector {
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
         let asker: KafkaConsumer
         do {
-            var access: KafkaAccess = try KafkaAccess(probe.options, reach)
-            if case .connection = probe.subject { access.isLimited = true }
-            asker = try await KafkaConsumer(access.settings())
+            asker = try await KafkaConsumer(KafkaAccess(probe.options, reach, of: probe.table).settings())
         } catch {
             throw ConnectorError("\(error)")
         }

@@ -16,7 +16,7 @@ struct KafkaSource: DividedSource {
         let options = OptionValues(schema, KafkaConnector.tables)
         self.schema = schema
         self.format = format
-        access = try KafkaAccess(options, reach)
+        access = try KafkaAccess(options, reach, of: schema)
     }
 
     /// Each partition is where its own task has it.

@@ -15,7 +15,7 @@ struct KafkaTopic: ExpiringTopic {
     let access: KafkaAccess
 
     init(_ table: TableSchema, format: any RecordFormat, starts: [String], _ reach: Reach) throws(OptionError) {
-        access = try KafkaAccess(OptionValues(table, KafkaConnector.tables), reach)
+        access = try KafkaAccess(OptionValues(table, KafkaConnector.tables), reach, of: table)
         var shared = table
         (shared.name, shared.id, shared.eventTime) = ("", "", nil)
         (self.table, self.format, self.starts) = (shared, format, starts.map { Int64($0) ?? 0 })

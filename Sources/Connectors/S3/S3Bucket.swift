@@ -22,6 +22,8 @@ package struct S3Bucket: SnapshotBucket {
 
     /// It reaches only a checked address. nil for the route's.
     private let client: HTTPClient?
+    /// The addresses of folders whose objects it neither lists nor uses. See ``OwnPlaces``.
+    var hidden: [String] = []
 
     package init(_ location: S3Location) { self.init(location, client: nil) }
 
@@ -30,6 +32,10 @@ package struct S3Bucket: SnapshotBucket {
     }
 
     package var address: String { "s3://\(location.bucket)/\(prefix)" }
+
+    private func isHidden(_ name: some StringProtocol) -> Bool {
+        hidden.contains { (address + name).utf8.starts(with: $0.utf8) }
+    }
 
     package func put(_ name: String, from path: String) async throws(SnapshotError) {
         let file = try await onDisk(path) { try FileHandle(forReadingFrom: URL(filePath: path)) }
@@ -135,7 +141,7 @@ package struct S3Bucket: SnapshotBucket {
                         name: String(decoding: key.utf8.dropFirst(prefix.utf8.count), as: UTF8.self),
                         size: entry["Size"].flatMap { Int($0) } ?? 0, tag: entry["ETag"], time: entry["LastModified"]))
             }
-            let isNew: Bool = take(objects)
+            let isNew: Bool = take(objects.filter { !isHidden($0.name) }) || objects.contains { isHidden($0.name) }
             let token = page["NextContinuationToken"].flatMap { $0.isEmpty ? nil : $0 }
             guard page["IsTruncated"].map({ $0.lowercased().contains("true") }) ?? (token != nil) else { return }
             guard let token, tokens.insert(token).inserted else {
@@ -165,6 +171,11 @@ package struct S3Bucket: SnapshotBucket {
         _ method: HTTPMethod, _ name: String?, _ query: [String: String] = [:], body: ByteBuffer = ByteBuffer(),
         range: String? = nil, isNew: Bool = false, expecting expected: [UInt] = []
     ) async throws(SnapshotError) -> Answer {
+        guard !isHidden(name ?? "") else {
+            throw SnapshotError(
+                "\(address)\(name ?? "") has the node's own snapshots or archive, which no statement may use with the node's key"
+            )
+        }
         var backoff = Backoff(first: .milliseconds(200), most: .seconds(4))
         var (problem, isTemporary) = ("it is no longer needed", true)
         var refused: AWSCredentials.Key?

@@ -17,8 +17,14 @@ final class KafkaClient: @unchecked Sendable {
         /// says so only in its log.
         let isForgotten = Atomic(false)
         let deliveries: KafkaDeliveries?
+        let filter: BrokerFilter?
+        /// Why the filter has last refused a broker.
+        let refusal = Mutex<String?>(nil)
 
-        init(_ deliveries: KafkaDeliveries?) { self.deliveries = deliveries }
+        init(_ deliveries: KafkaDeliveries?, _ filter: BrokerFilter?) {
+            self.deliveries = deliveries
+            self.filter = filter
+        }
 
         static func of(_ opaque: UnsafeMutableRawPointer) -> Context {
             Unmanaged<Context>.fromOpaque(opaque).takeUnretainedValue()
@@ -28,10 +34,11 @@ final class KafkaClient: @unchecked Sendable {
     /// Takes over `configuration`. A producer's `deliveries` get reports about its messages, on the thread that
     /// flushes.
     init(
-        _ type: rd_kafka_type_t, _ configuration: OpaquePointer, deliveries: KafkaDeliveries? = nil
+        _ type: rd_kafka_type_t, _ configuration: OpaquePointer, deliveries: KafkaDeliveries? = nil,
+        filter: BrokerFilter? = nil
     ) throws(LogError) {
         KafkaLibrary.tuning
-        context = Context(deliveries)
+        context = Context(deliveries, filter)
         rd_kafka_conf_set_opaque(configuration, Unmanaged.passUnretained(context).toOpaque())
         rd_kafka_conf_set_log_cb(configuration) { client, level, facility, text in
             // That a producer ignores a consumer's property is no reason for anything.
@@ -48,6 +55,16 @@ final class KafkaClient: @unchecked Sendable {
             rd_kafka_conf_set_dr_msg_cb(configuration) { _, message, opaque in
                 guard let message, let opaque else { return }
                 Context.of(opaque).deliveries?.note(message)
+            }
+        }
+        if filter != nil {
+            rd_kafka_conf_set_connect_cb(configuration) { socket, address, length, broker, opaque in
+                guard let address, let broker, let opaque else { return EINVAL }
+                if let refusal: String = Context.of(opaque).filter?.refusal(of: String(cString: broker), at: address) {
+                    Context.of(opaque).refusal.withLock { $0 = refusal }
+                    return EACCES
+                }
+                return connect(socket, address, socklen_t(length)) == 0 || errno == EINPROGRESS ? 0 : errno
             }
         }
         var reason = [CChar](repeating: 0, count: 512)
@@ -81,7 +98,7 @@ final class KafkaClient: @unchecked Sendable {
         }
         let isGivenUp = code == RD_KAFKA_RESP_ERR__PURGE_QUEUE || code == RD_KAFKA_RESP_ERR__PURGE_INFLIGHT
         let reason = isGivenUp ? "no broker took the records in time" : String(cString: rd_kafka_err2str(code))
-        let known = context.complaint.withLock { $0 }
+        let known = context.refusal.withLock { $0 } ?? context.complaint.withLock { $0 }
         let kind = Self.kind(code)
         var detail = kind.isOutage && !known.isEmpty ? "\(reason); \(known)" : reason
         if known.contains("SASL"), let shortcomings = KafkaLibrary.shortcomings { detail += ". \(shortcomings)" }

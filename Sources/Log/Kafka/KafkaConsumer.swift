@@ -57,7 +57,7 @@ package final class KafkaConsumer: Sendable {
                 "enable.auto.commit": "false", "enable.auto.offset.store": "false",
             ])
         self.settings = settings
-        client = try KafkaClient(RD_KAFKA_CONSUMER, configuration)
+        client = try KafkaClient(RD_KAFKA_CONSUMER, configuration, filter: settings.filter)
         calls = Self.callThread()
         sideCalls = (0..<sideThreads).map { _ in KafkaConsumer.callThread() }
     }

@@ -60,7 +60,7 @@ package final class KafkaProducer: Sendable {
         }
         let configuration = try settings.configuration(defaults: defaults, fixed: fixed)
         let deliveries = KafkaDeliveries()
-        let client = try KafkaClient(RD_KAFKA_PRODUCER, configuration, deliveries: deliveries)
+        let client = try KafkaClient(RD_KAFKA_PRODUCER, configuration, deliveries: deliveries, filter: settings.filter)
         let transactions = KafkaTransactions(
             client: client, deliveries: deliveries, id: transactionalID, settled: settled, committed: committed)
         self.transactionalID = transactionalID

@@ -11,11 +11,22 @@ package struct KafkaSettings: Sendable, Hashable {
     package var properties: [String: String]
     /// Further properties, whose values stand as they are.
     package var values: [String: String]
+    /// nil if a client may connect to every broker.
+    package var filter: BrokerFilter?
 
     package init(brokers: String, properties: [String: String] = [:], values: [String: String] = [:]) {
         self.brokers = brokers
         self.properties = properties
         self.values = values
+    }
+
+    /// Asks the brokers for the name that their cluster has given itself.
+    package func clusterID() async throws(LogError) -> String {
+        let asker = try KafkaConsumer(self)
+        let answer: Result<String, LogError>
+        do throws(LogError) { answer = .success(try await asker.clusterID()) } catch { answer = .failure(error) }
+        await asker.close()
+        return try answer.get()
     }
 
     /// Longer files of secrets are refused.

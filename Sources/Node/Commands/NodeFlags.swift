@@ -52,7 +52,7 @@ struct NodeFlags: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "A server that sinks may post to (default: all but those of the machine and its cloud); may be repeated.",
+            "A server that connectors may reach, or *.DOMAIN for all below that (default: all but those of the machine and its cloud); may be repeated.",
             valueName: "host"))
     var postTo: [String] = []
 

@@ -32,6 +32,7 @@ struct NodeSettings: Sendable {
     var needsLogIn: Bool = false
     /// The file with the token of the built-in user `admin`.
     var adminTokenFile: String?
+    var configurationFile: String?
     /// The proxies that speak TLS with clients in the node's place.
     var proxies: [AddressRange] = []
     /// Set if the node speaks TLS with clients.
@@ -199,6 +200,7 @@ struct NodeSettings: Sendable {
             "python-timeout", flags.hosts["python-timeout"].flatMap { Int($0) }
         ).map(String.init)
         settings.hosts = try HostSettings { hosts[$0] }
+        settings.configurationFile = places.path
         settings.proxies = proxies
         settings.postgres = postgres
         settings.adminTokenFile =

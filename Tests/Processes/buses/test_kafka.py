@@ -151,11 +151,24 @@ def test_a_connection_reaches_only_the_brokers_that_the_node_allows(bare, broker
     bare.sql("CREATE SOURCE t (id bigint) WITH (connection = 'bus'); CREATE SINK s FROM t WITH (connection = 'bus', topic = 'out')")
     until("refusals", lambda: ["--post-to" in str(task) for task in bare.sql("SELECT error FROM dataprism.tasks")] == [True, True])
     assert "--post-to" in str(bare.sql("CHECK CONNECTOR bus"))
-    # Earlier releases have allowed this.
-    assert "there is no topic" in str(bare.sql(f"CHECK CONNECTOR WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'none')"))
+    assert "--post-to" in str(bare.sql(f"CHECK CONNECTOR WITH (connector = 'kafka', brokers = '{broker.address}', topic = 'none')"))
     bare.kill()
     bare.extra = ["--post-to", broker.address]
     assert bare.start().sql("CHECK CONNECTOR bus")[-1]["text"] == "ok"
+
+
+def test_brokers_that_a_cluster_names_must_be_allowed_too(bare, broker):
+    """The broker calls itself 127.0.0.1, and the node allows only its other name."""
+    options = f"connector = 'kafka', brokers = 'localhost:{broker.port}'"
+    bare.extra = ["--post-to", "localhost"]
+    bare.start().sql(f"CREATE TABLE t (id int); INSERT INTO t VALUES (1); CREATE SINK s FROM t WITH ({options}, topic = 'out')")
+    subprocess.run([os.path.join(kafka.VENV, "bin", "python"), "-c", "import sys; from confluent_kafka.admin import AdminClient, NewTopic\n"
+                    "admin = AdminClient({'bootstrap.servers': sys.argv[1]}); admin.create_topics([NewTopic('out', 1, 1)])['out'].result()", broker.address], check=True)
+    until("the refusal", lambda: f"names the broker {broker.address}" in str(bare.sql("SELECT error FROM dataprism.tasks")))
+    bare.kill()
+    bare.extra += ["--post-to", "*.0.0.1"]
+    bare.start().sql(f"CREATE SOURCE back (id int) WITH ({options}, topic = 'out')")
+    until("the row", lambda: bare.sql("TABLE back") == [{"id": 1}])
 
 
 def test_with_an_old_librdkafka_each_source_and_sink_says_what_will_not_work(node, folder):

@@ -58,7 +58,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
             }
             // A registry's schema must not choose what the node reads.
             guard try ownSchema(options)?.text == schema.text else { return nil }
-            return try reach.secrets.value(own[...slash] + name)
+            return try reach.secrets.publicText(own[...slash] + name)
         }
     }
 

@@ -34,7 +34,7 @@ extension SchemaFormat {
     /// The schema that the option `schema` has or names.
     func ownSchema(_ options: [String: String]) throws(ConnectorError) -> SchemaText? {
         guard let text: String = options["schema"] else { return nil }
-        return SchemaText(language: language, text: text.hasPrefix("file:") ? try reach.secrets.value(text) : text)
+        return SchemaText(language: language, text: text.hasPrefix("file:") ? try reach.secrets.publicText(text) : text)
     }
 
     static func check(_ table: TableSchema) throws(OptionProblem) {
