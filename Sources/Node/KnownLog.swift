@@ -59,6 +59,21 @@ struct KnownLog {
     /// Whether the data directory has had its log in this place before.
     func isAt(_ settings: NodeSettings) -> Bool { known?.place == Self.place(settings.log) }
 
+    /// Whether the data directory has had a log before, in another place.
+    func wasElsewhere(_ settings: NodeSettings) -> Bool { known != nil && !isAt(settings) }
+
+    /// Whether the directory has a copy of this data directory's log, which is still in its former place. A rename or
+    /// another mount leaves no second file behind.
+    func hasOriginal(besides directory: String) -> Bool {
+        guard let known, known.place.hasPrefix("/"), !LogLocation.embedded(directory: known.place).isMissing else {
+            return false
+        }
+        // If the former log lies in this very data directory, that has noted the new place by now.
+        let former: (id: String, place: String)? = KnownLog(known.place + "/..").known
+        return former?.id == known.id && former?.place == known.place
+            && EmbeddedLog.original(in: known.place) != EmbeddedLog.original(in: directory)
+    }
+
     /// Whether the data directory is tied to its log. A node of a cluster always is. A single node may get another log
     /// in another place.
     private func isBound(_ settings: NodeSettings) -> Bool {

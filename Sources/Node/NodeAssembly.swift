@@ -25,8 +25,8 @@ struct NodeAssembly {
     private let log: any StoredLog
     private let logger: Logger
     private let link: ClusterLink?
-    /// Whether a restore has stopped sinks or sources.
-    private let isHeld: Bool
+    /// What a restore or a copy had stopped when the node started.
+    private let held: LogHome.Held?
     /// The port, once the server takes requests.
     private let port = AsyncStream.makeStream(of: Int.self, bufferingPolicy: .bufferingNewest(1))
     /// Where PostgreSQL's clients connect, as host and port. It is known before the HTTP port is.
@@ -88,7 +88,12 @@ struct NodeAssembly {
             configuration.archive = archive
         }
         configuration.holds = opening.home.holds(settings.log)
-        isHeld = opening.home.held != nil
+        held = opening.home.held
+        if let held {
+            logger.warning(
+                "this log was restored or copied, so these stay off until `dataprism backup resume`",
+                metadata: ["off": "\(held.names.joined(separator: ", "))"])
+        }
         configuration.trap = TrapFile.watch(path: settings.data + "/trap")
         coordinator = Coordinator(log: log, configuration: configuration, logger: logger, cluster: seat)
         own.follow(coordinator, log: log)
@@ -104,10 +109,13 @@ struct NodeAssembly {
         var services: [any Service] = [
             CoordinatorService(coordinator: coordinator, link: link, failure: failure, mayBegin: bound.stream)
         ]
+        var gate: Gate?
         if serving {
             var api: HTTPAPI = HTTPAPI(
                 sessions: sessions, coordinator: coordinator, settings: settings, link: link, queries: queries,
                 logger: logger)
+            api.gate.heldLogIns.with { $0 = held?.logIns }
+            gate = api.gate
             let postgres: PostgresService?
             do {
                 postgres = try await PostgresService(sessions, coordinator, api.gate, settings, logger)
@@ -125,11 +133,11 @@ struct NodeAssembly {
         let assembly = self
         var orders: [JobOrder] = NodeCertificates(settings)?.orders(logger) ?? []
         services.append(BodyService { await assembly.sessions.runJobs() })
-        if isHeld || settings.log.directory == nil {
+        if held != nil || settings.log.directory == nil {
             orders.append(
                 JobOrder(
                     "holds and moves",
-                    Routine<(home: LogHome?, stamp: Int64?)>((nil, nil)) { try await assembly.followHolds(&$0) }))
+                    Routine<(home: LogHome?, stamp: Int64?)>((nil, nil)) { [gate] in try await assembly.followHolds(&$0, gate) }))
         }
         services.append(BodyService { [orders] in await assembly.coordinator.jobs.run { orders } })
         services.append(
@@ -164,7 +172,7 @@ struct NodeAssembly {
 
 extension NodeAssembly {
     /// Acts on what `backup resume`, `log move` and `standby promote` have changed in the log.
-    private func followHolds(_ seen: inout (home: LogHome?, stamp: Int64?)) async throws -> Wake {
+    private func followHolds(_ seen: inout (home: LogHome?, stamp: Int64?), _ gate: Gate?) async throws -> Wake {
         let known: LogHome? = seen.home
         let stamp: Int64 = log.controlStamp
         guard known == nil || known?.held != nil || settings.log.directory == nil && stamp != seen.stamp,
@@ -176,6 +184,7 @@ extension NodeAssembly {
         }
         if home.asksForNodes == true { try await LogHome.change(in: log) { $0.asksForNodes = nil } }
         seen = (home, stamp)
+        gate?.heldLogIns.with { $0 = home.held?.logIns }
         if known != home { await coordinator.release(to: home.holds(settings.log)) }
         return .after(home.held == nil ? LogHome.interval : .seconds(1))
     }

@@ -100,6 +100,12 @@ package struct StartCheck: Sendable {
     /// The same for tables that a connector feeds.
     package var sources: [Int64: String] { state.holdableSources }
 
+    /// See ``ControlState/holdableCaptures``.
+    package var captures: [String: [String]] { state.holdableCaptures }
+
+    /// All ways to log in that the log has. nil if it has none.
+    package var logIns: HeldLogIns? { HeldLogIns(state.access) }
+
     /// The epoch of the snapshot that a start would begin with, or nil if it would replay the log. And what it would
     /// lack, if anything.
     ///

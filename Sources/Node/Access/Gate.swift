@@ -39,7 +39,11 @@ final class Gate: Sendable {
     static let keeperTime: Int64 = 2_000_000
     static let hint: String =
         "Log in with `dataprism login URL`, or send the header Authorization: Bearer TOKEN."
+    static let heldReason: String =
+        "this log-in is turned off, because the log was restored or copied and may have log-ins that were revoked since"
 
+    /// The log-ins that stay off until an operator resumes them.
+    let heldLogIns: Mutexed<HeldLogIns?> = Mutexed(nil)
     private let coordinator: any AccessService
     private let use: RoleUse
     private let needsLogIn: Bool
@@ -176,6 +180,11 @@ final class Gate: Sendable {
         guard let identity, let rights: Rights = policy.rights(of: identity, now: WallClock.microseconds),
             verifier == nil || verifier == policy.access[role: user]?.verifier
         else { throw await refusal(peer, user, reason) }
+        if heldLogIns.with({ $0 })?.contains(identity, policy.access) == true {
+            throw await refusal(
+                peer, rights.user, Self.heldReason,
+                hint: "An operator logs in with the node's admin.token, revokes what must go, and runs `dataprism backup resume`.")
+        }
         return Admission(
             client: Client(identity, address: peer.address, admittedBy: policy), rights: rights, verifier: verifier,
             expires: rights.expires)

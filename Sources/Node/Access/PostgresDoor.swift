@@ -69,6 +69,7 @@ struct PostgresDoor: Door {
             admission = try await gate.admit(credential, peer(visitor))
         } catch {
             guard error.kind == .unauthenticated else { throw Self.error(error) }
+            if error.message == Gate.heldReason { throw Self.refusal(error.message, hint: error.hint ?? Self.hint) }
             if case .certificate = credential { throw Self.refusal(error.message) }
             var refusal: SessionError = SessionError(
                 .statement, .invalidPassword, "password authentication failed for user \"\(visitor.user)\"",

@@ -51,16 +51,29 @@ struct BackupReport {
         lines += views.map { "view \($0.key): \(Display.count(Int64($0.value))) rows" }
     }
 
-    mutating func add(held check: StartCheck) {
-        guard let line = Self.heldLine(check) else { return }
-        add("stoppedSinks", .array(check.sinks.values.sorted().map { JSON($0) }), line)
+    mutating func add(held: LogHome.Held?) {
+        for part in Self.parts(of: held) { add(part.key, .array(part.names.map { JSON($0) }), part.line) }
     }
 
-    /// nil if the log has no sinks.
-    static func heldLine(_ check: StartCheck) -> String? {
-        guard !check.sinks.isEmpty else { return nil }
-        return
-            "these sinks stay stopped, because their targets may have rows from after epoch \(check.epoch): \(check.sinks.values.sorted().joined(separator: ", ")). `dataprism status` will say how to go on"
+    /// What stays off in a restored log: for each kind, its key in JSON, the names, and a line for people.
+    static func parts(of held: LogHome.Held?) -> [(key: String, names: [String], line: String)] {
+        guard let held else { return [] }
+        let sinks: [String] = held.sinks.values.sorted()
+        let all: [(key: String, names: [String], line: String)] = [
+            (
+                "stoppedSinks", sinks,
+                "these sinks stay stopped, because their targets may have rows from after epoch \(held.epoch): \(sinks.joined(separator: ", ")). `dataprism status` will say how to go on"
+            ),
+            (
+                "stoppedSources", held.sourceNames,
+                "these sources stay stopped until `dataprism backup resume`, because the original may still need their slots and queues: \(held.sourceNames.joined(separator: ", "))"
+            ),
+            (
+                "stoppedLogIns", held.logIns?.names ?? [],
+                "these log-ins stay off, because users, tokens and rights are back that may have been revoked since: \((held.logIns?.descriptions ?? []).joined(separator: ", ")). Log in with the node's admin.token, revoke them again, and run `dataprism backup resume`"
+            ),
+        ]
+        return all.filter { !$0.names.isEmpty }
     }
 
     static func text(ofTime time: Int64) -> String {

@@ -5,8 +5,10 @@ internal import Foundation
 /// (``LogOpening``).
 struct CopyMark {
     enum Kind: String {
-        /// No node used the original during the copy.
+        /// It takes the place of the original, on which no node runs any more.
         case moved
+        /// No node used the original during the copy, but one may do so again.
+        case copied
         /// The original may have gone on since.
         case restored
         /// It is only for trying a backup.

@@ -8,13 +8,48 @@ internal import Log
 /// What a log knows of itself: whether it is a copy, where its snapshots are, and what must not run. It is the last
 /// record of `_dataprism.home`, as JSON. Earlier releases pass over that topic.
 struct LogHome: Codable, Equatable {
-    /// Sinks and sources that stay stopped until an operator resumes them.
+    /// What stays stopped in a restored or copied log until an operator resumes it.
     struct Held: Codable, Equatable {
         /// The last epoch that the log had when it was restored.
         var epoch: Epoch
         /// Their names, by their places in the order of creation.
         var sinks: [Int64: String]
         var sources: [Int64: String]
+        /// See ``ControlState/holdableCaptures``.
+        var captures: [String: [String]]?
+        var logIns: HeldLogIns?
+        /// Set if the log was copied, and not restored.
+        var isCopy: Bool?
+
+        /// All that `backup resume` can name.
+        var names: [String] { Set(sinks.values).union(sourceNames).sorted() + (logIns?.names ?? []) }
+        var sourceNames: [String] { Set(sources.values).union((captures ?? [:]).values.joined()).sorted() }
+
+        /// What a log of this kind holds when its first node starts. nil if that is nothing.
+        ///
+        /// - Parameter earlier: what the original had still held.
+        static func of(_ check: StartCheck, as kind: CopyMark.Kind, after earlier: Held? = nil) -> Held? {
+            var held: Held = earlier ?? Held(epoch: check.epoch, sinks: [:], sources: [:])
+            guard kind != .moved else { return earlier }
+            held.logIns = check.logIns
+            // A test restore runs no sink and no capture anyway.
+            if kind != .drill {
+                held.epoch = check.epoch
+                held.sinks = check.sinks
+                held.captures = check.captures.merging(held.captures ?? [:]) { present, _ in present }
+                held.isCopy = kind == .copied ? true : nil
+            }
+            if kind == .founded { held.sources = check.sources }
+            return held.names.isEmpty ? nil : held
+        }
+
+        /// Follows the renames and drops since. A dropped capture stays, because its slot is still the original's.
+        mutating func refresh(from now: StartCheck) {
+            sinks = now.sinks.filter { sinks[$0.key] != nil }
+            sources = now.sources.filter { sources[$0.key] != nil }
+            for (id, names) in now.captures where captures?[id] != nil { captures?[id] = names }
+            logIns = logIns?.remaining(among: now.logIns)
+        }
     }
 
     /// ``EmbeddedLog/original(in:)`` of the log that wrote this.
@@ -76,10 +111,17 @@ struct LogHome: Codable, Equatable {
             [PartitionAppend(partition: Self.partition, records: records, neededFrom: .max)], idempotency: nil)
     }
 
-    /// Whether the log in this directory wrote it, and not one that this is a copy of. Some processes cannot see when a
-    /// file was made.
+    /// Whether the log in this directory wrote it, and not one that this is a copy of.
+    ///
+    /// No copy keeps the time at which a file was made, while another mount may give the file another number. So that time
+    /// decides, unless a file system or a process cannot tell it.
     func isOf(_ directory: String) -> Bool {
-        zip(original.split(separator: "-"), EmbeddedLog.original(in: directory).split(separator: "-")).allSatisfy(==)
+        let known: [Substring] = original.split(separator: "-")
+        let found: [Substring] = EmbeddedLog.original(in: directory).split(separator: "-")
+        guard known.count == 2, found.count == 2, known[1] != "0.0", found[1] != "0.0" else {
+            return known.isEmpty || known.first == found.first
+        }
+        return known[1] == found[1]
     }
 
     /// The places in which the snapshots of a log may be. A copy on which no node has started must have its own.
@@ -112,12 +154,14 @@ struct LogHome: Codable, Equatable {
         return try addresses.map { try SnapshotStore.at($0, scratch) }
     }
 
-    /// Lets the sinks and sources of these names run.
+    /// Lets the sinks, sources and log-ins of these names go on. Tables that share a slot go on together.
     mutating func release(_ names: [String]) {
         guard var rest = held else { return }
         rest.sinks = rest.sinks.filter { !names.contains($0.value) }
         rest.sources = rest.sources.filter { !names.contains($0.value) }
-        held = rest.sinks.isEmpty && rest.sources.isEmpty ? nil : rest
+        rest.captures = rest.captures?.filter { !$0.value.contains(where: names.contains) }
+        rest.logIns = rest.logIns?.without(names)
+        held = rest.names.isEmpty ? nil : rest
     }
 
     /// What the nodes of the log at `location` leave stopped, and what they say.
@@ -129,9 +173,18 @@ struct LogHome: Codable, Equatable {
         guard let held else { return holds }
         let resume =
             "dataprism backup resume --log \(location.directory.map { "embedded:" + SnapshotStore.absolute($0) } ?? location.description)"
+        let origin: String =
+            held.isCopy == true
+            ? "this log is a copy, and its original may still be in use. If this log has replaced the original"
+            : "the log was restored, and its original may still be in use. If that has stopped for good"
+        holds.captures = (held.captures ?? [:]).mapValues { _ in
+            "\(origin), run: \(resume). Until then, this source leaves its slot or queue alone. To run both, create the source with a new connection"
+        }
         for (id, name) in held.sinks {
             holds.reasons[id] =
-                "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Remove or accept them, or empty the target and say ALTER SINK \(name) RESYNC, which an Iceberg table with later rows always needs. Then run: \(resume)"
+                held.isCopy == true
+                ? "\(origin), and that has written nothing after epoch \(held.epoch), run: \(resume). If it has, first empty the target and say ALTER SINK \(name) RESYNC"
+                : "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Remove or accept them, or empty the target and say ALTER SINK \(name) RESYNC, which an Iceberg table with later rows always needs. Then run: \(resume)"
         }
         for id in held.sources.keys {
             holds.reasons[id] =

@@ -126,12 +126,15 @@ struct LogOpening {
         let scratch = ScratchFolder(in: settings.data)
         let mark = CopyMark(in: directory).flatMap { $0.token == home.mark ? nil : $0 }
         var kind = mark?.kind
+        // The original's own node goes on with the copy, as on a larger disk.
+        if kind == .copied, known?.wasElsewhere(settings) == true { kind = .moved }
         if kind == nil, isAlone, try await isBehindItsSnapshots(scratch) { kind = .restored }
-        if kind == nil, let stored, !stored.isOf(directory) { kind = .moved }
+        if kind == nil, let stored, !stored.isOf(directory) { kind = .copied }
         // Earlier releases did not note which log is the original. Only a node's data directory can tell.
         if kind == nil, stored == nil {
             guard let known else { return }
             if !known.isAt(settings), isAlone, given != nil, try await !check().snapshots.isEmpty { kind = .moved }
+            if isAlone, known.hasOriginal(besides: directory) { kind = .copied }
         }
         if kind != nil || stored == nil { home.original = EmbeddedLog.original(in: directory) }
         home.mark = mark?.token ?? home.mark
@@ -140,10 +143,20 @@ struct LogOpening {
             try await home.write(to: log)
             stored = home
         }
-        guard let place else { return }
+        guard let place else {
+            if stored == nil { await noteOriginal() }
+            return
+        }
         // A backup may have the log open while a copy's first node starts.
         if isAlone || home.places.isEmpty && !home.inherited.isEmpty { await takeOverSnapshots(to: place, scratch) }
         await notePlace(place, stored)
+    }
+
+    /// A node must start on a full disk too.
+    private func noteOriginal() async {
+        do { try await home.write(to: log) } catch {
+            logger.warning("copies of this log may not be recognised until the next start", metadata: ["reason": "\(error)"])
+        }
     }
 
     /// Notes where the snapshots are, for backups. A node that joins others may have been given a wrong place.
@@ -184,13 +197,9 @@ struct LogOpening {
         home.places = []
         home.inherited = [home.ending] + home.inherited.prefix(Self.placesMax - 1)
         home.ending = "." + String(UInt32.random(in: .min ... .max), radix: 36)
-        if kind != .moved { home.isDrill = kind == .drill }
-        if kind == .restored || kind == .founded {
-            let sources = kind == .founded ? check.sources : home.held?.sources ?? [:]
-            let held = LogHome.Held(epoch: check.epoch, sinks: check.sinks, sources: sources)
-            home.held = held.sinks.isEmpty && held.sources.isEmpty ? nil : held
-            if isAlone, !held.sinks.isEmpty { try await check.skipEpochs(in: log) }
-        }
+        if kind != .moved, kind != .copied { home.isDrill = kind == .drill }
+        home.held = .of(check, as: home.isDrill && kind == .copied ? .drill : kind, after: home.held)
+        if isAlone, kind != .moved, !home.isDrill, !check.sinks.isEmpty { try await check.skipEpochs(in: log) }
         guard let before, let place, kind != .founded else { return }
         logger.warning(
             "this log is a copy, so its snapshots get a folder of their own; delete the original's once that has ended for good",

@@ -166,7 +166,7 @@ struct BackupCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "restore", abstract: "Makes a log and its snapshots from a backup.",
             discussion: """
-                Stop the nodes and move their log away first. Then start them as always. Records that came after the backup are lost. Sinks stay stopped until you run `backup resume`.
+                Stop the nodes and move their log away first. Then start them as always. Records that came after the backup are lost. Sinks, sources of databases and buses, and log-ins stay off until you run `backup resume`.
 
                 With --test, the nodes may run on. The command restores to another folder, runs the pipeline there until it is ready, and counts the rows of its views. You can then start a node on that folder. In a test restore, no sink writes and no snapshot changes.
 
@@ -198,11 +198,8 @@ struct BackupCommand: AsyncParsableCommand {
                 }
                 var report = BackupReport(reader.backup, read.check, read.findings)
                 report.add("records", JSON(read.records), "the log has \(Display.count(read.records)) records")
-                if trial.isOn {
-                    report.add(views: try await Self.rows(settings, directory))
-                } else {
-                    report.add(held: read.check)
-                }
+                if trial.isOn { report.add(views: try await Self.rows(settings, directory)) }
+                report.add(held: .of(read.check, as: kind))
                 report.show("is restored to \(directory)" + (trial.isOn ? " as a test" : ""), json: flags.json)
             }
         }
@@ -269,8 +266,10 @@ struct BackupCommand: AsyncParsableCommand {
                 fill: reader.read)
             report.add(
                 "lostAfter", JSON(reader.backup.time),
-                "lost are the records and statements after that, and all idempotency keys. Sinks stay stopped until `dataprism backup resume`"
-            )
+                "lost are the records and statements after that, and all idempotency keys")
+            let restored: any StoredLog = try await settings.log.open()
+            report.add(held: try await LogHome.read(restored)?.held)
+            await restored.close()
             report.show("is restored to \(settings.log.place)", json: flags.json)
         }
 
@@ -287,16 +286,18 @@ struct BackupCommand: AsyncParsableCommand {
 
     struct Resume: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "resume", abstract: "Lets sinks go on that a restore has stopped.",
+            commandName: "resume", abstract: "Lets the sinks, sources and log-ins of a restored or copied log go on.",
             discussion: """
                 A sink goes on behind the last batch that the restored log knows. It does not take back what it had written after the backup. Running nodes notice within a second.
 
+                Users, tokens and rights are those of the backup's time. First revoke again what was revoked since: the node's admin.token logs in.
+
                 Examples:
                   dataprism backup resume --data data
-                  dataprism backup resume to_billing --log embedded:d/log
+                  dataprism backup resume to_billing user:ada --log embedded:d/log
                 """)
 
-        @Argument(help: "Sinks, or tables whose sources were stopped (default: all).") var names: [String] = []
+        @Argument(help: "Sinks, sources, user:NAME or provider:NAME (default: all).") var names: [String] = []
         @OptionGroup var flags: LogFlags
 
         func run() async throws {
@@ -307,23 +308,19 @@ struct BackupCommand: AsyncParsableCommand {
             let resumed = try await reporting {
                 let opening = try await LogOpening(settings, for: .records, Logger.node(json: flags.json))
                 var home = opening.home
-                guard !home.isDrill else {
+                guard !home.isDrill || home.held?.logIns != nil else {
                     throw CommandFailure("this log is a test restore; restore it without --test")
                 }
-                // They may have been renamed or dropped since.
                 let now = try await opening.check()
-                if var held = home.held {
-                    held.sinks = now.sinks.filter { held.sinks[$0.key] != nil }
-                    held.sources = now.sources.filter { held.sources[$0.key] != nil }
-                    home.held = held
-                }
-                let held = home.held.map { Array($0.sinks.values) + $0.sources.values }?.sorted() ?? []
+                home.held?.refresh(from: now)
+                // In a test restore, only log-ins can go on.
+                let held: [String] = (home.isDrill ? home.held?.logIns?.names : home.held?.names) ?? []
                 if let name = names.first(where: { !held.contains($0) }) {
                     let others = held.isEmpty ? "nothing is" : "these are: " + held.joined(separator: ", ")
-                    throw CommandFailure("\"\(name)\" is not stopped by a restore; \(others)")
+                    throw CommandFailure("\"\(name)\" is not stopped by a restore or a copy; \(others)")
                 }
                 home.release(names.isEmpty ? held : names)
-                if !held.isEmpty { try await home.write(to: opening.log) }
+                if home != opening.home { try await home.write(to: opening.log) }
                 await opening.log.close()
                 return names.isEmpty ? held : names
             }

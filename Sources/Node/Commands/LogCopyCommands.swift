@@ -119,7 +119,7 @@ extension LogCommand {
         static let configuration = CommandConfiguration(
             commandName: "restore", abstract: "Restores a log from a copy that `log backup` made.",
             discussion: """
-                Stop the nodes and move the current log away first. Records that were appended after the backup are lost. Sinks stay stopped until you run `dataprism backup resume`.
+                Stop the nodes and move the current log away first. Records that were appended after the backup are lost. Sinks, sources of databases and buses, and log-ins stay off until you run `dataprism backup resume`.
 
                 Example:
                   mv data/log data/log.old
@@ -174,7 +174,8 @@ extension LogCommand {
             let home = try LogHome.read(capture.cut.outline)
             let pending = CopyMark(in: directory).flatMap { $0.token == home?.mark ? nil : $0.kind }
             let isAhead = try home?.isDrill != true && (wasInUse || EmbeddedLog.isInUse(directory))
-            let kind = kind ?? pending ?? (isAhead ? .restored : .moved)
+            let held: LogHome.Held? = kind.flatMap { .of(capture.check, as: $0) }
+            let kind = kind ?? pending ?? (isAhead ? .restored : .copied)
             try await copy.publish(capture.cut, CopyMark(kind))
             let (records, findings) = (capture.cut.records, files.findings(capture.check))
             if place.json {
@@ -185,6 +186,7 @@ extension LogCommand {
             } else {
                 let others = needed.isEmpty ? "" : " and \(needed.count) files of snapshots"
                 print("copied \(Display.count(records)) records\(others) to \(TableText.printable(target))")
+                for part in BackupReport.parts(of: held) { print(TableText.printable("  " + part.line)) }
             }
             for warning in findings.damages + findings.warnings where findings.failure == nil {
                 complain("warning: \(warning)")

@@ -187,6 +187,7 @@ extension SnapshotCommand {
             for (what, names) in lists where !names.isEmpty {
                 print(TableText.printable("  \(what): \(names.joined(separator: ", "))"))
             }
+            print("  later revocations of users, tokens and rights; log-ins stay off until `dataprism backup resume`")
         }
     }
 }

@@ -119,7 +119,7 @@ struct StandbyCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "promote", abstract: "Restores the standby's newest backup, and ends its following.",
             discussion: """
-                Stop the old cluster if you can. Sinks stay stopped until you run `backup resume`.
+                Stop the old cluster if you can. Sinks, sources of databases and buses, and log-ins stay off until you run `backup resume`.
 
                 Example:
                   dataprism standby promote /standby --log kafka://west:9092/prod --snapshots s3://west/state

@@ -158,7 +158,11 @@ def test_a_restored_node_leaves_the_slot_to_its_owner(bare: Bare, pg: Database, 
     [(later,)] = pg("SELECT pg_logical_emit_message(true, 'filler', '')::text")
     until("a slot that is ahead", lambda: pg(f"SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn >= '{later}'"))
     reader = pg("SELECT active_pid FROM pg_replication_slots")
-    says(second.start(), "t", words)
+    second.start()
+    if not flags:
+        says(second, "t", "backup resume")
+        second.command("backup", "resume", "--data", second.data)
+    says(second, "t", words)
     second.sql("DROP SOURCE t")
     pg("INSERT INTO t VALUES (2)")
     follows(bare, pg, "t")
