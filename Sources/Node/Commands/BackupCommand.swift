@@ -12,7 +12,7 @@ struct BackupCommand: AsyncParsableCommand {
         commandName: "backup", abstract: "Backs up a log with its snapshots, and restores it.",
         discussion: """
             A backup has the log and its snapshots at one moment. Nodes go on meanwhile. Later backups to the same
-            place copy only what is new. Of a log in Kafka, backups have records from the first --records on.
+            place copy only what is new.
 
             Examples:
               dataprism backup create /backups/shop --data data
@@ -71,8 +71,10 @@ struct BackupCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Then delete all but so many backups (default: all stay).", valueName: "n"))
         var keep: Int?
         @Flag(help: "Copy everything again, and not only what is new.") var full = false
-        @Flag(help: "Of a log in Kafka, copy the records and the positions of connectors too.") var records: Bool =
-            false
+        @Flag(
+            inversion: .prefixedNo,
+            help: "Of a log in Kafka, copy the records and the positions of connectors. A place that has some keeps getting them.")
+        var records: Bool = true
 
         func validate() throws {
             if let keep, keep < 1 { throw ValidationError("--keep \(keep) would delete the new backup; say 1 or more") }

@@ -31,7 +31,7 @@ struct StandbyCommand: AsyncParsableCommand {
                   dataprism standby follow s3://east/backups /standby --archive s3://east/lake
                 """)
 
-        @Argument(help: "Where `backup create` writes. For a log in Kafka, that needs --records.") var source: String
+        @Argument(help: "Where `backup create` writes.") var source: String
         @Argument(help: "An empty folder or s3://BUCKET/PREFIX in the other region.") var place: String
         @Option(
             help: ArgumentHelp(
@@ -72,7 +72,7 @@ struct StandbyCommand: AsyncParsableCommand {
         private func copy(from other: BackupStore, to own: BackupStore) async throws {
             let backup: Backup = try await other.backup(nil)
             guard backup.hasRecords else {
-                throw CommandFailure("backup \(backup.number) has no records; make backups with --records")
+                throw CommandFailure("backup \(backup.number) has no records; make backups without --no-records")
             }
             if let last: Int = try await own.numbers().last {
                 guard try await own.read(last).log == backup.log, last <= backup.number else {

@@ -414,7 +414,7 @@ def test_backup_of_a_log_in_kafka_has_its_snapshots_and_says_so(cluster, broker,
     until("the pipeline", lambda: a.sql(PIPELINE))
     sell(a, 1, 2)
     epoch = snapshot(a)
-    assert "no records" in a.command("backup", "create", folder / "backups", *flags)
+    assert "no records" in a.command("backup", "create", folder / "backups", "--no-records", *flags)
     assert tool(a, "backup", "verify", folder / "backups")["hasRecords"] is False
     sell(a, 4)
     a.kill()
