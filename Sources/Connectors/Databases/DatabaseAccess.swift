@@ -23,8 +23,8 @@ struct DatabaseAccess: Sendable {
             ConnectorOption("password", .secret, "Where the password is."),
             ConnectorOption(
                 "sslmode", .oneOf(Security.allCases.map(\.rawValue)),
-                "Whether to use TLS. Only `verify-full` checks the server's certificate. The default is `prefer`, "
-                    + "or `verify-full` if there is an `ssl_ca_pem`."),
+                "Whether to use TLS. Only `verify-full` checks the server's certificate. That is the default, "
+                    + "but for `localhost` and other loopback addresses without an `ssl_ca_pem` it is `prefer`."),
             ConnectorOption(
                 "ssl_ca_pem", .secret,
                 "Where the authorities are that sign the server's certificate. By default, the system's are used."),
@@ -72,9 +72,17 @@ struct DatabaseAccess: Sendable {
 
     /// An error of the server, or of the way there.
     func failure(_ message: String) -> ConnectorError {
-        let line: String = message.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        var line: String = message.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        if security == .verify, Self.certificateFaults.contains(where: line.lowercased().contains) {
+            line +=
+                ". The server must show a certificate for \"\(host)\" from a known authority: name yours in ssl_ca_pem. "
+                + "On a network that you trust, sslmode = 'require' encrypts without that check, and 'disable' does neither"
+        }
         return Task.isCancelled ? .cancelled : ConnectorError("\(kind.product.name) at \(host):\(port): \(line)")
     }
+
+    /// What the client libraries say if a server has no TLS, or its certificate fails the check.
+    private static let certificateFaults: [String] = ["certificate", "not support ssl", "ssl is required", "has no tls"]
 
     static let connectTimeout: Duration = .seconds(10)
     /// How long a statement may go without a byte of its answer.

@@ -169,6 +169,8 @@ extension StatementBinder {
                 .invalidParameterValue, "connection \"\(connection.name)\" needs option \"\(missing.name)\"",
                 at: location, hint: missing.example)
         }
+        connection.options = CertificateDefault.completing(
+            connection.options, connector: connection.connector, after: catalog.connections[connection.name]?.options)
         guard connection != catalog.connections[connection.name] else {
             return .nothing(notice: "connection \"\(connection.name)\" is so already, skipping")
         }

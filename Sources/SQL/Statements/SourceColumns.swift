@@ -100,10 +100,11 @@ extension StatementBinder {
         let options: TableOptions = try TableOptions(
             try catalog.connected(written.filter { !StorageParameters.has($0) }, connectors), table: name.name,
             connectors)
+        let completed: [String: String] = CertificateDefault.completing(
+            options.options, connector: options.connector, after: catalog[name]?.schema?.options)
         return TableSchema(
             name: name.text, topic: options.topic ?? TopicName.of(name, options, catalog), columns: [],
-            format: options.logForm, connector: options.connector, options: options.options, rules: ReadingRules.newest
-        )
+            format: options.logForm, connector: options.connector, options: completed, rules: ReadingRules.newest)
     }
 
     /// The same for a source that is only tried.
