@@ -137,7 +137,9 @@ struct NodeAssembly {
             orders.append(
                 JobOrder(
                     "holds and moves",
-                    Routine<(home: LogHome?, stamp: Int64?)>((nil, nil)) { [gate] in try await assembly.followHolds(&$0, gate) }))
+                    Routine<(home: LogHome?, stamp: Int64?)>((nil, nil)) { [gate] in
+                        try await assembly.followHolds(&$0, gate)
+                    }))
         }
         services.append(BodyService { [orders] in await assembly.coordinator.jobs.run { orders } })
         services.append(

@@ -40,6 +40,16 @@ actor BusSink: SinkTarget {
         return ["with several tasks, a row that moves to another topic may stay in its old one: set tasks = 1"]
     }
 
+    /// Only MQTT retains messages. Other messages replace nothing.
+    func foreignData() async throws(ConnectorError) -> String? {
+        guard retains else { return nil }
+        return try await thread.run { [access, route = format.route.template] () async throws(ConnectorError) in
+            try await access.connect { (access) throws(ConnectorError) in
+                try MQTTPublisher.retainedMessages(under: route, access)
+            }
+        }
+    }
+
     nonisolated var knowsArrival: Bool { false }
 
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {

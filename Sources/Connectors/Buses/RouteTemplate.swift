@@ -5,7 +5,7 @@ internal import Dataflow
 /// A value stays within its own level of the route: a byte that would end it is written as `%` and two hexadecimal
 /// digits. Only a template that is nothing but one column has no structure of its own, and takes the value as it is.
 struct RouteTemplate: Sendable {
-    private let template: RowTemplate
+    let template: RowTemplate
     /// The byte between the levels of a route.
     private let levelMark: UInt8
 

@@ -82,7 +82,9 @@ struct DatabaseAccess: Sendable {
     }
 
     /// What the client libraries say if a server has no TLS, or its certificate fails the check.
-    private static let certificateFaults: [String] = ["certificate", "not support ssl", "ssl is required", "has no tls"]
+    private static let certificateFaults: [String] = [
+        "certificate", "not support ssl", "ssl is required", "has no tls",
+    ]
 
     static let connectTimeout: Duration = .seconds(10)
     /// How long a statement may go without a byte of its answer.

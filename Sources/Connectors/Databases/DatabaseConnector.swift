@@ -48,7 +48,7 @@ struct DatabaseConnector: ConsumingConnector {
                 ], hasFormat: false, copiesTables: true, rules: ReadingRules.origins, check: Self.check),
             sink: .init(
                 help: "Keeps a table of \(kind.product.name) [equal to its input](databases.md#sinks), exactly once.",
-                options: [table, .interval("100 milliseconds"), .onError, .sinkTasks, TableFamily.option],
+                options: [table, .interval("100 milliseconds"), .onError, .takeOver, .sinkTasks, TableFamily.option],
                 hasFormat: false),
             connection: DatabaseAccess.options(port: kind.product.port) + [memory, skipped, .followColumns, .verify]
                 + (kind.product.connector == "mysql" ? [zeroDates] : []) + kind.ownOptions)

@@ -61,6 +61,17 @@ actor DatabaseSink: SinkTarget {
         return mark == nil || found.batch == mark?.batch
     }
 
+    func foreignData() async throws(ConnectorError) -> String? {
+        try await link.run { [name] session throws(ConnectorError) in
+            // Opening names the rights that are missing.
+            guard let found: RemoteTable = try session.describe(name),
+                try session.missing(toWrite: found, exists: true).isEmpty,
+                try !session.query("SELECT 1 FROM \(session.name(of: found)) LIMIT 1").isEmpty
+            else { return nil }
+            return "the table \(found.fullName) has rows"
+        }
+    }
+
     func notes() -> [String] { table?.notes ?? [] }
 
     func prepare(_ batch: SinkBatch) -> String? { batch.record.note ?? "\(last.sink),\(last.batch + 1)" }

@@ -34,7 +34,7 @@ struct IcebergConnector: ConnectorKind {
                     standard: "30000000"),
                 ConnectorOption(
                     "partition_by", .text, "For a table that it creates, such as `region, day(placed), bucket(8, id)`."),
-                .interval("1 minute"),
+                .interval("1 minute"), .takeOver,
             ], hasFormat: false, check: IcebergAccess.check, checkColumns: IcebergPartitions.check),
         connection: IcebergAccess.logIn + BucketAccess.options)
 

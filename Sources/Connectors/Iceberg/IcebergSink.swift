@@ -117,7 +117,9 @@ actor IcebergSink: SinkTarget {
     /// The first batch replaces all rows, in one commit.
     private func checkReplacing(_ rows: IcebergRows) async throws {
         let files: [IcebergFile] = try await rows.table.files(of: rows.table.current)
-        guard files.isEmpty || sink.forgetsUpTo != nil else { throw refusal("has rows that this sink has not written") }
+        guard files.isEmpty || sink.forgetsUpTo != nil || access.options.isOn(ConnectorOption.takeOver.name) else {
+            throw refusal("has rows that this sink has not written")
+        }
         guard try !rows.fitsSchema(),
             [Self.markName, IcebergRows.keyName].allSatisfy({ Self.mark($0, of: rows.table) == nil })
         else { return }

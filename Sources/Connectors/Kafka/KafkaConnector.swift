@@ -49,7 +49,7 @@ struct KafkaConnector: ConnectorKind {
                     "delivery", .oneOf(["exactly_once", "at_least_once"]),
                     "`exactly_once` needs readers of committed records. It creates the topic `_dataprism.sinks`.",
                     standard: "exactly_once"),
-                .interval("50 milliseconds"), .onError, .sinkTasks,
+                .interval("50 milliseconds"), .onError, .takeOver, .sinkTasks,
             ] + KafkaEnvelopes.options + KafkaAccess.writing + KafkaAccess.properties,
             check: KafkaAccess.check, checkColumns: KafkaEnvelopes.check),
         connection: [KafkaAccess.brokers] + KafkaAccess.properties)

@@ -9,6 +9,9 @@ package protocol KafkaOutput: Sendable {
     /// What ``open(hasMarks:)`` has found that the user should know.
     func notes() async -> [String]
 
+    /// Says so if the topic has records, and a later record with the same key makes the brokers delete one.
+    func replaceableRecords() async throws(LogError) -> String?
+
     /// Ends the transactions of a producer: what it has not committed by now it never will.
     func end(_ id: String) async throws(LogError)
 
@@ -30,6 +33,7 @@ package protocol KafkaOutput: Sendable {
 
 extension KafkaOutput {
     package func notes() -> [String] { [] }
+    package func replaceableRecords() -> String? { nil }
 }
 
 /// A topic of a Kafka cluster.
@@ -87,6 +91,23 @@ actor KafkaTopicOutput: KafkaOutput {
                     error.code,
                     "\(error.message). Create it with cleanup.policy=compact, or the sink with delivery = 'at_least_once'"
                 )
+            }
+        }
+    }
+
+    func replaceableRecords() async throws(LogError) -> String? {
+        try await using(try KafkaConsumer(try await access.settings())) { [topic] (consumer) async throws(LogError) in
+            let count: Int = try await consumer.partitionCount(of: topic) ?? 0
+            let partitions: [TopicPartition] = (0..<count).map { TopicPartition(topic, $0) }
+            guard count > 0,
+                try await consumer.offsets(partitions, at: .earliest) != consumer.offsets(partitions, at: .end)
+            else { return nil }
+            do throws(LogError) {
+                let policy: String? = try await consumer.configurations(of: [topic])[topic]?["cleanup.policy"]
+                return policy?.contains("compact") == true ? "the compacted topic \"\(topic)\" has records" : nil
+            } catch  where error.code != .busy {
+                // Some services cannot describe their topics.
+                return nil
             }
         }
     }

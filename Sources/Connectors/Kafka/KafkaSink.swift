@@ -80,6 +80,12 @@ package actor KafkaSink: SinkTarget {
         return await output.notes() + (hadNullKey ? [warning] : [])
     }
 
+    package func foreignData() async throws(ConnectorError) -> String? {
+        do throws(LogError) { return try await output.replaceableRecords() } catch {
+            throw ConnectorError(kafka: error)
+        }
+    }
+
     private func id(_ producer: String) -> String { "dataprism.sink.\(sink.name).\(producer)" }
 
     package func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {

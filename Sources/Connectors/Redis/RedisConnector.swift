@@ -28,7 +28,7 @@ struct RedisConnector: ConnectorKind {
                 ConnectorOption(
                     "batch_rows", .integer(1...10_000_000), "About how many changes one transaction may have.",
                     standard: "100000"),
-                .interval("100 milliseconds"),
+                .interval("100 milliseconds"), .takeOver,
             ], check: BrokerAccess.check,
             checkColumns: { (options, columns, key) throws(OptionProblem) in
                 _ = try RedisCommands(options, columns: columns, key: key, format: JSONRecordFormat())

@@ -79,6 +79,35 @@ actor RedisSink: SinkTarget {
         return 0
     }
 
+    /// Only keys count that a row could get. A database is often shared.
+    func foreignData() async throws(ConnectorError) -> String? {
+        let pattern: [UInt8] = commands.key.pieces.flatMap { piece -> [UInt8] in
+            switch piece {
+            case .text(let text): text.flatMap { [UInt8(ascii: "\\"), $0] }
+            case .column(let slot):
+                Array(([.smallint, .integer, .bigint].contains(slot.type) ? "[0-9\\-]*" : "*").utf8)
+            }
+        }
+        let link: RedisLink = try await connected()
+        var cursor: [UInt8] = Array("0".utf8)
+        repeat {
+            let words: [[UInt8]] =
+                [Array("SCAN".utf8), cursor] + ["COUNT", "10000", "MATCH"].map { Array($0.utf8) } + [pattern]
+            let page: [[UInt8]]
+            do throws(ConnectorError) { page = try await link.answers(to: [words]).first ?? [] } catch {
+                throw ConnectorError(
+                    "\(error.message). A new sink looks for keys of others with SCAN, unless it has take_over = true")
+            }
+            if page.dropFirst().contains(where: {
+                !$0.starts(with: "_dataprism:".utf8) && !$0.elementsEqual(marker.utf8)
+            }) {
+                return "Redis \(access.address) has keys of the sink's form"
+            }
+            cursor = page.first ?? Array("0".utf8)
+        } while cursor != Array("0".utf8)
+        return nil
+    }
+
     func notes() -> [String] { findings }
 
     private func eviction(_ link: RedisLink) async -> String? {

@@ -133,6 +133,13 @@ struct ClickHouseTable: VersionedStore {
         return try await copy.describe()
     }
 
+    func hasRows() async throws(ConnectorError) -> Bool {
+        var described: ClickHouseTable = self
+        // Opening says why a table does not fit.
+        guard try await described.describe() == nil, !described.declared.isEmpty else { return false }
+        return try await !query("SELECT 1 FROM \(table)\(sink.key.isEmpty ? "" : " FINAL") LIMIT 1").isEmpty
+    }
+
     mutating func open() async throws(ConnectorError) {
         var problem: String? = try await describe()
         if declared.isEmpty, problem == nil {

@@ -71,6 +71,14 @@ struct OpenSearchIndex: VersionedStore {
             ? "\"\(name)\" stands for \(count) indexes, so a key could have several documents: name one" : nil
     }
 
+    func hasRows() async throws(ConnectorError) -> Bool {
+        // A count sees only what was written before the last refresh.
+        guard try await problem() == nil, try await ask("POST", "\(index)/_refresh", mayLack: true) != nil else {
+            return false
+        }
+        return try await JSONPath.integer("count", in: ask("GET", "\(index)/_count?terminate_after=1") ?? []) != 0
+    }
+
     func open() async throws(ConnectorError) {
         if let problem: String = try await problem() { throw server.failure(problem) }
         if try await ask("GET", "\(Self.marks)/_mapping", mayLack: true) == nil {

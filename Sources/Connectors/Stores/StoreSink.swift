@@ -18,6 +18,8 @@ actor StoreSink: SinkTarget {
 
     private let sink: SinkDefinition
     private var store: any VersionedStore
+    /// What messages call the target, such as `the index products`.
+    private let title: String
     /// Of the last batch. nil if the log does not say.
     private var last: Int64?
     private var kept: (version: Int64, text: KeptText)?
@@ -28,7 +30,13 @@ actor StoreSink: SinkTarget {
     private static let gap: Int64 = 1_000_000
     private static let witnessesMax: Int = 8
 
-    init(_ sink: SinkDefinition, _ store: any VersionedStore) { (self.sink, self.store) = (sink, store) }
+    init(_ sink: SinkDefinition, _ store: any VersionedStore, title: String) {
+        self.sink = sink
+        self.store = store
+        self.title = title
+    }
+
+    func foreignData() async throws(ConnectorError) -> String? { try await store.hasRows() ? "\(title) has rows" : nil }
 
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
         if let problem: String = sink.lackOfKey { throw ConnectorError(problem, isFinal: true) }

@@ -15,6 +15,8 @@ protocol VersionedStore: Sendable {
 
     /// Why the sink cannot write to the table as it is. It changes nothing.
     func problem() async throws(ConnectorError) -> String?
+    /// Whether the table exists, and has a row that is not deleted.
+    func hasRows() async throws(ConnectorError) -> Bool
     /// Creates the table and that of the marks, and follows the sink's columns.
     mutating func open() async throws(ConnectorError)
     /// How ``write(_:in:version:slice:)`` takes rows, once it is open.
@@ -63,7 +65,7 @@ struct StoreConnector<Store: VersionedStore>: ComparingConnector {
         sink: .init(
             help: "Keeps the rows of its input in [\(Store.product.name)](databases.md#sinks), each once.",
             options: [
-                Store.product.target, .interval("1 second"), .onError, TableFamily.option,
+                Store.product.target, .interval("1 second"), .onError, .takeOver, TableFamily.option,
             ], hasFormat: false, check: HTTPConnector.check),
         connection: StoreServer.options + Store.ownOptions + [.verify])
 
@@ -72,7 +74,9 @@ struct StoreConnector<Store: VersionedStore>: ComparingConnector {
     }
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) -> any SinkTarget {
-        StoreSink(sink, store(sink, context.options))
+        StoreSink(
+            sink, store(sink, context.options),
+            title: "the \(Store.product.target.name) \(context.options.text(Store.product.target.name) ?? "")")
     }
 
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {

@@ -41,7 +41,9 @@ extension KafkaConnector: ComparingConnector {
     private func side(_ table: TableSchema, _ format: any RecordFormat, _ options: OptionValues, columns: Int)
         async throws(ConnectorError) -> ScannedSide
     {
-        let access: KafkaAccess = try OptionError.final { () throws(OptionError) in try KafkaAccess(options, reach) }
+        let access: KafkaAccess = try OptionError.final { () throws(OptionError) in
+            try KafkaAccess(options, reach, of: table)
+        }
         var side: ScannedSide = ScannedSide(key: table.primaryKey) { visit async throws(ConnectorError) in
             try await Self.using(access) { try await Self.scan(table, format, columns: columns, $0, visit) }
         }

@@ -114,6 +114,7 @@ internal import Logging
             var hold: String? = group.tables.lazy.compactMap { [state, holds] in
                 state.catalog[$0].flatMap { holds.reasons[$0.sequence] }
             }.first
+            hold = hold ?? holds.captures[group.id]
             if holds.isDrill,
                 group.members.contains(where: {
                     context.connectors.kind(named: $0.schema.connector) is any ConsumingConnector
@@ -137,7 +138,7 @@ internal import Logging
         }
         // What a source has made on its other side belongs to the drill's original.
         if !generation.leads || holds.isDrill { left = [] }
-        for id in left {
+        for id in left where holds.captures[id] == nil {
             wanted[Key(source: id, index: 0)] = Placed(group: SourceGroup(id: id, members: [], taskCount: 1))
         }
         for (key, old) in tasks {

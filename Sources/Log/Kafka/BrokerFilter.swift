@@ -14,7 +14,7 @@ package final class BrokerFilter: Sendable, Hashable {
 
     /// - Parameter broker: `HOST:PORT`, as librdkafka names it.
     func refusal(of broker: String, at address: UnsafePointer<sockaddr>) -> String? {
-        let raw: UnsafeRawPointer = UnsafeRawPointer(address)
+        let raw = UnsafeRawPointer(address)
         let bytes: [UInt8] =
             address.pointee.sa_family == AF_INET6
             ? withUnsafeBytes(of: raw.loadUnaligned(as: sockaddr_in6.self).sin6_addr) { Array($0) }

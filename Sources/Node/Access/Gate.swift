@@ -183,7 +183,9 @@ final class Gate: Sendable {
         if heldLogIns.with({ $0 })?.contains(identity, policy.access) == true {
             throw await refusal(
                 peer, rights.user, Self.heldReason,
-                hint: "An operator logs in with the node's admin.token, revokes what must go, and runs `dataprism backup resume`.")
+                hint:
+                    "An operator logs in with the node's admin.token, revokes what must go, and runs `dataprism backup resume`."
+            )
         }
         return Admission(
             client: Client(identity, address: peer.address, admittedBy: policy), rights: rights, verifier: verifier,

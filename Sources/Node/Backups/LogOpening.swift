@@ -155,7 +155,8 @@ struct LogOpening {
     /// A node must start on a full disk too.
     private func noteOriginal() async {
         do { try await home.write(to: log) } catch {
-            logger.warning("copies of this log may not be recognised until the next start", metadata: ["reason": "\(error)"])
+            logger.warning(
+                "copies of this log may not be recognised until the next start", metadata: ["reason": "\(error)"])
         }
     }
 

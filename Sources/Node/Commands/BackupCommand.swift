@@ -73,7 +73,9 @@ struct BackupCommand: AsyncParsableCommand {
         @Flag(help: "Copy everything again, and not only what is new.") var full = false
         @Flag(
             inversion: .prefixedNo,
-            help: "Of a log in Kafka, copy the records and the positions of connectors. A place that has some keeps getting them.")
+            help:
+                "Of a log in Kafka, copy the records and the positions of connectors. A place that has some keeps getting them."
+        )
         var records: Bool = true
 
         func validate() throws {

@@ -319,7 +319,8 @@ package struct ReleaseExchange: Sendable {
         if let old { add([.drop([old.id])]) }
         let statement: ReleaseDraft.Statement = ReleaseDraft.Statement(sink.statement)
         var own: Catalog = catalog
-        own.replaced = old?.id
+        own.replaced = old?.id ?? sink.stopped?.relation.id
+        own.beforeRelease = old == nil ? sink.stopped.flatMap(former.state.with(stopped:)) : former.state
         guard case .create(var new, _) = try statement.bind(own, connectors, subject: "sink \"\(sink.name)\"")
         else {
             return

@@ -169,9 +169,15 @@ package struct ReleasePlan: Sendable {
     /// Both versions use one connection, so it changes with the switch.
     private mutating func compareConnection(_ statement: ReleaseDraft.Statement) throws(SQLError) {
         guard case .change(let found, _) = try statement.bind(Catalog(), connectors),
-            case .connection(let name, let new?)? = found.first, let old: Connection = after.connections[name],
-            old.options != new.options || old.connector != new.connector
+            case .connection(let name, var new?)? = found.first, let old: Connection = after.connections[name]
         else { return }
+        // The statement was bound as if the connection were new.
+        let text: [UInt8] = Array(statement.text.utf8)
+        if !Lexer.tokens(text).contains(where: { $0.identifier(in: text) == CertificateDefault.option }) {
+            new.options[CertificateDefault.option] = nil
+            new.options = CertificateDefault.completing(new.options, connector: new.connector, after: old.options)
+        }
+        guard old.options != new.options || old.connector != new.connector else { return }
         if old.connector == new.connector {
             var next: Connection = old
             next.options = new.options

@@ -3,11 +3,24 @@ internal import Dataflow
 /// The defaults of sinks that earlier releases did not have. A new sink stores them among its options, so a sink that
 /// lacks them goes on as it was created, also when a release gives it a new version.
 enum SinkDefaults {
+    /// The connectors whose sinks have ``ConnectorOption/takeOver``.
+    private static let overwriting: Set<String> = [
+        "postgres", "mysql", "clickhouse", "opensearch", "redis", "kafka", "mqtt",
+    ]
+    /// The options that say where a sink's rows lie.
+    private static let places: [String] = [
+        "connection", "brokers", "host", "port", "database", "table", "index", "topic", "prefix", "key",
+    ]
+    /// With another value of one of these, a release makes a new sink, which writes all rows again.
+    private static let forms: [String] = ["format", "delivery", "key_columns", "key_format", "value_columns"]
+
     /// - Parameter options: those that the statement gives.
     static func completing(_ options: [String: String], connector: String, _ catalog: Catalog) -> [String: String] {
         var former: OperatorKind.Sink?
-        if let replaced: Relation = catalog.replaced.flatMap({ catalog[$0] }),
-            case .sink(let sink)? = catalog.state.node(replaced.node)?.kind, sink.connector == connector
+        // A release drops the former version before it binds the new one.
+        let before: CatalogState = catalog.beforeRelease ?? catalog.state
+        if let replaced: Relation = catalog.replaced.flatMap({ before[$0] }),
+            case .sink(let sink)? = before.node(replaced.node)?.kind, sink.connector == connector
         {
             former = sink
         }
@@ -18,6 +31,17 @@ enum SinkDefaults {
         if connector == "redis" || connector == "mqtt", former == nil || former?.options["escaped"] != nil {
             options["escaped"] = "true"
         }
-        return options
+        if overwriting.contains(connector), options[ConnectorOption.takeOver.name] == nil,
+            !hasOwnRows(catalog.withoutConnection(options), after: former?.options)
+        {
+            options[ConnectorOption.takeOver.name] = "false"
+        }
+        return CertificateDefault.completing(options, connector: connector, after: former?.options)
+    }
+
+    /// Whether the target may have rows of the sink's former version, although the log has no batch of this one.
+    private static func hasOwnRows(_ options: [String: String], after former: [String: String]?) -> Bool {
+        guard let former, places.allSatisfy({ former[$0] == options[$0] }) else { return false }
+        return former[ConnectorOption.takeOver.name] != "false" || forms.contains { former[$0] != options[$0] }
     }
 }

@@ -4,7 +4,8 @@ package import Dataflow
 extension Deployment {
     /// The options that say where a sink's rows go and how they look. With other values, it has written nothing yet.
     private static let optionsOfTarget: [String] = [
-        "connection", "path", "url", "brokers", "host", "port", "database", "table", "topic", "exchange", "queue",
+        "connection", "path", "url", "brokers", "host", "port", "database", "table", "index", "topic", "exchange",
+        "queue",
         "routing_key", "subject", "stream", "prefix", "key", "bucket", "format", "delivery", "key_columns",
         "key_format", "value_columns",
     ]

@@ -46,7 +46,7 @@ def test_each_way_to_name_a_server_checks_its_certificate(bare: Bare, server: Da
     for name in "connected", "direct", "out":
         says(bare, name, "name yours in ssl_ca_pem")
     assert "ssl_ca_pem" in str(bare.sql(f"CHECK CONNECTOR WITH ({far}, table = 't')"))
-    with pytest.raises(Refused, match="ssl_ca_pem"):
+    with pytest.raises(Refused, match="must show a certificate"):
         bare.sql(f"CREATE SOURCE described WITH ({far}, table = 't')")
 
     for change in f"SET (ssl_ca_pem = 'file:{folder}/ca.pem')", "SET (sslmode = 'require')":
@@ -64,6 +64,6 @@ def test_each_way_to_name_a_server_checks_its_certificate(bare: Bare, server: Da
 def test_a_server_without_tls_is_refused_with_what_to_do(bare: Bare, connector: str) -> None:
     with database(connector) as db:
         db.name_in(bare.start(), host=FAR)
-        assert "'disable'" in str(bare.sql("CHECK CONNECTOR shop"))
+        assert "does neither" in str(bare.sql("CHECK CONNECTOR shop"))
         bare.sql("ALTER CONNECTION shop SET (sslmode = 'disable')")
         assert bare.sql("CHECK CONNECTOR shop")[-1]["text"] == "ok"

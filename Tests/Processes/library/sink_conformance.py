@@ -89,3 +89,36 @@ class Sink:
             self.target.empty()
             self.node.sql("ALTER SINK out RESYNC")
             self.arrive()
+
+    def check_other_peoples_rows(self) -> None:
+        """A second sink leaves the rows of the first alone, until the target is empty or the sink is told to take it over."""
+        before = self.target.rows()
+        create = f"CREATE SINK second FROM u WITH (connection = 'other', interval = '20 milliseconds', {listed(self.target.options())}{{}})"
+
+        def is_refused() -> bool:
+            return (task := status(self.node, "second"))["state"] == "waiting" and "take_over = true" in task["error"]
+
+        self.node.sql("DROP SINK out; CREATE TABLE u (id bigint PRIMARY KEY, note text); INSERT INTO u VALUES (1, 'theirs'), (2, 'theirs')")
+        self.node.sql(create.format(""))
+        until("the refusal", is_refused)
+        self.node.sql("DELETE FROM u WHERE id = 2")
+        self.node.kill()
+        self.node.start()
+        until("the refusal after a crash", is_refused)
+        assert self.target.rows() == before
+
+        self.node.sql("DROP SINK second")
+        self.node.sql(create.format(", take_over = true"))
+        until("the rows of both", lambda: self.target.rows() == before | {1: "theirs"})
+
+        self.node.sql("DROP SINK second")
+        self.node.sql(create.format(""))
+        until("the refusal", is_refused)
+        self.target.empty()
+        until("its own rows", lambda: self.target.rows() == {1: "theirs"})
+        self.node.kill()
+        self.node.start().sql("INSERT INTO u VALUES (3, 'after a crash')")
+        until("a row after a crash", lambda: len(self.target.rows()) == 2)
+        self.node.sql("ALTER SINK second RESYNC")
+        self.node.sql("INSERT INTO u VALUES (4, 'after a resync')")
+        until("a row after a resync", lambda: len(self.target.rows()) == 3)

@@ -90,3 +90,10 @@ def test_a_target_is_true_or_the_sink_says_why(bare: Bare, target: Target) -> No
     assert bare.sql("CHECK CONNECTOR out")[-1]["text"] == "ok"
     sink.check_verifying()
     sink.check_losses()
+
+
+@pytest.mark.parametrize("target", ["hash", "postgres", "mysql", *(pytest.param(name, marks=[pytest.mark.seconds(60)])
+                                                                   for name in ("clickhouse", "opensearch"))], indirect=True)
+def test_a_new_sink_refuses_other_peoples_rows(bare: Bare, target: Target) -> None:
+    bare.environment |= stores.SECRETS
+    Sink(bare.start(), target).check_other_peoples_rows()

@@ -11,6 +11,10 @@ package protocol SinkTarget: Sendable {
     /// know, it is prepared and published again with the same rows.
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool
 
+    /// Says what the target has that a new sink would overwrite or delete, such as `the table public.prices has rows`. nil
+    /// if it has nothing of that kind. It changes nothing, and may be called before ``open(_:)``.
+    func foreignData() async throws(ConnectorError) -> String?
+
     /// Does all that can be done before the batch is recorded, and says what ``SinkRecord/note`` shall be. After a crash the batch may never
     /// be recorded, and its rows come with more.
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String?
@@ -40,6 +44,7 @@ extension SinkTarget {
     package var hasSchema: Bool { false }
     package var awaitsRecord: Bool { false }
     package func notes() -> [String] { [] }
+    package func foreignData() -> String? { nil }
 }
 
 /// A committed epoch, with everything that a replay needs to stop there.

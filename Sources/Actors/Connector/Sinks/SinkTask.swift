@@ -75,6 +75,8 @@ package actor SinkTask {
     private var corrections: SinkCorrections?
     /// The newest epoch that `corrections` knows, and when they may be read again, in nanoseconds.
     private var examined: (epoch: Epoch, until: Int64) = (.min, .min)
+    /// Whether all that the target has is somebody else's, and the sink was not told to take it over.
+    private var needsEmptyTarget: Bool
     /// It has stopped because another process has opened the sink's log.
     package private(set) var isFenced = false
 
@@ -88,6 +90,8 @@ package actor SinkTask {
         self.target = target
         self.log = log
         self.feed = feed
+        needsEmptyTarget =
+            log.last == nil && sink.forgetsUpTo == nil && sink.options[ConnectorOption.takeOver.name] == "false"
         var settings = SinkProgress.Settings(
             writer: log.number, knowsArrival: target.knowsArrival, interval: interval, netsBefore: netsBefore,
             backoff: backoff)
@@ -149,6 +153,7 @@ package actor SinkTask {
     private func carryOut(_ step: SinkProgress.Step) async throws(ConnectorError) -> SinkProgress.Outcome {
         switch step {
         case .open(let last):
+            try await checkEmptyTarget()
             let hasArrived: Bool = try await target.open(last)
             notes = await target.notes()
             return .opened(hasArrived: hasArrived)
@@ -158,6 +163,8 @@ package actor SinkTask {
         case .pause(let duration): await Doorbell().wait(atMost: duration)
         case .take(let epoch, let end, let nets): return try await take(after: epoch, upTo: end, nets: nets)
         case .prepare(let record):
+            // The first rows may come long after the sink was opened.
+            try await checkEmptyTarget()
             if isAfar, await (target as? SinkWriters)?.hasRows(upTo: record.to.epoch) != true {
                 _ = try await take(after: record.from?.epoch ?? 0, upTo: record.to, nets: false)
             }
@@ -192,6 +199,13 @@ package actor SinkTask {
         return .done
     }
 
+    private func checkEmptyTarget() async throws(ConnectorError) {
+        guard needsEmptyTarget, let found: String = try await target.foreignData() else { return }
+        throw ConnectorError(
+            "\(found) that this sink has not written, and could overwrite or delete. Remove them, or name another target. "
+                + "To write there anyway, create the sink with take_over = true, or say ALTER SINK … RESYNC")
+    }
+
     /// The log must not name an epoch before its commit, because after a crash its number could stand for other records.
     private func append(_ record: SinkRecord) async throws(ConnectorError) {
         guard await feed.waitForCommit(of: record.to.epoch) else { throw ConnectorError("the sink has stopped") }
@@ -200,6 +214,7 @@ package actor SinkTask {
             try await log.append(record, withholding: undone, sending: resent)
         }
         (undone, resent) = ([], [])
+        needsEmptyTarget = false
     }
 
     private func recordAndPublish(_ record: SinkRecord) async throws(ConnectorError) {

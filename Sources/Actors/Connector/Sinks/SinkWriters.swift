@@ -95,6 +95,12 @@ package actor SinkWriters: SinkTarget {
         return findings + (names.count > 1 ? ["its tasks write on \(names.joined(separator: ", "))"] : [])
     }
 
+    package func foreignData() async throws(ConnectorError) -> String? {
+        let whole: any SinkTarget
+        do throws(OptionError) { whole = try connectors.target(sink) } catch { throw ConnectorError("\(error)") }
+        return try await whole.foreignData()
+    }
+
     package func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {
         for task in tasks.keys { tasks[task]?.opened = nil }
         guard let last else {

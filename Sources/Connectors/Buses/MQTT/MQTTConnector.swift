@@ -34,6 +34,7 @@ struct MQTTConnector: BusConnector {
                     "retain", .boolean,
                     "Whether the broker keeps each topic's last message. A removed row is then an empty message.",
                     standard: "false"),
+                .takeOver,
             ], notice: "after a failure, a message may be sent twice. With MQTT 5, it then has the same message_id"),
         connection: BrokerAccess.options(port: 1883, tlsPort: 8883) + [
             ConnectorOption("version", .oneOf(["5", "3.1.1"]), "The version of MQTT.", standard: "5")

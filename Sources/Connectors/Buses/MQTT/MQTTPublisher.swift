@@ -24,6 +24,32 @@ final class MQTTPublisher: BusPublisher {
         try link.awaitAnswers()
     }
 
+    /// Says so if the broker retains a message in a topic that this template can give.
+    static func retainedMessages(under route: RowTemplate, _ access: BrokerAccess) throws(ConnectorError) -> String? {
+        let marked: [UInt8] = route.pieces.flatMap {
+            if case .text(let text) = $0 { text } else { [UInt8(ascii: "+")] }
+        }
+        let filter = String(decoding: marked, as: UTF8.self).split(
+            separator: "/", omittingEmptySubsequences: false
+        )
+        .map { $0.contains("+") ? "+" : $0 }.joined(separator: "/")
+        let link = try MQTTLink(access, id: MQTTBus.passingID)
+        var isFound: Bool = false
+        link.onMessage = { message, _ in isFound = isFound || message.retain && message.payloadlen > 0 }
+        do throws(ConnectorError) {
+            try link.subscribe(filter)
+            try link.awaitAnswers { !isFound }
+            // A broker sends them right after it has accepted the subscription, and does not say when it is done.
+            let end: ContinuousClock.Instant = .now + .milliseconds(500)
+            while !isFound, .now < end { _ = try link.read(within: 50) }
+        } catch {
+            guard link.hadSession != nil else { throw error }
+            throw ConnectorError(
+                "\(error.message). A new sink looks for retained messages of others, unless it has take_over = true")
+        }
+        return isFound ? "the MQTT broker \(access.address) retains messages in \(filter)" : nil
+    }
+
     func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal? {
         let topic: UnsafePointer<CChar>? = route.assumingMemoryBound(to: CChar.self).baseAddress
         guard

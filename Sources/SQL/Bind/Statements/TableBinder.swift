@@ -42,7 +42,8 @@ enum TableBinder {
             throw OptionCheck.failure(error, Dictionary(create.options.map { ($0.name, $0) }) { first, _ in first })
         }
         let notice: String? = options.source.notice?(schema)
-        schema.options = catalog.withoutConnection(schema.options)
+        schema.options = CertificateDefault.completing(
+            catalog.withoutConnection(schema.options), connector: schema.connector, after: old?.schema?.options)
         try checkTopic(schema, options.source, catalog, create)
         if !primaryKey.isEmpty, options.source.isPushed, options.options["partitions"] != "1" {
             schema.hasPlaces = true

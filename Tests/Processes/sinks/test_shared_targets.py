@@ -1,0 +1,58 @@
+"""A new sink of messages or keys refuses a target only if it could replace what others have written there."""
+
+import pytest
+
+from testbed import kafka
+from testbed.brokers import Mosquitto, Redis
+from testbed.databases import says
+from testbed.support import Bare, until
+from testbed.topic_client import Topics
+
+pytestmark = pytest.mark.seconds(15)
+TABLE = "CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'ours')"
+
+
+def has_written(node: Bare, sink: str) -> bool:
+    return node.sql(f"SELECT records FROM dataprism.tasks WHERE name = '{sink}'") == [{"records": 1}]
+
+
+def check(node: Bare, taken: str, free: str) -> None:
+    node.start().sql(f"{TABLE}; CREATE SINK taken FROM t WITH ({taken}); CREATE SINK free FROM t WITH ({free})")
+    says(node, "taken", "take_over = true")
+    until("the row in the free target", lambda: has_written(node, "free"))
+    assert not has_written(node, "taken")
+    node.sql(f"DROP SINK taken; CREATE SINK told FROM t WITH ({taken}, take_over = true)")
+    until("the row in the target that was taken over", lambda: has_written(node, "told"))
+
+
+def test_only_keys_of_the_sinks_form_count_in_redis(bare, folder):
+    server = Redis(folder).start()
+    server.client().mset({"price:1": "theirs", "user:settings": "theirs"})
+    check(bare, f"{server.options}, prefix = 'price:'", f"{server.options}, prefix = 'user:'")
+
+
+def test_another_format_replaces_the_sinks_own_keys(bare, folder):
+    server = Redis(folder).start()
+    bare.start()
+    for number, form in enumerate(["json", "csv"]):
+        (folder / "shop.sql").write_text(f"""CREATE TABLE t (id int PRIMARY KEY, note text);
+            CREATE SINK out FROM t WITH ({server.options}, prefix = 't:', format = '{form}')""")
+        bare.command("release", "apply", folder / "shop.sql", *["--accept", "sink:out"] * number)
+        bare.append("t", [{"id": 1, "note": "ours"}])
+        until(f"the row as {form}", lambda form=form: (found := server.client().get("t:1")) and found.startswith("{") == (form == "json"))
+
+
+@pytest.mark.parametrize("version", ["5", "3.1.1"])
+def test_only_retained_messages_count_in_mqtt(bare, folder, version):
+    broker = Mosquitto(folder).start()
+    broker.publish([("rooms/room-1/state", "theirs")], retain=True)
+    options = f"{broker.options}, version = '{version}', retain = true"
+    check(bare, f"{options}, topic = 'rooms/room-{{id}}/state'", f"{options}, topic = 'rooms/{{id}}/note'")
+
+
+def test_only_compacted_topics_count_in_kafka(bare, broker: kafka.Broker):
+    topics = Topics(broker)
+    for name, policy in ("latest", "compact"), ("events", "delete"):
+        topics.create(name, config={"cleanup.policy": policy})
+        topics.send(name, [({"id": 1}, {"id": 1, "note": "theirs"})])
+    check(bare, topics.options("latest"), topics.options("events"))
