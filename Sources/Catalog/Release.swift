@@ -97,6 +97,9 @@ package struct Release: Hashable, Sendable, Codable {
         /// The ids of the effects that its settings have accepted for this release. While the settings keep such an id, it
         /// accepts nothing more. nil for none.
         package var spentIDs: [String]?
+        /// Its statements about rights. The next release takes back what it no longer states. nil for none, and for the
+        /// files that 0.6.0 has released.
+        package var rights: [String]?
 
         package init(name: String, relations: [String]) { (self.name, self.relations) = (name, relations) }
     }

@@ -75,6 +75,7 @@ extension Releaser {
             try await platform.caller.require(ids.map(Demand.own), rights, in: catalog, for: "revoke")
             try take(access.clearing(Set(ids.map(\.rawValue))))
         }
+        if toNew { try take(try await takingBackRights(in: step.exchange, access, rights)) }
         for (place, text) in (toNew ? terms.rights : terms.formerRights).enumerated() {
             do throws(SessionError) {
                 try take(try await operations(of: text, catalog, access, rights) + (toNew ? [] : [.cascade]))
@@ -90,7 +91,7 @@ extension Releaser {
     }
 
     /// What one statement about rights does, if the client may run it.
-    private func operations(of text: String, _ catalog: Catalog, _ access: Access, _ rights: Rights?)
+    func operations(of text: String, _ catalog: Catalog, _ access: Access, _ rights: Rights?)
         async throws(SessionError) -> [AccessOperation]
     {
         let bound: BoundStatement

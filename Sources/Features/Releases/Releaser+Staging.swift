@@ -146,7 +146,8 @@ extension Releaser {
         }
         // Sinks have got other ids than in the plan's switch.
         let rest: ReleaseStep? =
-            draft.copySchema != nil || draft.rights.isEmpty && draft.terms?.hasAllRights != true
+            draft.copySchema != nil
+                || draft.rights.isEmpty && draft.terms?.hasAllRights != true && plan.release.formerFile?.rights == nil
             ? nil
             : try await step(of: try await compile(draft, await platform.catalog().0), draft)
         try await record(plan, access: rest?.access ?? [], after: version)

@@ -50,6 +50,7 @@ package struct ReleasePlan: Sendable {
         before = after
         let changes: ReleaseChanges = try ReleaseChanges(draft, after, connectors)
         release.file = changes.file
+        if draft.terms?.rights.isEmpty == false { release.file?.rights = draft.terms?.rights }
         release.spend(draft.acceptedOnce)
         release.formerFile = changes.formerFile
         notes = draft.notes + changes.notes
@@ -142,12 +143,13 @@ package struct ReleasePlan: Sendable {
             ? nil : "another release has staged these relations too, so this one has the schema \(schema)"
     }
 
-    /// Whether its file has other relations than the one that it goes on from, no longer lists a spent id, or is a project
+    /// Whether its file has other relations or rights than the one that it goes on from, no longer lists a spent id, or is a project
     /// with another name.
     package var changesFile: Bool {
         guard let file: Release.File = release.file else { return false }
         let name: PipelineName = PipelineName(stored: file.name)
         return Set(file.relations) != Set(release.formerFile?.relations ?? [])
+            || release.formerFile?.rights.map { $0 != file.rights } == true
             || !Set(file.spentIDs ?? []).isSuperset(of: release.formerFile?.spentIDs ?? [])
             || name.isProject && name.name != release.formerFile.map { PipelineName(stored: $0.name).name }
     }

@@ -175,3 +175,27 @@ def test_a_kept_version_of_a_table_stops_neither_readers_nor_writers(admin):
     token = guest.append("staff", [{"id": 3}])["token"]
     assert guest.sql("TABLE staff.dead", after=token) == []
     guest.refusal("TABLE previous.staff")
+
+
+def test_a_release_takes_back_the_rights_that_its_file_no_longer_states(admin):
+    tables = "CREATE TABLE a (id int, note text{}); CREATE TABLE b (id int); CREATE ROLE team;"
+
+    def apply(text):
+        admin.sql(f"APPLY RELEASE $${text}$$ WITH (file = 'f.sql')")
+
+    def granted():
+        found = {row["privilege"] for row in admin.sql("TABLE dataprism.grants") if row["role"] == "team" and "." not in row["privilege"]}
+        return found | {row["policyname"] for row in admin.sql("SELECT policyname FROM pg_policies WHERE schemaname = 'public'")}
+
+    apply(tables.format("") + "GRANT SELECT, INSERT ON a, b TO team; CREATE POLICY own ON b USING (id > 0); ALTER TABLE b ENABLE ROW LEVEL SECURITY")
+    admin.sql("GRANT DELETE ON a TO team")
+    first = granted()
+    assert first == {"SELECT ON a", "INSERT ON a", "DELETE ON a", "SELECT ON b", "INSERT ON b", "own"}
+    apply(tables.format(", more int") + "GRANT SELECT (id), INSERT ON a TO team")
+    assert granted() == {"SELECT (id) ON a", "INSERT ON a", "DELETE ON a"}
+    assert admin.sql("SELECT relrowsecurity FROM pg_class WHERE relname = 'b'") == [{"relrowsecurity": True}]
+    effects, = re.findall(r"--accept '([^']*)'", admin.request("POST", "/sql", b"ROLLBACK RELEASE")[2].decode())
+    admin.sql(f"ROLLBACK RELEASE WITH (accept = '{effects}')")
+    assert granted() == first
+    apply(tables.format("") + "CREATE VIEW one AS SELECT 1 AS n")
+    assert granted() == {"DELETE ON a"}
