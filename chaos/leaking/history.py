@@ -1,6 +1,7 @@
 """One random history: its steps change the model and the node alike, and look at every way out."""
 
 import random
+import re
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -266,16 +267,24 @@ class History:
             self.world.relations[name] = Relation(owner=user, shape=shape)
             self.set_right(self.user(), "SELECT", name, True)
 
+    def consent(self, step: str) -> bool:
+        """Takes a step of a release, and accepts whatever effects it has."""
+        is_done, answer = self.site.sql("admin", f"{step} WITH (force = true)")
+        self.say(f"admin: {step}" + ("" if is_done else f" -> {answer.strip()[:150]}"))
+        if not is_done and (effects := re.search(r"--accept '([^']*)'", answer)):
+            return self.change(f"{step} WITH (force = true, accept = '{effects[1]}')", may_fail=True)
+        return is_done
+
     @step(1.5)
     def release(self) -> None:
         board, shape = self.world.relations["board"], self.shape()
         if self.former_shape and self.random.random() < 0.3:
-            if self.change("ROLLBACK RELEASE WITH (force = true)", may_fail=True):
+            if self.consent("ROLLBACK RELEASE"):
                 board.shape, self.former_shape = self.former_shape, None
         elif shape != board.shape and self.change(f"STAGE RELEASE 'CREATE MATERIALIZED VIEW board AS {shape.query}'", may_fail=True):
             self.former_shape = None
             self.other_versions()
-            if self.change("SWITCH RELEASE WITH (force = true)", may_fail=True):
+            if self.consent("SWITCH RELEASE"):
                 self.former_shape, board.shape = board.shape, shape
             else:
                 self.change("DISCARD RELEASE")

@@ -140,7 +140,6 @@ def test_a_sink_follows_the_policies_of_its_owner(site, table):
     assert "hidden" not in site.posted("early") + site.posted("late") and "second" not in site.posted("late")
     admin.sql(f"ALTER TABLE {table} DISABLE ROW LEVEL SECURITY")
     both_have({"first", "second", "hidden", "fourth", "hidden too", "sixth"})
-    admin.sql("DROP POLICY own ON " + table + "; DROP TABLE members")
 
 
 def test_a_source_pauses_and_an_external_table_closes(site, folder):
