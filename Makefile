@@ -69,7 +69,7 @@ demo-connectors: working ## starts PostgreSQL, RabbitMQ, Mosquitto, Redis and an
 	@exec scripts/demo-connectors
 
 # Files that are as in the last release have passed. A clone without that commit checks all.
-NEW_SWIFT = { git diff --name-only --diff-filter=d d435ac0c -- 'Sources/*.swift' 'Tests/*.swift' 2>/dev/null && \
+NEW_SWIFT = { git diff --name-only --diff-filter=d 0f35608c -- 'Sources/*.swift' 'Tests/*.swift' 2>/dev/null && \
   git ls-files --others --exclude-standard '*.swift' || echo Sources Tests; }
 check: ## lints Swift and scripts, and checks the import graph, without a build
 	@scripts/setup lint

@@ -18,6 +18,7 @@ import tempfile
 import uuid
 
 from engine_stories import ENGINE_STORIES
+from fault_stories import FAULT_STORIES
 from later_stories import LATER_STORIES
 from log_stories import LOG_STORIES
 from newer_stories import NEWER_STORIES
@@ -413,7 +414,7 @@ def suspended(story: Story, is_trimmed: bool = False) -> None:
 
 
 STORIES = {"tables": tables, "sinks": sinks, "suspended": suspended, "suspended_trimmed": lambda story: suspended(story, True),
-           **LATER_STORIES, **NEWER_STORIES, **STATE_STORIES, **ENGINE_STORIES, **LOG_STORIES, **RIGHTS_STORIES}
+           **LATER_STORIES, **NEWER_STORIES, **STATE_STORIES, **ENGINE_STORIES, **LOG_STORIES, **RIGHTS_STORIES, **FAULT_STORIES}
 
 
 def neutral(member: tarfile.TarInfo) -> tarfile.TarInfo:
