@@ -94,6 +94,13 @@ groups:
         annotations:
           summary: "The view {{ $labels.view }} is too large or too slow: it shows old rows, or none."
 
+      - alert: DataprismCorrectionWaits
+        expr: max by (job) (dataprism_corrections_waiting) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "After an upgrade, {{ $value }} views or sinks may have wrong rows, and cannot be computed again without a decision."
+
       - alert: DataprismSourceStopped
         expr: dataprism_source_stopped == 1
         for: 1m

@@ -43,7 +43,7 @@ extension Relation: Listed {
         }
         if indexes != nil || constraints != nil { traits.append(.indexes) }
         if memory != nil { traits.append(.memory) }
-        if isMaintained, review?.revision ?? 0 < KnownFault.revision { traits.append(.unreviewed) }
+        if isReviewable, review?.revision ?? 0 < FaultReview.passed.revision { traits.append(.unreviewed) }
         if plugins != nil { traits.append(.plugins) }
         if standby != nil { traits.append(.standby) }
         return traits

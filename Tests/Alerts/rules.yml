@@ -28,6 +28,7 @@ tests:
       - {series: 'dataprism_memory_kept_bytes{job="dataprism",instance="a",kind="views"}', values: '700x60'}
       - {series: 'dataprism_memory_limit_bytes{job="dataprism",instance="a",of="views"}', values: '1000x60'}
       - {series: 'dataprism_view_stopped{job="dataprism",instance="a",view="pairs"}', values: '0x60'}
+      - {series: 'dataprism_corrections_waiting{job="dataprism",instance="a"}', values: '0x60'}
       - {series: 'dataprism_snapshot_failing{job="dataprism",instance="a"}', values: '0x26 1x5 0x28'}
       - {series: 'dataprism_freshness_seconds{job="dataprism",instance="a",relation="pairs"}', values: '4x60'}
       - {series: 'dataprism_freshness_seconds{job="dataprism",instance="a",relation="unpromised"}', values: '900x60'}
@@ -38,6 +39,7 @@ tests:
       - {eval_time: 30m, alertname: DataprismTableUnusual}
       - {eval_time: 30m, alertname: DataprismSnapshotsFail}
       - {eval_time: 30m, alertname: DataprismViewStopped}
+      - {eval_time: 30m, alertname: DataprismCorrectionWaits}
       - {eval_time: 30m, alertname: DataprismDown}
       - {eval_time: 30m, alertname: DataprismNotReady}
       - {eval_time: 30m, alertname: DataprismLogTrouble}
@@ -141,6 +143,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="DataprismMemoryShort"}', value: 1}
           - {labels: '{alertname="DataprismViewStopped"}', value: 1}
+
+  - interval: 1m
+    name: an upgrade cannot correct two views
+    input_series:
+      - {series: 'dataprism_corrections_waiting{job="dataprism",instance="a"}', values: '2x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="DataprismCorrectionWaits"}', value: 1}
 
   - interval: 1m
     name: one certificate lasts ten days, and another a year

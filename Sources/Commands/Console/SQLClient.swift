@@ -114,7 +114,8 @@ package final class SQLClient {
         }
         if let stale = answer.headers["dataprism-stale"] {
             let names = stale.split(separator: ",").map { $0.removingPercentEncoding ?? String($0) }
-            let notice = "notice: stale: \(names.joined(separator: ", ")) has stopped; dataprism status says why"
+            let notice =
+                "notice: stale: \(names.joined(separator: ", ")) has stopped or awaits a correction; dataprism status says why"
             complain("dataprism: \(TableText.printable(notice))")
         }
         return (answer, ContinuousClock.now - started)

@@ -45,7 +45,7 @@ extension ControlRecord.Change {
         guard state.reviewsRelations else { return }
         for (place, operation) in operations.enumerated() {
             switch operation {
-            case .create(var deployment) where deployment.relation.isMaintained:
+            case .create(var deployment) where deployment.relation.isReviewable:
                 deployment.relation.review = state.catalog.review(ofNew: deployment)
                 operations[place] = .create(deployment)
             case .review: break

@@ -223,6 +223,7 @@ internal import Log
             askedOf: other(request.askedOf))
         change.access = request.access
         if request.operations.needUnambiguousRules { change.wire = max(change.wire, WireVersions.safeDefaults) }
+        change.addReviews(state)
         for case .connection(let name, let new?) in request.operations
         where new.options != state.catalog.connections[name]?.options
             && !state.catalog.externalTables(ofConnection: name).isEmpty

@@ -191,11 +191,13 @@ internal import Logging
         }
     }
 
-    /// The names of the tables under a relation that get no more records. They make the relation stale.
+    /// The names of the tables under a relation that get no more records. They make the relation stale, and so do
+    /// the views that wait for a correction after an upgrade.
     func staleTables(under name: RelationID) -> [String] {
         let epochs = generation.progress
-        guard !epochs.stoppedSources.isEmpty || !idle.isEmpty else { return [] }
-        let stopped = epochs.stoppedTables(under: name, state).map(\.table)
+        let outdated: [RelationID] = control.outdated.ids(under: name, state.catalog)
+        guard !epochs.stoppedSources.isEmpty || !idle.isEmpty || !outdated.isEmpty else { return [] }
+        let stopped = epochs.stoppedTables(under: name, state).map(\.table) + outdated
         return state.catalog.names(of: Set(stopped + state.tables(under: name).map(\.id).filter { idle[$0] != nil }))
     }
 

@@ -19,14 +19,15 @@ struct Correct: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let relation: Relation = try binder.relation(name, "materialized view or sink") {
-            $0.isMaintained && $0.standby == nil
+            $0.isReviewable && $0.standby == nil
         }
         let outdated: OutdatedRelation? = binder.catalog.state.outdated.first { $0.relation.id == relation.id }
         return .action(
             Action(name: "CORRECT", needs: [.own(relation.id)], isReadOnly: false) { context in
                 guard let outdated else {
                     return StatementResult(
-                        .session("CORRECT"), notice: "no corrected fault affects \"\(relation.name)\", so nothing changes")
+                        .session("CORRECT"),
+                        notice: "no corrected fault affects \"\(relation.name)\", so nothing changes")
                 }
                 if keepsRows {
                     try await context.releaser.store(.passed, of: relation.id)

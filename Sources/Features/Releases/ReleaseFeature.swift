@@ -8,7 +8,7 @@ package struct ReleaseFeature: DraftFeature {
     package let statements: [any OwnStatement.Type] = [
         PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
         RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self, Replan.self,
-        CreateSources.self, CreateSinks.self, AcceptChanges.self,
+        CreateSources.self, CreateSinks.self, AcceptChanges.self, Correct.self,
     ]
 
     package init() {}
@@ -18,6 +18,8 @@ package struct ReleaseFeature: DraftFeature {
             ReleaseWorkflow(sessions: sessions, number: $0.number).order("release", of: $0.source)
         }
             + [JobOrder("new columns", SchemaWatch(sessions)), JobOrder("new tables", NewTables(sessions))]
+            + (catalog.state.relations(with: .unreviewed).isEmpty
+                ? [] : [JobOrder("corrections", UpgradeCorrections(sessions))])
     }
 
     package func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ platform: Platform) async throws(SessionError)

@@ -64,7 +64,8 @@ struct UpgradeCorrections: Job {
 
     /// Whether the relation, or a materialized view below it, has dead letters or cannot tell.
     private func hasFailedRows(_ relation: Relation, _ catalog: Catalog) async throws(SessionError) -> Bool {
-        let owners: Set<RelationID> = Set(catalog.state.feeders(of: Set([relation.node].compactMap(\.self))).map(\.owner))
+        let owners: Set<RelationID> = Set(
+            catalog.state.feeders(of: Set([relation.node].compactMap(\.self))).map(\.owner))
         for owner in catalog.state.relations(among: owners) {
             let session: SQLSession = releaser.platform.sessions.open(.patient)
             do throws(SessionError) {
@@ -84,9 +85,19 @@ extension Releaser {
         if await isRight(outdated, await platform.catalog().0) {
             return try await store(.passed, of: outdated.relation.id)
         }
-        var draft = ReleaseDraft(correcting: outdated)
-        draft.acceptsLoss = acceptsLoss
-        _ = try await runWithNotes(draft)
+        guard outdated.relation.isMaintained else {
+            throw SessionError.refusal(
+                "the log has only the values that table \"\(outdated.relation.name)\" has misread")
+        }
+        if !outdated.faults.allSatisfy(\.isInTarget) {
+            var draft = ReleaseDraft(correcting: outdated)
+            draft.acceptsLoss = acceptsLoss
+            _ = try await runWithNotes(draft)
+        }
+        if outdated.faults.contains(where: \.isInTarget) {
+            _ = try await platform.sessions.open(.patient).execute(
+                "ALTER SINK \(SQLText.typed(outdated.relation)) RESYNC")
+        }
     }
 
     /// false also if this release cannot compile the relation. The correction itself then says why.

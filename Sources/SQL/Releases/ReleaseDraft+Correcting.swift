@@ -19,8 +19,9 @@ extension ReleaseDraft {
 extension OutdatedRelation {
     /// Whether this release would compute the relation in the same way. Then the signs of its faults have misled.
     package func isRight(_ catalog: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError) -> Bool {
-        guard !faults.contains(where: \.isInState) else { return false }
-        let plan = try ReleasePlan(ReleaseDraft(correcting: self), catalog, connectors, by: Release.Act(user: "", time: 0))
+        guard relation.isMaintained, !faults.contains(where: { $0.isInState || $0.isInTarget }) else { return false }
+        let plan = try ReleasePlan(
+            ReleaseDraft(correcting: self), catalog, connectors, by: Release.Act(user: "", time: 0))
         guard let new: Deployment = plan.versions.first(where: { $0.old?.id == relation.id })?.new,
             let own: GraphNode = new.graph.nodes.first(where: { $0.id == new.relation.node }),
             let stored: GraphNode = catalog.state.node(relation.node), own.inputs.count == stored.inputs.count

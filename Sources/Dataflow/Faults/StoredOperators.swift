@@ -28,7 +28,9 @@ package struct StoredOperators {
 
     /// Whether any of the operators has an expression, or a part of one, for which `test` holds.
     func hasExpression(where test: (Expression) -> Bool) -> Bool {
-        func search(_ expression: Expression) -> Bool { test(expression) || expression.children.contains(where: search) }
+        func search(_ expression: Expression) -> Bool {
+            test(expression) || expression.children.contains(where: search)
+        }
         return nodes.contains { $0.kind.expressions.contains(where: search) }
     }
 

@@ -1,6 +1,7 @@
 /// A fault of earlier releases that has left wrong plans or wrong rows in the relations that they have stored.
 ///
-/// A release that corrects such a fault adds a case here, with the next revision. The node then finds the affected relations
+/// A release that corrects such a fault adds a case here, with the next revision, and raises ``FaultReview/passed``.
+/// The node then finds the affected relations
 /// by the case's signs, marks their answers as stale, and computes them again. The signs may be too wide: a relation is left
 /// alone if this release would give it the same plan.
 package enum KnownFault: CaseIterable, Sendable {
@@ -14,9 +15,9 @@ package enum KnownFault: CaseIterable, Sendable {
     case castWithMonthFirst
     case lookupByPartOfKey
     case rowsOrAddressesAsTexts
-
-    /// The highest revision of all cases.
-    package static let revision: Int = 1
+    case failedRowAsAbsent
+    case unescapedKeys
+    case undecodedDebezium
 
     /// Releases that have corrected faults are numbered from 1. Release 0.7.0 is the first, and also takes those of 0.6.0.
     var revision: Int { 1 }
@@ -34,6 +35,9 @@ package enum KnownFault: CaseIterable, Sendable {
         case .castWithMonthFirst: "it casts texts to dates with the month first, although its DateStyle is DMY"
         case .lookupByPartOfKey: "its FOR SYSTEM_TIME AS OF takes the versions of several keys for those of one"
         case .rowsOrAddressesAsTexts: "it tests rows, or searches arrays of rows or addresses, by their texts"
+        case .failedRowAsAbsent: "it takes the rows that have failed for absent"
+        case .unescapedKeys: "its target may have keys that several rows have shared"
+        case .undecodedDebezium: "its old records were read without decoding Debezium's dates, times and decimals"
         }
     }
 
@@ -41,7 +45,10 @@ package enum KnownFault: CaseIterable, Sendable {
     package var isInState: Bool { self == .joinWithoutOldPairs }
 
     /// Whether the rows are right for as long as no row has failed.
-    package var needsFailedRow: Bool { self == .patternWithoutFailedRows }
+    package var needsFailedRow: Bool { self == .patternWithoutFailedRows || self == .failedRowAsAbsent }
+
+    /// Whether the sink's rows are right, but must be written to its target again.
+    package var isInTarget: Bool { self == .unescapedKeys }
 
     func shows(in plan: StoredOperators) -> Bool {
         switch self {
@@ -55,6 +62,9 @@ package enum KnownFault: CaseIterable, Sendable {
         case .castWithMonthFirst: plan.castsTextToDate && plan.definitions.contains { $0.readsDayFirst == true }
         case .lookupByPartOfKey: plan.looksUpByCast
         case .rowsOrAddressesAsTexts: plan.hasRowValues || plan.searchesArraysOfAddresses
+        case .failedRowAsAbsent: plan.relation.isMaintained && !plan.catalog.failureSources(of: plan.relation).isEmpty
+        case .unescapedKeys: plan.mayHaveMergedKeys
+        case .undecodedDebezium: plan.relation.hasMisreadDebezium
         }
     }
 }
@@ -98,6 +108,24 @@ extension StoredOperators {
         hasExpression { expression in
             guard case .call(_, let operands, let type) = expression else { return false }
             return type == .text && operands.contains { $0.type.element == .real }
+        }
+    }
+
+    /// Whether it is a sink that keeps a value for each key, and whose template has put values into keys as they were.
+    fileprivate var mayHaveMergedKeys: Bool {
+        guard case .sink(let sink)? = catalog.node(relation.node)?.kind, sink.options["escaped"] == nil else {
+            return false
+        }
+        // The texts between and around the columns of a template.
+        func literals(of option: String) -> [Substring] {
+            (sink.options[option] ?? "").split(separator: /\{[^{}]*\}/, omittingEmptySubsequences: false)
+        }
+        switch sink.connector {
+        case "redis": return literals(of: "key").dropFirst().dropLast().contains { $0 != ":" }
+        case "mqtt":
+            let parts: [Substring] = literals(of: "topic")
+            return sink.options["retain"] == "true" && parts.count > 1 && parts != ["", ""]
+        default: return false
         }
     }
 

@@ -1,0 +1,57 @@
+/// A relation whose rows a corrected fault may have made wrong.
+package struct OutdatedRelation: Sendable {
+    package let relation: Relation
+    package let faults: [KnownFault]
+
+    /// Whether its rows may be wrong now, so that answers must be marked as stale.
+    package var isStale: Bool { relation.review?.isDormant != true }
+
+    /// Whether the rows may be wrong, and only a decision of the owner can change that.
+    package var waitsForOwner: Bool { isStale && relation.review?.obstacle != nil && relation.standby == nil }
+
+    /// What is wrong, and what happens next or what the owner can do.
+    package var explanation: String {
+        let cause: String = "it comes from an earlier release, and " + faults.map(\.effect).joined(separator: ", and ")
+        guard let obstacle: FaultReview.Obstacle = relation.review?.obstacle else {
+            return "\(cause). The node is computing it again"
+        }
+        guard relation.isMaintained else {
+            return
+                "\(cause). Load its records into a new table, or run CORRECT \(relation.name) KEEP ROWS to leave it as it is"
+        }
+        return
+            "\(cause). The node cannot compute it again: \(obstacle). Run CORRECT \(relation.name) to try once more. "
+            + "Add ACCEPT LOSS to compute it from the records that are left, or KEEP ROWS to leave it as it is"
+    }
+}
+
+extension CatalogState {
+    /// The corrected faults whose signs the stored plan of a relation shows.
+    package func faults(of relation: Relation) -> [KnownFault] {
+        let open: [KnownFault] = KnownFault.allCases.filter { $0.revision > relation.review?.revision ?? 0 }
+        guard !open.isEmpty, relation.isReviewable else { return [] }
+        let plan = StoredOperators(of: relation, self)
+        return open.filter { $0.shows(in: plan) }
+    }
+
+    /// The relations that show the signs of a corrected fault, in order of creation. Some may be versions that stand by.
+    package var outdated: [OutdatedRelation] {
+        relations(with: .unreviewed).map { OutdatedRelation(relation: $0, faults: faults(of: $0)) }
+            .filter { !$0.faults.isEmpty }
+    }
+
+    /// The review with which a relation begins that this release has planned. The catalog must not have it yet.
+    ///
+    /// A relation that takes over the state of an earlier one, or shares operators whose state may be wrong, also takes over
+    /// the doubt.
+    package func review(ofNew deployment: Deployment) -> FaultReview? {
+        guard deployment.relation.isMaintained else { return deployment.succeeds.flatMap { self[$0]?.review } }
+        let inputs: Set<OperatorID> = Set(deployment.graph.nodes.flatMap(\.inputs))
+        let lenders: [Relation] = relations(among: Set(operators(upTo: inputs).map(\.owner))).filter {
+            faults(of: $0).contains(where: \.isInState)
+        }
+        let former: [Relation] = [deployment.relation.inheritance.flatMap { self[$0.from] }].compactMap(\.self)
+        return FaultReview(
+            revision: (lenders + former).map { $0.review?.revision ?? 0 }.min() ?? FaultReview.passed.revision)
+    }
+}
