@@ -41,6 +41,7 @@ struct CreateSink: OwnStatement {
                 binder.text, binder.catalog, binder.connectors)
             made.0.relation.freshness = try promise.map(Promise.length)
             try checkMark(made.0.relation, connector: connector, options)
+            try ProtobufNumbers.check(made.0.relation, connector: connector, options, binder.catalog)
             if let own: String = binder.connectors.first(where: { $0.name == connector })?.sink?.notice?(options) {
                 made.0.notice = own + (made.0.notice.map { ". Also, " + $0 } ?? "")
             }

@@ -437,3 +437,16 @@ def test_older_avro_records_get_the_defaults_of_new_fields(bare, folder):
     (folder / "b.avro").write_bytes(avro_file(old, [{"id": 2}]))
     bare.start().sql(f"CREATE SOURCE t WITH (connector = 'file', path = '{folder}/*.avro')")
     assert rows_of(bare, "t", 2) == [{"id": 1} | values, {"id": 2} | values]
+
+
+def test_the_numbers_of_protobuf_fields_keep_their_meaning(bare, folder):
+    def view(columns):
+        bare.sql(f"CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT {columns} FROM t")
+
+    bare.start().sql("CREATE TABLE t (a int, b int, c int)")
+    view("a, b")
+    bare.sql(f"CREATE SINK s FROM v WITH (connector = 'file', path = '{folder}', format = 'protobuf')")
+    with pytest.raises(Refused, match=r"field 1 of the Protobuf.*keeps the numbers"):
+        view("b, a")
+    view("a, b, c")
+    assert bare.sql("SELECT c FROM v") == []
