@@ -124,8 +124,10 @@ package struct ConnectorRegistry: Sendable {
         guard let known = index(of: connector).flatMap({ descriptions[$0].sink }) else {
             return "sink connector \"\(connector)\" is not known"
         }
+        // No statement can give these options. A new sink stores them by itself.
+        let implied: [String] = [Restriction.sinkOption, "escaped"]
         for key in options.keys.sorted()
-        where key != Restriction.sinkOption && !known.options.contains(where: { $0.key == key }) {
+        where !implied.contains(key) && !known.options.contains(where: { $0.key == key }) {
             return "option \"\(key)\" of \"\(name)\" is not known to the connector \"\(connector)\""
         }
         guard let format = options["format"], formats[format]?.description.output == nil else { return nil }
