@@ -88,9 +88,30 @@ enum ModifierFunctions {
         ) { arguments, count, validity, errors in
             ArrayKernels.map(arguments[0], element, count, validity, &errors) { elements, rows, errors in
                 let others = rows.withUnsafeBufferPointer { rows in arguments.dropFirst().map { $0.gather(rows) } }
-                return function.kernel([elements] + others, elements.count, elements.validity, &errors)
-                    .masked(by: elements.validity)
+                let pads: Bool = function.name == "cast_length" && element == .character
+                let validity: Validity? =
+                    pads ? withoutHugeArrays(elements, rows, lengths: others[0], &errors) : elements.validity
+                return function.kernel([elements] + others, elements.count, validity, &errors).masked(by: validity)
             }
         }
+    }
+
+    /// The elements that may be padded. An array that would grow too much is an error, and none of its elements is.
+    ///
+    /// - Parameter rows: for each element, the row of its array.
+    private static func withoutHugeArrays(
+        _ elements: Column, _ rows: [Int32], lengths: Column, _ errors: inout [RowError]
+    )
+        -> Validity
+    {
+        var counts: [Int32: Int] = [:]
+        for row in rows { counts[row, default: 0] += 1 }
+        let isHuge: [Bool] = lengths.withValues(as: Int32.self) { lengths in
+            rows.indices.map { counts[rows[$0], default: 0] * Int(lengths[$0]) > GrowthBudget.storedBytes }
+        }
+        for index in rows.indices where isHuge[index] && (index == 0 || rows[index - 1] != rows[index]) {
+            errors.append(RowError(row: index, GrowthBudget(limit: GrowthBudget.storedBytes).failure))
+        }
+        return Validity(count: elements.count) { !isHuge[$0] && !elements.isNull($0) }
     }
 }
