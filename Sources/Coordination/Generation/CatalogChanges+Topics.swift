@@ -7,7 +7,8 @@ extension CatalogChanges {
     func checkTopics(for operations: [CatalogOperation]) async throws(CoordinationError) {
         let new: [Deployment] = operations.deployments.filter {
             guard let table: TableSchema = $0.relation.schema else { return false }
-            return table.lineage == nil && $0.succeeds == nil && table.options["storage"] != "virtual"
+            let formerTopic: String? = $0.succeeds.flatMap { state.catalog[$0] }?.schema?.topic
+            return table.lineage == nil && table.topic != formerTopic && table.options["storage"] != "virtual"
         }
         if let log: any StoredLog = context.stored, !new.isEmpty {
             let topics: [String] = new.compactMap(\.relation.schema?.topic)
@@ -15,7 +16,9 @@ extension CatalogChanges {
         }
         for deployment in new {
             try await checkOnlyWriter(of: deployment.relation)
-            if deployment.beginsEmpty != true { try await checkNoRecords(under: deployment.relation) }
+            // The switch of a release checks the rows of a new version.
+            guard deployment.beginsEmpty != true, deployment.succeeds == nil else { continue }
+            try await checkNoRecords(under: deployment.relation)
         }
         // A release drops and adds foreign keys in order to point them to new versions.
         guard !operations.switchVersions else { return }

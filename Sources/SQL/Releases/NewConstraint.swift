@@ -23,11 +23,17 @@ package struct NewConstraint: Sendable {
             else {
                 return []
             }
-            let known: [Constraint] = old.allConstraints.compactMap { $0.moved(from: old, to: new) }
+            // On another topic, the version has other rows, so all its constraints are new to them.
+            let hasSameRows: Bool = old.schema?.topic == new.schema?.topic
+            let known: [Constraint] = (hasSameRows ? old.allConstraints : []).compactMap {
+                $0.moved(from: old, to: new)
+            }
             let constraints: [Constraint] = new.allConstraints.filter { own in
                 !known.contains { $0.demandsTheSame(as: own) && serving($0.target)?.id == serving(own.target)?.id }
             }
-            let kept: [RelationIndex] = (old.indexes ?? []).compactMap { $0.moved(from: old, to: new) }
+            let kept: [RelationIndex] = (hasSameRows ? old.indexes ?? [] : []).compactMap {
+                $0.moved(from: old, to: new)
+            }
             let indexes: [RelationIndex] = (new.indexes ?? []).filter { !kept.contains(where: $0.isLike) }
             let added: [(String, RelationID?)] =
                 constraints.map { ($0.name, $0.target) } + indexes.map { ($0.name, nil) }

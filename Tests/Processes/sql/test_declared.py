@@ -173,6 +173,18 @@ def test_constraints_that_other_input_could_bypass_are_refused(bare: Bare, folde
     bare.sql("CREATE TABLE s (id int REFERENCES fed NOT ENFORCED); CREATE UNIQUE INDEX ON fed (id, n); CREATE TABLE gone (n int CHECK (n > 0))")
 
 
+def test_a_release_cannot_give_a_constraint_unchecked_input(bare: Bare, folder: Path) -> None:
+    (folder / "in.json").write_text('{"id": -1}\n')
+    bare.start().sql("""CREATE TABLE checked (id int CHECK (id > 0)); CREATE TABLE indexed (id int); CREATE UNIQUE INDEX ON indexed (id);
+        CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int REFERENCES parent);
+        CREATE TABLE gone (id int); INSERT INTO gone VALUES (-1); DROP TABLE gone""")
+    for table in ("checked (id int CHECK (id > 0))", "indexed (id int)", "parent (id int PRIMARY KEY)"):
+        release = f"APPLY RELEASE $$ CREATE TABLE {table} WITH (connector = 'file', path = '{folder}/in.json') $$"
+        assert "come from connector" in refusal(bare, release), table
+    assert "23514" in refusal(bare, "APPLY RELEASE $$ CREATE TABLE checked (id int CHECK (id > 0)) WITH (topic = 'gone') $$")
+    assert bare.sql("TABLE checked") == []
+
+
 def test_a_constraint_that_is_replaced_under_its_name_stops_an_open_transaction(bare: Bare, db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (n int CONSTRAINT rule CHECK (n > 0)); COMMIT; BEGIN; INSERT INTO t VALUES (1)")
     bare.sql("ALTER TABLE t DROP CONSTRAINT rule, ADD CONSTRAINT rule CHECK (n > 5)")

@@ -10,18 +10,20 @@ extension Catalog {
         remedy: String =
             "Leave the constraint out, and use CREATE EXPECTATION to report or exclude the rows that break it."
     ) throws(Failure) {
-        guard let schema: TableSchema = table.schema, !table.isTemporary, !mayLackStoredTables else { return }
-        let reason: String
-        if connectors.contains(where: { $0.name == schema.connector && $0.source?.isPushed == false }) {
-            reason = "the rows of \"\(table.name)\" come from connector \"\(schema.connector)\""
-        } else if entries(with: .topic(schema.topic)).contains(where: { $0.id != table.id && $0.id != replaced }) {
-            reason = "\"\(table.name)\" shares topic \"\(schema.topic)\" with another table"
-        } else {
-            return
-        }
+        guard !mayLackStoredTables, let reason: String = bypass(of: table, connectors) else { return }
         throw Failure(
             .featureNotSupported, "constraint \"\(name)\" cannot be enforced, because \(reason)", at: location,
             hint: remedy)
+    }
+
+    /// Says how rows can reach the table without any check of its constraints. nil if they cannot.
+    func bypass(of table: Relation, _ connectors: [ConnectorDescription]) -> String? {
+        guard let schema: TableSchema = table.schema, !table.isTemporary else { return nil }
+        if connectors.contains(where: { $0.name == schema.connector && $0.source?.isPushed == false }) {
+            return "the rows of \"\(table.name)\" come from connector \"\(schema.connector)\""
+        }
+        let isShared: Bool = entries(with: .topic(schema.topic)).contains { $0.id != table.id && $0.id != replaced }
+        return isShared ? "\"\(table.name)\" shares topic \"\(schema.topic)\" with another table" : nil
     }
 
     /// Refuses a new table on the topic of a table that has constraints. Writes to the new table would bypass them.

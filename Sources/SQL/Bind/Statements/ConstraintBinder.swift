@@ -29,6 +29,7 @@ struct ConstraintBinder {
             binder.table.constraints = [key]
         }
         for syntax in create.constraints where syntax.constraint.kind != .primaryKey { try binder.add(syntax) }
+        try binder.refuseBypassOfInheritedRules(at: create.name.location)
         deployment.relation = binder.table
         let notices: [String] = [
             binder.table.isTemporary ? nil : binder.table.notice(ofNew: binder.table.constraints ?? []),
@@ -85,11 +86,7 @@ struct ConstraintBinder {
     }
 
     private func refuseBypass(of new: Constraint, at location: Int) throws(Failure) {
-        // A new version keeps the constraints that its table has.
-        let former: [TableRule] = catalog.replaced.flatMap { catalog[$0] }?.ownRules ?? []
-        guard table.ownRules.contains(where: { $0.name == new.name }),
-            !former.contains(where: { DerivedName.fitting($0.name) == new.name })
-        else { return }
+        guard table.ownRules.contains(where: { $0.name == new.name }), !wasBypassable(new.name) else { return }
         guard let target: RelationID = new.target else {
             return try catalog.refuseBypass(ofConstraint: new.name, on: table, connectors, at: location)
         }
@@ -97,6 +94,28 @@ struct ConstraintBinder {
             try catalog.refuseBypass(
                 ofConstraint: new.name, on: side, connectors, at: location, remedy: Self.notEnforcedHint)
         }
+    }
+
+    /// Earlier releases accepted constraints that could be bypassed. A new version of such a table may keep them.
+    private func wasBypassable(_ name: String) -> Bool {
+        guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
+            let former: Constraint = old.constraints?.first(where: { DerivedName.fitting($0.name) == name }),
+            former.isChecked
+        else { return false }
+        return [old, former.target.flatMap { catalog[$0] }].contains { side in
+            side.flatMap { catalog.bypass(of: $0, connectors) } != nil
+        }
+    }
+
+    /// A new version takes over the unique indexes of the old one, and the foreign keys that refer to it.
+    private func refuseBypassOfInheritedRules(at location: Int) throws(Failure) {
+        guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), catalog.bypass(of: old, connectors) == nil
+        else { return }
+        let declared: [String] = (old.constraints ?? []).map(\.name)
+        guard let name: String = catalog.rules(of: old.id).map(\.name).filter({ !declared.contains($0) }).min() else {
+            return
+        }
+        try catalog.refuseBypass(ofConstraint: name, on: table, connectors, at: location, remedy: "Drop it first.")
     }
 
     private static let notEnforcedHint: String =
