@@ -12,7 +12,7 @@ from testbed.node import Refused
 from testbed.pace import PATIENCE_SECONDS, polls
 
 from .model import CONDITIONS, PROJECTS, TEAM, USERS, Relation, Row, Shape, World
-from .site import Follower, Site, marks
+from .site import PICKY, Follower, Site, marks
 
 SINKS_MAX, FOLLOWERS_MAX, IDS = 4, 6, 6
 WEIGHTS: dict[str, float] = {}
@@ -348,6 +348,10 @@ class History:
         texts = [f"TABLE dataprism.{table['relname']}" for table in tables] + ["TABLE pg_stat_activity", "TABLE pg_stats", "SHOW AUDIT"]
         for text in [*self.random.sample(texts, 8), f"SHOW STATISTICS FOR {name}", f"EXPLAIN ANALYZE TABLE {name}", "EXPLAIN WHY numbers"]:
             self.look("system tables", user, text)
+        for text in ("TABLE dataprism.sinks", "TABLE dataprism.tasks", f"EXPLAIN WHY {PICKY}", f"ALTER SINK {PICKY} RESUME"):
+            self.look("errors of connectors", USERS[-1], text)
+        for path in ("/status", "/readyz"):
+            self.look("errors of connectors", USERS[-1], "", path)
 
     def follow(self, user: str, name: str, token: str | None = None, rows: Counter | None = None) -> Follower | None:
         self.say(f"{user} subscribes to {name}" + (f" after {token}" if token else ""))

@@ -36,6 +36,8 @@ APPLY RELEASE 'CREATE MATERIALIZED VIEW board AS {Shape(0, "body").query}';
 GRANT SELECT ON members, plain_guests, kept_guests, numbers TO PUBLIC;
 CREATE ROLE {TEAM}
 """
+# The target of this sink refuses every row, and repeats it in its answer.
+PICKY = "picky"
 
 
 def marks(text: str) -> set[str]:
@@ -81,7 +83,7 @@ class Site:
     def __init__(self, folder: Path) -> None:
         (folder / "pipeline.sql").write_text(PIPELINE, encoding="utf-8")
         self.clock, self.began = Clock(folder), datetime.fromtimestamp(time.time(), UTC)
-        self.server = Server(lambda _: (200, ""))
+        self.server = Server(lambda request: (422, request.body) if request.path == f"/{PICKY}" else (200, ""))
         self.node = Node(str(folder / "data"), str(folder / "pipeline.sql"), environment=self.clock.environment)
         self.tokens: dict[str, str] = {}
 
@@ -93,6 +95,8 @@ class Site:
             if user != USERS[0]:
                 self.node.sql(f"CREATE USER {user} IN ROLE deployer")
             self.tokens[user] = self.node.sql(f"CREATE TOKEN FOR {user} WITH (expires = '1000 days')")[0]["token"]
+        # An operator manages connectors, and may read no more rows for that.
+        self.node.sql(f"GRANT operator TO {USERS[-1]}; {self.sink(PICKY, 'tickets')}")
 
     def close(self) -> None:
         self.server.shutdown()

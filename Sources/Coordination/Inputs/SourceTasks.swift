@@ -89,7 +89,7 @@ internal import Logging
         guard group.tables.allSatisfy({ state.catalog[$0]?.owner != nil }) else { return nil }
         let policy: Policy = knownPolicy ?? Policy(state)
         knownPolicy = policy
-        return policy.lackOfUsage(bySourceOf: group.tables).map { "it runs with the rights of its owner, and \($0)" }
+        return policy.lackOfUsage(bySourceOf: group.tables).map { "\(Rights.pausePrefix), and \($0)" }
     }
 
     private func noteChange() {

@@ -227,11 +227,11 @@ internal import Logging
         knownPolicy = policy
         switch policy.standing(ofSink: sink) {
         case .allowed: return nil
-        case .refused(let lack): return "it runs with the rights of its owner, and \(lack)"
+        case .refused(let lack): return "\(Rights.pausePrefix), and \(lack)"
         case .outdated:
             return policyObstacles[sink.history?.id ?? sink.sequence].map {
-                "it cannot follow the policies that hold for its owner: \($0)"
-            } ?? "other policies hold for its owner now, and it is about to follow them"
+                "\(Rights.pausePrefix), and cannot follow that owner's policies: \($0)"
+            } ?? "\(Rights.pausePrefix), and is about to follow that owner's new policies"
         }
     }
 

@@ -91,7 +91,7 @@ struct OrderSource: OwnStatement {
         func resume() async throws -> String? {
             let isStopped: Bool = await status.map { ($0.tasks ?? [$0]).contains(where: \.isFailing) } == true
             let lack: String? = context.platform.lastPolicy?.lackOfUsage(bySourceOf: group.tables).map {
-                "source \"\(source.name)\" stays paused: it runs with the rights of its owner, and \($0)"
+                "source \"\(source.name)\" stays paused: \(Rights.pausePrefix), and \($0)"
             }
             guard group.isPaused || isStopped else {
                 return lack ?? "source \"\(source.name)\" is neither paused nor stopped"

@@ -102,6 +102,8 @@ struct OrderSink: OwnStatement {
     }
 
     private static func status(of sink: Relation, _ context: Action.Context) async -> ConnectorStatus? {
-        await context.services.status(isBrief: false).connectors[sink.name]
+        await context.services.status(isBrief: false).connectors[sink.name].map {
+            context.rights?.shown($0, of: sink) ?? $0
+        }
     }
 }

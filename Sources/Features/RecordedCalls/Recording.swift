@@ -44,7 +44,7 @@ struct Recording: Sendable {
     func call(_ questions: [Question]) async throws(CallFailure) -> [Outcome] {
         guard await !sessions.services.isDrill else { throw CallFailure(.outage, "a test restore makes no calls") }
         if let lack: String = sessions.services.lastPolicy?.lackOfUsage(by: table) {
-            throw CallFailure(.outage, "it makes its calls with the rights of its owner, and \(lack)")
+            throw CallFailure(.outage, "\(Rights.pausePrefix), and \(lack)")
         }
         let code: (any Answerer)? = function.code.flatMap { PluginRegistry.entry(key: $0)?.body as? any Answerer }
         guard let answerer: any Answerer = function.code == nil ? service : code else {

@@ -25,7 +25,7 @@ extension OwnState {
                 return nil
             }
             var calls: Calls = Calls(table: table, own: own)
-            if !context.allows(.steer(table.id)) { calls.own.lastError = nil }
+            calls.own.lastError = Of(relation: table, part: own, context: context).error(own.lastError)
             return calls
         }
     }

@@ -49,7 +49,7 @@ extension OwnState {
             .number("rows") { $0.part.rows }, .number("differing_rows") { $0.part.differingRows },
             .texts("keys") { $0.context.allows(.read($0.relation.id)) ? $0.part.differences.map(\.key) : [] },
             .number("records_read") { $0.part.progress?.done }, .number("records") { $0.part.progress?.total },
-            .text("note") { item in item.inner(item.part.note) },
+            .text("note") { item in item.error(item.part.note) },
         ]
     ) { context in
         let found: [RelationID: Verification] = await context.coordinator.lastVerifications()

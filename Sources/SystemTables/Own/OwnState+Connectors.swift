@@ -36,8 +36,8 @@ extension OwnState {
             .number("lag") { $0.part.behind?.records },
             .span("delay") { $0.part.behind?.microseconds ?? $0.part.lag },
             .number("held_bytes") { $0.part.behind?.heldBytes },
-            .text("error") { item in item.inner(item.part.lastError) },
-            .text("notes") { item in item.inner(item.part.notes?.joined(separator: "; ")) },
+            .text("error") { item in item.error(item.part.lastError) },
+            .text("notes") { item in item.error(item.part.notes?.joined(separator: "; ")) },
         ]
     ) { context in
         let all: [String: ConnectorStatus] = await context.coordinator.status().connectors

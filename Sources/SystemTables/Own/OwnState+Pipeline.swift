@@ -49,7 +49,7 @@ extension OwnState {
             .time("watermark") { $0.source?.watermark },
             .span("oldest_age") { $0.source?.oldestAge },
             .span("retention") { $0.source?.retention },
-            .text("error") { item in item.inner(item.source?.failure ?? item.connector?.lastError) },
+            .text("error") { item in item.error(item.source?.failure ?? item.connector?.lastError) },
         ]
     ) { await running($0) { $0.schema != nil } }
 
@@ -64,7 +64,7 @@ extension OwnState {
             .number("restarts") { $0.connector?.restarts },
             .count("backlog") { $0.backlog },
             .span("delay") { $0.connector?.lag },
-            .text("error") { item in item.inner(item.connector?.lastError) },
+            .text("error") { item in item.error(item.connector?.lastError) },
         ]
     ) { await running($0) { $0.kind == .sink } }
 

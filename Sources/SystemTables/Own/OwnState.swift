@@ -40,6 +40,11 @@ enum OwnState {
         /// Statements and errors may tell what a view hides. They are for its owner and for operators.
         func inner(_ text: @autoclosure () -> String?) -> String? { context.allows(.steer(relation.id)) ? text() : nil }
 
+        /// The same for an error of a connector, which may also quote a row.
+        func error(_ text: String?) -> String? {
+            inner(text).map { context.rights?.shown(error: $0, of: relation) ?? $0 }
+        }
+
         static var names: [Field<Of>] {
             [.text("schema") { $0.relation.schemaName }, .text("name") { $0.relation.localName }]
         }

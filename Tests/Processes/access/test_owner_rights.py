@@ -207,3 +207,27 @@ def test_a_revoke_on_any_node_holds_for_the_very_next_row(cluster):
             admin.sql("GRANT SELECT ON t TO ada")
             until("the row after the pause", lambda number=number: f"open {number}" in posted())
         assert "hidden" not in posted()
+
+
+def test_an_operator_sees_that_a_row_is_refused_but_not_its_values(site):
+    site.server.answer = lambda request: (422, request.body)
+    site.sink(site.admin, "out", "orders")
+    site.admin.sql("GRANT operator TO bob")
+    until("the refusal", lambda: "is refused" in (site.status("out")["error"] or ""))
+
+    def answers():
+        ways = [("GET", "/status", None), ("GET", "/readyz", None)]
+        ways += [("POST", "/sql", text) for text in (b"TABLE dataprism.sinks", b"TABLE dataprism.tasks", b"EXPLAIN WHY out")]
+        return [site.bob.request(*way)[2].decode() for way in ways]
+
+    for grant in ("SELECT", "HISTORY"):
+        assert all("may quote a row" in answer and "tenant" not in answer for answer in answers()), answers()
+        site.admin.sql(f"GRANT {grant} ON orders TO bob")
+    assert all("tenant" in answer for answer in answers())
+
+
+def test_a_release_creates_a_sink_under_its_owners_policy(site):
+    site.admin.sql("GRANT SELECT ON orders TO ada; GRANT USAGE ON ADDRESSES TO ada; CREATE POLICY own ON orders USING (tenant = current_user); ALTER TABLE orders ENABLE ROW LEVEL SECURITY")
+    site.ada.sql(f"STAGE RELEASE $$CREATE VIEW one AS SELECT 1 AS n; CREATE SINK out FROM orders WITH (connector = 'http', url = '{site.server.url}/out')$$ WITH (accept = 'sink:out'); SWITCH RELEASE")
+    until("the owner's rows", lambda: site.target("out") == {"first"})
+    assert "second" not in site.posted("out")

@@ -33,7 +33,8 @@ package struct Survey {
 
     /// An error may tell what a relation hides. With a colon before it.
     func error(_ text: String?, of id: RelationID) -> String {
-        text.flatMap { allows(.steer(id)) ? ": \($0)" : nil } ?? ""
+        guard let text, allows(.steer(id)), let relation: Relation = catalog[id] else { return "" }
+        return ": " + (rights?.shown(error: text, of: relation) ?? text)
     }
 
     func node(_ place: Int) -> String {

@@ -21,16 +21,18 @@ struct StatusRoutes {
     let postgres: String?
 
     func add(to router: Router<NodeRequestContext>) {
-        router.get("/status") { _, _ in try await status() }
+        router.get("/status") { _, context in try await status(context.rights) }
         router.get("/healthz") { _, _ in Response(["status": "ok"]) }
-        router.get("/readyz") { _, context in try await ready(namesConnectors: context.allows(.right(.operate))) }
+        router.get("/readyz") { _, context in
+            try await ready(context.rights, namesConnectors: context.allows(.right(.operate)))
+        }
         router.get("/metrics") { _, _ in await metrics() }
     }
 
-    private func status() async throws -> Response {
+    private func status(_ rights: Rights?) async throws -> Response {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        var status: PipelineStatus = await coordinator.status()
+        var status: PipelineStatus = await coordinator.status().shown(to: rights)
         for warning in certificates?.warnings ?? [] { status.warnings = (status.warnings ?? []) + [warning] }
         status.postgres = postgres
         let data = try encoder.encode(status)
@@ -45,8 +47,8 @@ struct StatusRoutes {
             body: ResponseBody(byteBuffer: ByteBuffer(bytes: data)))
     }
 
-    private func ready(namesConnectors: Bool) async throws -> Response {
-        let status = await coordinator.status(isBrief: true)
+    private func ready(_ rights: Rights?, namesConnectors: Bool) async throws -> Response {
+        let status = await coordinator.status(isBrief: true).shown(to: rights)
         guard status.isReady else {
             var failure = Failure(await coordinator.catchingUp)
             if let trouble = status.logTrouble { failure.message += "; \(trouble.kind.text)" }
@@ -106,5 +108,23 @@ struct StatusRoutes {
         return Response(
             status: .ok, headers: [.contentType: "text/plain; version=0.0.4; charset=utf-8"],
             body: ResponseBody(byteBuffer: ByteBuffer(string: metrics.text)))
+    }
+}
+
+extension PipelineStatus {
+    /// Without the rows that errors of connectors may quote, unless the client may read them.
+    fileprivate func shown(to rights: Rights?) -> PipelineStatus {
+        guard let rights, !rights.mayDoAll else { return self }
+        var status: PipelineStatus = self
+        for (name, connector) in connectors {
+            status.connectors[name] = rights.policy.catalog[named: name].map { rights.shown(connector, of: $0) }
+        }
+        for (name, source) in sources {
+            guard let failure: String = source.failure else { continue }
+            status.sources[name]?.failure = rights.policy.catalog[named: name].map {
+                rights.shown(error: failure, of: $0)
+            }
+        }
+        return status
     }
 }
