@@ -64,6 +64,10 @@ extension Releaser {
             new.relation.onlyCalls == true && catalog[$0]?.recorded != nil
                 ? .call(catalog.serving(for: $0)) : .read(catalog.serving(for: $0))
         }
+        // A sink follows the policies of its owner by itself, and writes nothing before it does.
+        if new.relation.kind == .sink, let input: Relation = catalog.state.input(ofSink: new.relation) {
+            demands = own.contains(input.id) ? [] : [.readSome(catalog.serving(for: input.id), column: nil)]
+        }
         for node in new.graph.nodes {
             guard case .sink(let sink) = node.kind, sink.deadLetters != nil,
                 let last: Relation = catalog.ordered.last(where: { inputs.contains($0.id) })
