@@ -1,5 +1,5 @@
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Log
 package import SQL
 
@@ -60,17 +60,19 @@ extension SQLSession {
 }
 
 extension SQLSession {
-    /// Begins a transaction that keeps writers out of the tables, and refuses if a row breaks a constraint.
-    package func lockAndCheck(_ added: [NewConstraint]) async throws(SessionError) {
+    /// Begins a transaction that keeps writers out of the constraints' tables and the `others`, and refuses if a row breaks a
+    /// constraint.
+    package func lockAndCheck(_ added: [NewConstraint], alsoLocking others: [Relation]) async throws(SessionError) {
+        let locked: [Relation] = added.flatMap(\.tables) + others
         try await execute("BEGIN")
         let open: Transaction = try block(for: "a release")
-        for table in added.flatMap(\.tables) {
+        for table in locked {
             try await takeTurn(toCheck: table, in: open)
             try await takeTurn(ofRulesOf: table, in: open)
         }
         try await requireValid(added)
         // Pushes have gone on during the first check, which may take long.
-        let tables: [TableSchema] = added.flatMap(\.tables).compactMap(\.schema).filter(isPushed)
+        let tables: [TableSchema] = locked.compactMap(\.schema).filter(isPushed)
         let ends: [String: Frontier] = try await holdInput(of: tables, in: open, onEveryNode: true)
         guard !ends.isEmpty else { return }
         try await see(tables, upTo: ends)

@@ -11,7 +11,7 @@ internal import Session
 /// replaced row may differ from its successor in the new key. Both rows would come back. So a key may change only while every
 /// record that the table has accepted is one of its rows.
 extension Releaser {
-    /// How long a switch waits for the transactions that write to a table, and then for the other nodes.
+    /// How long the writers of a table wait for the other nodes to learn its new key.
     private static let keyChangeLimit: Duration = .seconds(60)
 
     /// Refuses a change of the key that would bring rows back. No consent allows that.
@@ -56,39 +56,12 @@ extension Releaser {
     ) async throws(SessionError) {
         let changes: [TableChange] = TableChange.all(of: release, in: catalog).filter(\.changesKey)
         guard !changes.isEmpty else { return try await checkingRows(of: release, operations, catalog, exchange) }
-        // The check of new constraints has locked these.
-        let locked = Set(NewConstraint.all(of: release, operations, catalog).flatMap(\.tables).map(\.id))
-        let unlocked: [TableChange] = changes.filter { isPushed($0.servingSchema) && !locked.contains($0.serving.id) }
-        try await checkingRows(of: release, operations, catalog) { () async throws(SessionError) in
-            let turn: TableTurn = services.makeTurn()
-            var failure: SessionError?
-            do throws(SessionError) {
-                try await lock(unlocked, in: turn)
-                try consent(to: release, isRollback: !toNew).check(try await effects(onRowsOf: release))
-                try await exchange()
-                _ = await services.spread(
-                    Frontier(), created: changes.map(\.next.id), until: .now + Self.keyChangeLimit)
-            } catch { failure = error }
-            turn.releasePushes()
-            await turn.release()
-            if let failure { throw failure }
+        try await checkingRows(of: release, operations, catalog, alsoLocking: changes.map(\.serving)) {
+            () async throws(SessionError) in
+            try consent(to: release, isRollback: !toNew).check(try await effects(onRowsOf: release))
+            try await exchange()
+            _ = await services.spread(Frontier(), created: changes.map(\.next.id), until: .now + Self.keyChangeLimit)
         }
-    }
-
-    /// Waits for the transactions that write to these tables, and holds back later ones and all pushes.
-    private func lock(_ changes: [TableChange], in turn: TableTurn) async throws(SessionError) {
-        for change in changes {
-            let outcome: TableTurn.Outcome
-            do throws(CoordinationError) {
-                outcome = try await turn.take(
-                    change.servingSchema.topic, waits: true, until: .now + Self.keyChangeLimit)
-            } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
-            if case .taken = outcome { continue }
-            throw SessionError.refusal(
-                "the primary key of \"\(change.name)\" cannot change while a transaction has the table's lock",
-                hint: "End that transaction, and try again.")
-        }
-        _ = await turn.holdPushes(to: changes.map(\.servingSchema.topic))
     }
 
     private func isPushed(_ table: TableSchema) -> Bool {
