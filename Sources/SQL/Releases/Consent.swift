@@ -14,18 +14,23 @@ package struct Consent: Sendable {
         "drop:", "rename:", "values:", "retention:", "sink:", "show:",
     ]
 
+    private static let kindsOfLosses: [String] = ["rows:", "values:", "drop:", "retention:"]
+
     package init(accepting accepted: [String], isOfStatement: Bool) {
         self.accepted = Set(accepted)
         self.isOfStatement = isOfStatement
     }
 
-    /// The consent to the next step of a release. What was agreed for the switch does not cover the rollback, which loses
-    /// other data under the same ids.
+    /// The consent to the next step of a release. A loss that was accepted for the switch is not accepted for the rollback, which
+    /// loses other data under the same id.
     ///
     /// - Parameter accepted: the effects that the user names with this step.
     package init(to release: Release, isRollback: Bool, accepting accepted: [String]) {
+        let earlier: [String] = (release.terms?.accepted ?? []).filter { id in
+            !isRollback || !Self.kindsOfLosses.contains(where: id.hasPrefix)
+        }
         self.init(
-            accepting: accepted + (isRollback ? [] : release.terms?.accepted ?? []),
+            accepting: accepted + earlier,
             isOfStatement: release.isOfStatement && !isRollback && release.rolledBack == nil)
     }
 
