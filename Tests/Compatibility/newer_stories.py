@@ -307,7 +307,7 @@ def project(story: Story) -> None:
     story.do("edit", "project.yaml", PROJECT["project.yaml"])
     story.do("edit", "sql/more.sql", "")
     story.do("restart", "kill", 1)
-    apply(0, "--var", "large=20")
+    apply(0, "--var", "large=20", "--accept", "show:large")
     sell("first", "second", "previous.large")
 
 

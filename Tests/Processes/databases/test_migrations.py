@@ -243,6 +243,9 @@ def test_a_name_that_goes_to_another_column(bare: Bare, db: Database, columns: s
     db("ALTER TABLE t ADD amount_new bigint", "UPDATE t SET amount_new = amount")
     if not columns:
         follows(bare, db)
+    else:
+        db("UPDATE t SET state = 'filled'")
+        same(bare, db, "SELECT id, state FROM t ORDER BY id")
     db("ALTER TABLE t RENAME COLUMN amount TO amount_old", "ALTER TABLE t RENAME COLUMN amount_new TO amount", "UPDATE t SET amount = 5 WHERE id < 9")
     until("an alert", lambda: "another column" in alert(bare, "t"))
     assert rows(bare, "TABLE total") == last

@@ -268,9 +268,9 @@ def test_only_the_files_that_differ_are_written_again(bare: Bare, folder: Path) 
 def test_no_release_or_rollback_deletes_the_archive(bare: Bare, folder: Path) -> None:
     def apply(columns: str, options: str) -> None:
         (folder / "shop.sql").write_text(f"CREATE TABLE people ({columns}) WITH ({options}retention = '1 day')")
-        bare.command("release", "apply", folder / "shop.sql", "--url", bare.url)
+        bare.command("release", "apply", folder / "shop.sql", "--accept", "retention:people", "--url", bare.url)
 
-    rollback = "ROLLBACK RELEASE WITH (accept = 'drop:people.name')"
+    rollback = "ROLLBACK RELEASE WITH (accept = 'drop:people.name,retention:people')"
     start(bare, folder)
     apply("id int", "")
     apply("id int, name text", "archive = true, ")

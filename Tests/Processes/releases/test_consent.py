@@ -192,7 +192,7 @@ def test_a_running_source_keeps_its_key(bare: Bare, folder: Path) -> None:
     bare.start().sql(text.format("a"))
     assert "PAUSE" in step(bare, "apply", text.format("b"), 409)["hint"]
     bare.sql("ALTER SOURCE t PAUSE")
-    step(bare, "apply", text.format("b"))
+    assert step(bare, "apply", text.format("b"))["result"] == "switched"
 
 
 def test_a_key_changes_while_rows_are_pushed(bare: Bare) -> None:

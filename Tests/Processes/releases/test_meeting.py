@@ -308,7 +308,7 @@ def test_an_erasure_reaches_other_versions_and_dropped_tables(bare, db, key):
         assert until(name, lambda name=name: bare.sql(f"SELECT id FROM {name}")) == [{"id": 2}]
     db.execute("ROLLBACK RELEASE WITH (accept = 'drop:t.a')")
     assert db.execute("TABLE t").fetchall() == [(2, "other")]
-    bare.sql("CREATE TABLE copy (id int, email text)")
+    bare.sql("CREATE TABLE copy (id int, email text) WITH (topic = 'copy')")
     assert column(db, "SELECT id FROM copy") == [2]
 
 
