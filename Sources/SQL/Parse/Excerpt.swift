@@ -15,11 +15,13 @@ struct Excerpt {
     private var edits: [(range: Range<Int>, replacement: [UInt8])] = []
 
     /// libpg_query parses only whole statements. `lead` is what stands before such a part in one of PostgreSQL's.
-    init(_ tokens: ArraySlice<Token>, of text: [UInt8], after lead: String) {
+    /// The `hidden` bytes are left out: see ``ConstantLists``.
+    init(_ tokens: ArraySlice<Token>, of text: [UInt8], after lead: String, hiding hidden: [Range<Int>] = []) {
         self.text = text
         self.tokens = tokens
         range = (tokens.first?.range.lowerBound ?? text.count)..<(tokens.last?.range.upperBound ?? text.count)
         if !lead.isEmpty { replace(range.lowerBound..<range.lowerBound, with: lead + " ") }
+        for items in hidden { replace(items, with: "") }
         // For each open bracket, whether it may belong to a session or a processor, and not to a window function.
         var open: [Bool] = []
         let joins: TimeJoins = TimeJoins(tokens: tokens, text: text)

@@ -178,14 +178,16 @@ package struct StatementParser {
         _ count: Int, after lead: String = "", _ read: (inout TreeReader, TreeReader.Node) throws(Failure) -> Value
     ) throws(Failure) -> Value {
         guard count > 0 else { throw unexpected() }
-        let excerpt = Excerpt(rest.prefix(count), of: text, after: lead)
         var reader = TreeReader(arguments: arguments)
+        reader.lists = ConstantLists(rest.prefix(count), of: text, arguments: arguments)
+        let excerpt = Excerpt(rest.prefix(count), of: text, after: lead, hiding: reader.lists?.hidden ?? [])
         reader.parser = self
         reader.longNames = LongNames(rest.prefix(count), of: text)
         rest = rest.dropFirst(count)
         do throws(Failure) {
             let value: Value = try excerpt.parse { node throws(Failure) in try read(&reader, node) }
             try reader.longNames?.checkAllTaken()
+            try reader.lists?.checkAllTaken()
             return value
         } catch {
             // The part has ended too early, but the statement may go on.

@@ -11,6 +11,7 @@ struct TreeReader {
     /// At the first token of the tree, for the clauses that it lacks.
     var parser: StatementParser?
     var longNames: LongNames?
+    var lists: ConstantLists?
     /// The collations that compare by bytes. Dataprism always does this.
     static let collations: Set<String> = ["C", "POSIX", "ucs_basic", "default"]
 
@@ -221,7 +222,8 @@ struct TreeReader {
             return try clock(value.sqlvalue_function.pointee, location)
         case PG_QUERY__NODE__NODE_A_ARRAY_EXPR:
             let list = value.a_array_expr.pointee
-            return .array(try expressions(Self.list(list.elements, list.n_elements)))
+            let elements: [ExpressionSyntax] = try expressions(Self.list(list.elements, list.n_elements))
+            return .array(lists?.completing(elements) ?? elements)
         case PG_QUERY__NODE__NODE_A_INDIRECTION: return try indirection(value.a_indirection.pointee)
         case PG_QUERY__NODE__NODE_ROW_EXPR:
             return .row(try expressions(Self.list(value.row_expr.pointee.args, value.row_expr.pointee.n_args)))
@@ -322,7 +324,7 @@ struct TreeReader {
             return .nullIf(try expression(operation.lexpr), try expression(right))
         case PG_QUERY__A__EXPR__KIND__AEXPR_IN:
             let items = try expressions(try items(right))
-            return .isIn(try expression(operation.lexpr), items, negated: symbol == "<>")
+            return .isIn(try expression(operation.lexpr), lists?.completing(items) ?? items, negated: symbol == "<>")
         case PG_QUERY__A__EXPR__KIND__AEXPR_BETWEEN, PG_QUERY__A__EXPR__KIND__AEXPR_NOT_BETWEEN,
             PG_QUERY__A__EXPR__KIND__AEXPR_BETWEEN_SYM, PG_QUERY__A__EXPR__KIND__AEXPR_NOT_BETWEEN_SYM:
             let bounds = try expressions(try items(right))

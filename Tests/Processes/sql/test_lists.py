@@ -47,10 +47,22 @@ def test_rows_with_nulls_on_both_sides(db: psycopg.Connection, postgres: str) ->
             both.run(f"SELECT *, (a, b, c) IN ({items}), (a, b, c) NOT IN ({items}) FROM t ORDER BY a, b, c")
 
 
+def test_long_lists_are_read_as_short_ones(db: psycopg.Connection, postgres: str) -> None:
+    """Long lists of plain constants have a parser of their own."""
+    numbers = ["-1", "- 2", "007", "2147483648", "-2147483648", "1.", ".5", "-0.25", "NULL", "1e2", "+3", "(4)", "5::int", "1..2", "6 7", "", "$1", "'8'"]
+    texts = ["''", "'it''s'", "'a\\b'", "'é, )'", "'a' /* , */", "E'\\t'", "$$'$$", "'x' 'y'", "'open"]
+    with beside(db, postgres) as both:
+        for item, filler in [*((item, "9") for item in numbers), *((item, "'z'") for item in texts)]:
+            for items in (", ".join([item] + [filler] * 600), ", ".join([filler] * 600 + [item])):
+                both.run(f"SELECT ARRAY[{items}], pg_typeof(ARRAY[{items}])::text, {filler} IN ({items})")
+        rows = ", ".join(f"({number}, '{number}')" for number in range(-300, 300))
+        both.run(f"SELECT n, (n, n::text) IN ({rows}), (n, 'x') NOT IN ({rows}, (299, NULL)) FROM unnest(ARRAY[-301, -300, 299, 300]) n ORDER BY 1")
+
+
 @pytest.mark.seconds(30)
 def test_a_hundred_thousand_values(bare: Bare) -> None:
     """Comparing each row with each value would take more memory than this node has."""
-    bare.extra = ["--memory", "1GB"]
+    bare.extra = ["--memory", "512MB"]
     numbers = range(0, 200_000, 2)
     listed = ",".join(map(str, numbers))
     pairs = ",".join(f"({number // 1000},{number % 1000})" for number in numbers)
