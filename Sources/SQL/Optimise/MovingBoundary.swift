@@ -15,24 +15,68 @@ enum MovingBoundary {
         guard case .project(var core, let outputs) = plan else { return plan }
         var conditions: [Expression] = []
         if case .filter(let input, let condition) = core { (core, conditions) = (input, condition.conjuncts) }
-        guard case .join(let left, let right, var join) = core, join.kind == .inner, join.range == nil else {
+        guard case .join(var left, var right, var join) = core, join.kind == .inner, join.range == nil else {
             return plan
         }
-        let steps: [Step] = ((join.condition?.conjuncts ?? []) + conditions).flatMap(steps)
-        guard steps.count <= stepsMax, steps.contains(where: { $0.condition.inequality != nil }) else { return plan }
         let (width, rightWidth): (Int, Int) = (left.types.count, right.types.count)
+        let parts = Parts((join.condition?.conjuncts ?? []) + conditions, over: core.types, width: width)
+        let steps: [Step] = parts.ofPairs.flatMap(steps)
+        guard steps.count <= stepsMax, steps.contains(where: { $0.condition.inequality != nil }) else { return plan }
         let shown: Set<Int> = outputs.reduce(into: []) { $0.formUnion($1.columnsUsed) }
         if shown.allSatisfy({ $0 < width }), isMovingValue(right, for: join.rightKeys) {
-            return .project(steps.reduce(left) { joined($0, right, join, $1) }, outputs)
+            right = .filtered(right, parts.ofRight)
+            return .project(.filtered(steps.reduce(left) { joined($0, right, join, $1) }, parts.ofLeft), outputs)
         }
         guard shown.allSatisfy({ $0 >= width }), isMovingValue(left, for: join.leftKeys) else { return plan }
+        left = .filtered(left, parts.ofLeft)
         swap(&join.leftKeys, &join.rightKeys)
         let rows: Plan = steps.reduce(right) { rows, step in
             joined(
                 rows, left, join,
                 (step.kind, step.condition.mappingColumns { $0 < width ? $0 + rightWidth : $0 - width }))
         }
-        return .project(rows, outputs.map { $0.mappingColumns { $0 - width } })
+        return .project(.filtered(rows, parts.ofRight), outputs.map { $0.mappingColumns { $0 - width } })
+    }
+
+    /// The conditions of a join, by what they are checked for.
+    ///
+    /// `latest - at < INTERVAL '1 hour'` would have to be checked for all rows whenever `latest` moves. But it agrees with its
+    /// bound unless a time is infinite, and then it fails whatever the other time is. So the pairs are checked by the bound,
+    /// and each infinite time by the written condition.
+    private struct Parts {
+        private(set) var ofPairs: [Expression] = []
+        /// Over the columns of one side.
+        private(set) var ofLeft: [Expression] = []
+        private(set) var ofRight: [Expression] = []
+
+        /// The left side has `width` of the pairs' columns.
+        init(_ conditions: [Expression], over types: [DataType], width: Int) {
+            for condition in conditions {
+                let bounds: [TimeBound] = TimeBound.all(in: condition)
+                let normal: [Expression] = bounds.map { $0.comparison(over: types, alone: $0.earlier) }
+                guard let bound: TimeBound = bounds.first, bounds.allSatisfy(\.isExact),
+                    normal.allSatisfy(ofPairs.contains),
+                    condition.children.contains(where: { Set($0.columnsUsed.map { $0 < width }).count == 2 })
+                else {
+                    ofPairs.append(condition)
+                    continue
+                }
+                ofLeft.append(Self.check(of: min(bound.earlier, bound.later), by: condition, types))
+                ofRight.append(
+                    Self.check(of: max(bound.earlier, bound.later), by: condition, types).mappingColumns { $0 - width })
+            }
+        }
+
+        /// True unless the column is infinite. Then it is the condition, with any finite time for the other column.
+        private static func check(of column: Int, by condition: Expression, _ types: [DataType]) -> Expression {
+            let time: Expression = .column(column, type: types[column])
+            let isFinite: Expression = .call("isfinite(\(time.type.name))", [time], type: .boolean)
+            let written: Expression = condition.rewriting { part in
+                guard part.columnIndex != nil, part != time else { return nil }
+                return .literal(part.type == .timestamp ? .timestamp(0) : .timestamptz(0), type: part.type)
+            }
+            return .or([isFinite, written])
+        }
     }
 
     /// `ANY` and `ALL` are a `CASE` whose first branch has the comparison.
