@@ -16,7 +16,10 @@ struct ClaimCheck {
         what = "\(node.kind.name) \(node.id) of \(statement)"
         self.claims = claims
         taps = workers.compactMap { $0.open(Supply.Tap(outputOf: node), rows: []) }
-        counts = claims.keys.map { _ in [:] }
+        // The spans of a comparison with the clock keep their row's key, because the next step shows only one of them.
+        var isOfClock = false
+        if case .expand(let expand) = node.kind { isOfClock = expand.functions[0].key.hasPrefix("clock_") }
+        counts = isOfClock ? [] : claims.keys.map { _ in [:] }
     }
 
     mutating func endEpoch(watermarks new: [RelationID: Int64]) {
@@ -40,7 +43,7 @@ struct ClaimCheck {
         for column in row.indices where !claims.isNullable[column] && row[column] == .null {
             broken.insert("not null \(column)")
         }
-        for (number, key) in claims.keys.enumerated() {
+        for (number, key) in zip(counts.indices, claims.keys) {
             counts[number][RowTexts.row(key.map { row[$0] }), default: 0] += weight
         }
         for proof in claims.eventTimes {

@@ -18,6 +18,10 @@ final class PipelineHarness {
     var offsets: [String: [Int64]] = [:]
     var epoch: Int64 = 0
     var clock: Int64?
+    /// The time zone and the date style in which statements are read.
+    var style: TextStyle = .standard
+    /// Whether views and queries are planned without rewrites.
+    var plansAsWritten: Bool = false
     /// Why records were refused, one line each.
     var refusals: [String] = []
     /// Of one that moves: what it has written so far.
@@ -92,13 +96,12 @@ final class PipelineHarness {
     /// Creates what the statements say.
     func create(_ text: String) throws {
         for statement in try SQLCompiler.parse(text) {
-            guard
-                case .create(let deployment, _) = try SQLCompiler.bind(
-                    statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
-            else {
+            guard case .create(let deployment, _) = try bind(statement) else {
                 throw OracleError(message: "not a CREATE statement: \(text)")
             }
-            let claims = checks == nil || epoch > 0 ? [:] : try SQLCompiler.claims(of: statement, catalog: catalog)
+            // Claims are those of the ordinary plan in the standard style.
+            let hasClaims = checks != nil && epoch == 0 && !plansAsWritten && style == .standard
+            let claims = !hasClaims ? [:] : try SQLCompiler.claims(of: statement, catalog: catalog)
             catalog.apply(deployment)
             moves?.isNew = true
             note(deployment)
@@ -117,6 +120,15 @@ final class PipelineHarness {
                 offsets[schema.name] = [Int64](repeating: 0, count: partitions)
             }
         }
+    }
+
+    private func bind(_ parsed: ParsedStatement) throws -> BoundStatement {
+        var statement = parsed
+        statement.style = style
+        if plansAsWritten, !statement.text.hasPrefix("CREATE TABLE") {
+            return try SQLCompiler.bindAsWritten(statement, catalog: catalog)
+        }
+        return try SQLCompiler.bind(statement, catalog: catalog, connectors: ConnectorRegistry.shared.descriptions)
     }
 
     /// The rows of a view after the last epoch.
@@ -173,7 +185,7 @@ final class PipelineHarness {
 
     private func bound(_ text: String) throws -> (plan: QueryPlan, relations: [RelationID]) {
         guard let statement = try SQLCompiler.parse(text).first,
-            case .query(let plan, let relations) = try SQLCompiler.bind(statement, catalog: catalog)
+            case .query(let plan, let relations) = try bind(statement)
         else { throw OracleError(message: "not a query: \(text)") }
         return (plan, relations)
     }

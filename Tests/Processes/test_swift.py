@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from testbed.node import product
-from testbed.support import succeed
+from testbed.support import SEED, succeed
 
 # Modules by group. All that are not named here are the group "others".
 GROUPS = {
@@ -43,6 +43,14 @@ def swift_tests(*options):
 def test_group(group):
     left_out = ["--skip", "|".join(SECOND_TIER)] if os.environ.get("TEST_TIER") == "1" else []
     swift_tests(*left_out, *(["--filter", modules(group)] if group in GROUPS else ["--skip", modules(*GROUPS)]))
+
+
+@pytest.mark.built
+@pytest.mark.seconds(120)
+def test_rewrites_with_further_seeds(monkeypatch):
+    """The group "oracles" has the first seeds of this search. chaos/all runs this test again and again for others."""
+    monkeypatch.setenv("ORACLE_SEED", str(1000 * (SEED + 1)))
+    swift_tests("--filter", "RewriteOracleTests")
 
 
 @pytest.mark.built

@@ -20,18 +20,22 @@ enum DataGenerator {
         ]
     }
 
-    static func epochs(_ tables: [PipelineCase.Table], _ choices: inout Choices) -> [[StreamChange]] {
+    /// - Parameter values: for each type, the texts of the values that its columns get.
+    static func epochs(
+        _ tables: [PipelineCase.Table], _ choices: inout Choices, values: [String: [String]] = SQLTypes.tame
+    ) -> [[StreamChange]] {
         var position = 0
         return (0..<3).map { _ in
             (0..<(4 + choices.below(40))).map { _ in
                 position += 1
-                return change(choices.below(3), tables, position, &choices)
+                return change(choices.below(3), tables, position, values, &choices)
             }
         }
     }
 
     private static func change(
-        _ number: Int, _ tables: [PipelineCase.Table], _ position: Int, _ choices: inout Choices
+        _ number: Int, _ tables: [PipelineCase.Table], _ position: Int, _ values: [String: [String]],
+        _ choices: inout Choices
     ) -> StreamChange {
         let table = tables[number]
         var row = table.columns.map { column -> String? in
@@ -40,7 +44,7 @@ enum DataGenerator {
             case "ts": return time(position, &choices)
             case "k": return choices.chance(10) ? nil : String(choices.below(6) - 1)
             case "g": return choices.chance(10) ? nil : choices.pick(["a", "b", "ab", "", "Zoë", "B"])
-            default: return choices.chance(15) ? nil : choices.pick(SQLTypes.tame[column[1]] ?? ["0"])
+            default: return choices.chance(15) ? nil : choices.pick(values[column[1]] ?? ["0"])
             }
         }
         var change = StreamChange(table: number, partition: choices.below(table.partitions), row: [])

@@ -35,6 +35,18 @@ enum SQLTypes {
         "text[]": ["{}", "{a,b}", "{NULL,\"\"}", "{\"a b\"}"],
     ]
 
+    /// Values for which the usual algebra does not hold: they absorb others, overflow, or equal one that prints otherwise.
+    static let extreme: [String: [String]] = [
+        "integer": ["2147483647", "-2147483648"],
+        "real": ["NaN", "Infinity", "-Infinity", "-0"],
+        "double precision": ["NaN", "Infinity", "-Infinity", "-0"],
+        "numeric": ["NaN", "Infinity", "-Infinity", "1.50"],
+        "numeric(12,2)": ["NaN"],
+        "date": ["infinity", "-infinity"],
+        "timestamp": ["infinity", "-infinity", "294247-01-10 03:30:00", "4714-11-24 00:30:00 BC"],
+        "timestamptz": ["infinity", "-infinity"],
+    ]
+
     /// Those of ``tame`` that the engine has so far, sorted.
     static let supported: [String] = tame.keys.sorted().filter { $0 != "numeric" && isSupported($0) }
 
