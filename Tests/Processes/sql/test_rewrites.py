@@ -65,6 +65,16 @@ def test_a_comparison_with_the_clock_knows_nan_and_infinity(bare: Bare, postgres
     both.check()
 
 
+def test_a_difference_from_the_latest_time_fails_only_for_infinite_times(db: psycopg.Connection) -> None:
+    db.execute("""CREATE TABLE t (id int PRIMARY KEY, at timestamp); CREATE TABLE u (id int PRIMARY KEY, at timestamp);
+        CREATE MATERIALIZED VIEW recent AS SELECT id FROM t WHERE (SELECT max(at) FROM u) - at < INTERVAL '1 hour'""")
+    db.execute("INSERT INTO t VALUES (1, '2024-01-01 10:00'), (2, '2024-01-01 11:00'), (3, 'infinity'), (4, NULL)")
+    for latest, shown in [("10:59", [(1,), (2,)]), ("11:00", [(2,)]), ("12:00", [])]:
+        db.execute(f"INSERT INTO u VALUES ({latest.replace(':', '')}, '2024-01-01 {latest}')")
+        assert db.execute("TABLE recent ORDER BY 1").fetchall() == shown
+        assert db.execute("SELECT count(*) FROM recent.dead").fetchall() == [(1,)]
+
+
 def test_an_asof_join_checks_the_written_comparison(db: psycopg.Connection) -> None:
     db.execute("""CREATE TABLE t (id int PRIMARY KEY, at timestamp, since timestamp);
         INSERT INTO t VALUES (1, '2024-01-01 10:00', NULL), (2, '2024-01-01 11:00', NULL), (3, '2024-01-01 12:00', NULL)""")
