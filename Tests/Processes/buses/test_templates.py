@@ -55,8 +55,9 @@ def test_ordinary_values_are_not_escaped_in_redis(bare: Bare, folder: Path) -> N
     bare.start().sql(r"""CREATE TABLE t (n int, day date, at timestamp, name text, PRIMARY KEY (n, day, at, name));
         INSERT INTO t VALUES (-1, '2026-03-17', '2026-03-17 10:20:30', 'jean-luc');
         CREATE TABLE single (k text PRIMARY KEY); INSERT INTO single VALUES ('a:b'), ('\N'), ('\\N'), ('_dataprism:x')""")
-    bare.sql(f"""CREATE SINK dashes FROM t WITH ({server.options}, key = '{{n}}-{{day}}-{{at}}-{{name}}');
-        CREATE SINK colons FROM t WITH ({server.options}); CREATE SINK alone FROM single WITH ({server.options})""")
+    shared = f"{server.options}, take_over = true"
+    bare.sql(f"""CREATE SINK dashes FROM t WITH ({shared}, key = '{{n}}-{{day}}-{{at}}-{{name}}');
+        CREATE SINK colons FROM t WITH ({shared}); CREATE SINK alone FROM single WITH ({shared})""")
     wanted = {"-1-2026-03-17-2026-03-17 10:20:30-jean-luc", "-1:2026-03-17:2026-03-17 10:20:30:jean-luc", "a:b", r"\\N", r"\\\N", r"\_dataprism:x"}
     until("the keys", lambda: {key for key in server.client().keys("*") if not key.startswith("_dataprism:")} == wanted)
 

@@ -138,7 +138,8 @@ def test_other_inputs_and_the_background(bare: Bare, shop: Database) -> None:
     shop("DELETE FROM t WHERE id = 5")
     assert results(bare, "polled WITH REPAIR") == {"polled": "equal"}
     assert bare.sql("SELECT id FROM polled WHERE id = 5") == []
-    bare.sql("CREATE TABLE more (id int PRIMARY KEY); INSERT INTO more VALUES (-1); CREATE SINK beside FROM more WITH (connection = 'shop', table = 'u')")
+    bare.sql("CREATE TABLE more (id int PRIMARY KEY); INSERT INTO more VALUES (-1); "
+             "CREATE SINK beside FROM more WITH (connection = 'shop', table = 'u', take_over = true)")
     assert results(bare, "beside, back WITH REPAIR") == {"beside": "equal", "back": "equal"}
     assert shop("SELECT count(*) FROM u") == [(5000,)]
     bare.sql("DROP SOURCE polled")

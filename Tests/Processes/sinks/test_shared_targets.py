@@ -48,6 +48,8 @@ def test_only_retained_messages_count_in_mqtt(bare, folder, version):
     broker.publish([("rooms/room-1/state", "theirs")], retain=True)
     options = f"{broker.options}, version = '{version}', retain = true"
     check(bare, f"{options}, topic = 'rooms/room-{{id}}/state'", f"{options}, topic = 'rooms/{{id}}/note'")
+    bare.sql(f"CREATE TABLE routed (topic text PRIMARY KEY); CREATE SINK anywhere FROM routed WITH ({options}, topic = '{{topic}}')")
+    says(bare, "anywhere", "take_over = true")
 
 
 def test_only_compacted_topics_count_in_kafka(bare, broker: kafka.Broker):

@@ -29,10 +29,12 @@ final class MQTTPublisher: BusPublisher {
         let marked: [UInt8] = route.pieces.flatMap {
             if case .text(let text) = $0 { text } else { [UInt8(ascii: "+")] }
         }
-        let filter = String(decoding: marked, as: UTF8.self).split(
+        let levels = String(decoding: marked, as: UTF8.self).split(
             separator: "/", omittingEmptySubsequences: false
         )
         .map { $0.contains("+") ? "+" : $0 }.joined(separator: "/")
+        // A template that is only a column gives the whole topic.
+        let filter: String = route.pieces.count == 1 && !route.columns.isEmpty ? "#" : levels
         let link = try MQTTLink(access, id: MQTTBus.passingID)
         var isFound: Bool = false
         link.onMessage = { message, _ in isFound = isFound || message.retain && message.payloadlen > 0 }
