@@ -120,7 +120,7 @@ struct Pipeline: Sendable {
                 try Self.refuseChanges(try await releaser.plan(draft, measuring: false))
             }
             return try await releaser.runWithNotes(draft, atStart: atStart)
-        } catch let error as SessionError where text.name.isProject && !Task.isCancelled {
+        } catch let error as SessionError where (text.name.isProject || error.position != nil) && !Task.isCancelled {
             // A new table in the database must not keep the node from starting.
             if atStart, !draft.families.isEmpty, error.message.hasPrefix(Consent.refusalStart),
                 await !node.coordinator.catalog().0.releases.files.isEmpty
