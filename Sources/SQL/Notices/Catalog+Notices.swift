@@ -4,7 +4,7 @@ extension Catalog {
     /// What to tell the client who makes these operations.
     package func notice(of operations: [CatalogOperation]) -> String? {
         switch (operations.first, operations.last) {
-        case (_, .index(let id, _, let index?)?): return self[id].flatMap(index.notice)
+        case (_, .index(_, _, let index?)?): return index.notice
         case (.drop?, .drop?), (.drop?, .dropSchema?), (.dropSchema?, .dropSchema?):
             var whole: Set<RelationID> = []
             var schemas: Set<String> = []

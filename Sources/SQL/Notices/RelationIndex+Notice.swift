@@ -2,13 +2,10 @@ internal import Dataflow
 
 extension RelationIndex {
     /// What it does not do, although PostgreSQL's would. nil if there is nothing.
-    func notice(on relation: Relation) -> String? {
+    var notice: String? {
         var parts: [String] = []
         if isUnique, !coversKey {
-            parts.append(
-                relation.schema == nil
-                    ? "refuses no equal values, because a view follows its inputs: use an expectation"
-                    : "can be checked only by statements, so the table takes no pushes")
+            parts.append("can be checked only by statements, so the table takes no pushes")
         }
         if !isKept {
             parts.append(

@@ -23,8 +23,8 @@ package struct NewConstraint: Sendable {
             else {
                 return []
             }
-            // On another topic, the version has other rows, so all its constraints are new to them.
-            let hasSameRows: Bool = old.schema?.topic == new.schema?.topic
+            // If the version may have other rows, all its constraints are new to them.
+            let hasSameRows: Bool = !new.mayHaveOtherRows(than: old)
             let known: [Constraint] = (hasSameRows ? old.allConstraints : []).compactMap {
                 $0.moved(from: old, to: new)
             }
@@ -42,6 +42,33 @@ package struct NewConstraint: Sendable {
                     NewConstraint(tables: [serving(target), old].compactMap { $0 }, check: $0)
                 }
             }
+        }
+    }
+}
+
+extension Relation {
+    /// Whether this version of a table may accept records that the `old` one has refused, or read other values from them.
+    package func mayHaveOtherRows(than old: Relation) -> Bool {
+        // The constraints that earlier releases have stored for sources are not enforced.
+        guard let own: TableSchema = schema, let former: TableSchema = old.schema, own.connector == "http" else {
+            return false
+        }
+        guard own.topic == former.topic, own.options == former.options,
+            own.primaryKey.isEmpty == former.primaryKey.isEmpty
+        else { return true }
+        let names: [String: String] = old.columnNames(in: self)
+        if let time: TableSchema.EventTime = former.eventTime {
+            guard let new: TableSchema.EventTime = own.eventTime, new.lateness <= time.lateness,
+                new.skew ?? .max <= time.skew ?? .max,
+                names[former.columns[time.column].name] == own.columns[new.column].name
+            else { return true }
+        }
+        return former.columns.contains { column in
+            guard let new: ColumnSchema = own.columns.first(where: { $0.name == names[column.name] }) else {
+                return true
+            }
+            return new.type != column.type || new.modifier != column.modifier || new.isNullable && !column.isNullable
+                || new.defaultValue != column.defaultValue || new.generated != column.generated
         }
     }
 }

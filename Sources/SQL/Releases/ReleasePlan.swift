@@ -247,7 +247,7 @@ package struct ReleasePlan: Sendable {
         } else if let old {
             new.succeeds = old.id
             notes += new.relation.inherit(from: old, isSame: isSame)
-            if let name: String = new.relation.brokenIndex(after: old) {
+            if let name: String = new.relation.brokenIndex(after: old, isRebuilt: item.change == .rebuilt) {
                 throw statement.error(
                     .dependentObjectsStillExist, "\(subject): unique index \"\(name)\" no longer fits; drop it first")
             }
@@ -365,9 +365,14 @@ extension Relation {
         (constraints ?? []).compactMap(\.target).contains { $0 != id && tables.contains($0) }
     }
 
-    /// A unique index whose expressions can no longer be computed, such as for want of an enum's label.
-    fileprivate func brokenIndex(after old: Relation) -> String? {
-        guard schema != nil, let indexes else { return nil }
+    /// A unique index whose expressions can no longer be computed, such as for want of an enum's label. For a view, it is
+    /// a unique index that the changed query no longer guarantees.
+    fileprivate func brokenIndex(after old: Relation, isRebuilt: Bool) -> String? {
+        guard let indexes else { return nil }
+        guard schema != nil else {
+            let proven: [String] = (old.indexes ?? []).filter { $0.isUnique && $0.coversKey }.map(\.name)
+            return isRebuilt ? nil : indexes.first { !$0.coversKey && proven.contains($0.name) }?.name
+        }
         let lost: Set<String> = Set(old.uniqueKeys.map(\.name)).subtracting(uniqueKeys.map(\.name))
         return indexes.map(\.name).first(where: lost.contains)
     }

@@ -94,6 +94,18 @@ struct CreateIndex: OwnStatement {
             isKept: target.hasShards && !keys.isEmpty,
             definition: binder.catalog.withQualifiedTypes(
                 "USING \(method) (\(list))" + (tail.isEmpty ? "" : " " + tail)))
+        // A file may repeat an index that an earlier release has accepted.
+        if isUnique, target.schema == nil, !index.coversKey, !binder.catalog.mayLackStoredTables,
+            target.indexes?.contains(where: index.isLike) != true
+        {
+            let key: String = target.key.map { SQLText.typed(target.columns[$0].name) }.joined(separator: ", ")
+            throw Failure(
+                .featureNotSupported,
+                "unique index \"\(chosen)\" cannot be enforced, because the query of \"\(target.name)\" may give equal values",
+                at: location,
+                hint: (key.isEmpty ? "" : "Its rows are known to be unique in (\(key)). ")
+                    + "Leave UNIQUE out, and use CREATE EXPECTATION to report duplicates.")
+        }
         if isUnique, target.schema != nil {
             do { _ = try TableKey(index, of: target) } catch {
                 throw Failure(error.code, error.message, hint: error.hint)

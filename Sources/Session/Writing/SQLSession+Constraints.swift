@@ -136,6 +136,7 @@ extension SQLSession {
         let catalog: Catalog = await catalogForRows()
         // A release has checked its rows itself, but without keeping writers out.
         let isRelease: Bool = !operations.deployments.isEmpty
+        for version in operations.deployments.map(\.relation) { try await refuseUncheckedLetters(in: version) }
         for (id, name) in await namesOfRules(addedBy: operations) {
             guard let table: Relation = catalog[catalog.serving(for: id)], let schema: TableSchema = table.schema else {
                 continue
@@ -153,6 +154,29 @@ extension SQLSession {
             }
             if !isRelease { try await requireValid(name, of: table, catalog) }
         }
+    }
+
+    /// A new version of a table may accept records that are dead letters now. A transaction cannot check those rows,
+    /// because the version is built only after its COMMIT.
+    private func refuseUncheckedLetters(in version: Relation) async throws(SessionError) {
+        guard let rule: TableRule = version.ownRules.first, let heir: Inheritance = version.inheritance,
+            let former: Relation = await platform.catalog().0[heir.from], let table: TableSchema = former.schema,
+            version.mayHaveOtherRows(than: former)
+        else { return }
+        var query = RowQuery(relation: table.topic + RelationID.deadSuffix)
+        // The log holds a record that has broken a CHECK as refused, so no version accepts it.
+        query.condition = "message NOT LIKE '%check constraint \"%'"
+        query.limit = 1
+        let end: Frontier
+        do throws(CoordinationError) { end = try await platform.coordinator.end(of: table) } catch {
+            throw SessionError(error)
+        }
+        let reader: SQLSession = platform.sessions.open(SessionSettings().with(after: end))
+        guard try await reader.execute(query).rows.count > 0 else { return }
+        throw SessionError(
+            .statement, .activeSQLTransaction,
+            "this change may let dead letters of \"\(former.name)\" in, and a transaction cannot check them against constraint \"\(rule.name)\"",
+            hint: "Run the statement outside of a transaction, or first correct or dismiss the dead letters.")
     }
 
     /// The constraints and indexes that the operations add to tables, also those that come with a table's new version.

@@ -130,7 +130,7 @@ STATEMENTS = {
     "ALTER MATERIALIZED VIEW teams SET (freshness = '1 hour')": "", "EXPLAIN WHY teams": "reader writer operator",
     "EXPLAIN STOP clicks": "operator", "TRACE teams": "reader", "SHOW STATISTICS FOR teams": "reader", "REPLAN teams": "operator",
     "ALTER TABLE clicks SET (dead_letters = 'forever')": "", "ALTER TABLE clicks OWNER TO admin": "",
-    "CREATE INDEX {n} ON teams (n)": "", "CREATE UNIQUE INDEX {n} ON teams (n)": "", "DROP INDEX IF EXISTS nothing": EVERYBODY,
+    "CREATE INDEX {n} ON teams (n)": "", "CREATE UNIQUE INDEX {n} ON teams (team)": "", "DROP INDEX IF EXISTS nothing": EVERYBODY,
     "ALTER INDEX IF EXISTS nothing RENAME TO {n}": EVERYBODY,
     "CREATE SCHEMA {n}": "deployer", "ALTER SCHEMA public OWNER TO admin": "", "DROP SCHEMA IF EXISTS nothing": EVERYBODY,
     "COMMENT ON TABLE clicks IS 'all'": "", "ALTER TABLE clicks ADD CHECK (id > 0)": "", "SHOW CREATE teams": "operator",

@@ -185,6 +185,26 @@ def test_a_release_cannot_give_a_constraint_unchecked_input(bare: Bare, folder: 
     assert bare.sql("TABLE checked") == []
 
 
+@pytest.mark.parametrize("change", ["SET (lateness = '2 days')", "ALTER note DROP NOT NULL", "DROP COLUMN note"])
+def test_a_change_lets_no_dead_letter_past_a_constraint(bare: Bare, change: str) -> None:
+    bare.start().sql("CREATE TABLE t (id int, note text NOT NULL, at timestamp) WITH (event_time = 'at', lateness = '1 second', partitions = 1)")
+    bare.append("t", [{"id": 1, "note": "", "at": "2026-03-02"}, {"id": -1, "note": "", "at": "2026-03-01"}, {"id": -2, "at": "2026-03-02"}])
+    bare.sql("ALTER TABLE t ADD CHECK (id > 0)")
+    assert "outside of a transaction" in refusal(bare, f"BEGIN; ALTER TABLE t {change}; COMMIT")
+    assert "23514" in refusal(bare, f"ALTER TABLE t {change}")
+    bare.sql("DISMISS DEAD LETTERS OF t")
+    bare.append("t", [{"id": -3, "note": "", "at": "2026-03-02"}])
+    bare.sql(f"BEGIN; ALTER TABLE t {change}; COMMIT")
+    assert column(bare, "SELECT id FROM t") == [1]
+
+
+def test_a_view_has_only_the_unique_indexes_that_its_query_guarantees(bare: Bare) -> None:
+    view = "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT a, {} FROM t GROUP BY {}"
+    bare.start().sql(f"CREATE TABLE t (a int, b int); {view.format('max(b) AS b', 'a')}; CREATE UNIQUE INDEX once ON v (a)")
+    assert "unique in (a)" in refusal(bare, "CREATE UNIQUE INDEX ON v (b)")
+    assert "no longer fits" in refusal(bare, view.format("b", "a, b"))
+
+
 def test_a_constraint_that_is_replaced_under_its_name_stops_an_open_transaction(bare: Bare, db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (n int CONSTRAINT rule CHECK (n > 0)); COMMIT; BEGIN; INSERT INTO t VALUES (1)")
     bare.sql("ALTER TABLE t DROP CONSTRAINT rule, ADD CONSTRAINT rule CHECK (n > 5)")
