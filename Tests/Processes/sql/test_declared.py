@@ -110,6 +110,19 @@ def test_a_refused_push_leaves_the_row_of_its_key_and_a_deletion_passes(bare: Ba
     assert bare.sql("TABLE t", after=bare.append("t", changes)["token"]) == [{"id": 1, "n": 1}]
 
 
+def test_a_check_means_the_same_in_every_time_zone(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (at timestamptz CHECK (at::date <> '2026-03-01')); SET TimeZone = 'America/St_Johns'")
+    for check in ("at::date <> '2026-04-01'", "at > '2020-01-01'"):
+        with pytest.raises(errors.FeatureNotSupported, match="AT TIME ZONE"):
+            db.execute(f"ALTER TABLE t ADD CHECK ({check})")
+    db.execute("ALTER TABLE t ADD CHECK ((at AT TIME ZONE 'America/St_Johns')::date <> '2026-04-01'); ALTER TABLE t ADD COLUMN n int")
+    for at in ("2026-03-01T01:00Z", "2026-04-02T01:00Z"):
+        assert bare.append("t", [{"at": at}])["accepted"] == 0
+        with pytest.raises(errors.CheckViolation):
+            db.execute(f"INSERT INTO t VALUES ('{at}')")
+    db.execute("INSERT INTO t VALUES ('2026-03-02T01:00Z'), ('2026-04-01T01:00Z')")
+
+
 def test_pushes_that_are_appended_together_each_get_their_own_count(bare: Bare) -> None:
     bare.start().sql("CREATE TABLE t (n int CHECK (n % 3 = 0))")
     batches = [range(first, first + first % 4 + 1) for first in range(200)]

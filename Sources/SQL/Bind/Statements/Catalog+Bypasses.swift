@@ -39,10 +39,10 @@ extension Catalog {
 }
 
 extension Relation {
-    /// The condition of a `CHECK` for input that has no session, and so has the standard time zone and date style.
+    /// The condition of a `CHECK` for a caller that is not on one of the compiler's threads.
     package func standardCondition(ofCheck text: String) -> Expression? {
         do throws(Failure) {
-            return try DeepStack.run { () throws(Failure) in TextStyle.standard.apply { condition(ofCheck: text) } }
+            return try DeepStack.run { () throws(Failure) in condition(ofCheck: text) }
         } catch { return nil }
     }
 }

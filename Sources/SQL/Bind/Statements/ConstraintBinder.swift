@@ -53,7 +53,7 @@ struct ConstraintBinder {
                 at: syntax.location)
         }
         if let check: ExpressionSyntax = syntax.check {
-            new.columns = try columns(of: check)
+            new.columns = try columns(of: check, named: new.name)
             new.check = catalog.withQualifiedTypes(condition(at: syntax.location))
         } else {
             new.columns = try Self.places(syntax.columns, in: table, syntax)
@@ -133,12 +133,26 @@ struct ConstraintBinder {
         }
     }
 
-    private func columns(of check: ExpressionSyntax) throws(Failure) -> [Int] {
+    private func columns(of check: ExpressionSyntax, named name: String) throws(Failure) -> [Int] {
         let columns: [Scope.Column] = table.columns.map {
             Scope.Column(table: table.localName, name: $0.name, type: $0.type, isNullable: true, label: TypeLabel($0))
         }
-        let binder: ExpressionBinder = ExpressionBinder(scope: Scope(columns: columns), clause: "check constraints")
-        return try binder.condition(check, "CHECK").columns.sorted()
+        func bind() throws(Failure) -> Expression {
+            try ExpressionBinder(scope: Scope(columns: columns), clause: "check constraints").condition(check, "CHECK")
+        }
+        let condition: Expression = try bind()
+        // A new version repeats the constraints that its table has, in whichever session it is made.
+        let former: [Constraint] = catalog.replaced.flatMap { catalog[$0] }?.constraints ?? []
+        guard TextStyle.current != nil, !former.contains(where: { DerivedName.fitting($0.name) == name }),
+            try TextStyle.standard.apply(bind) != condition
+        else { return condition.columns.sorted() }
+        throw Failure(
+            .featureNotSupported,
+            "the check constraint depends on this session's time zone or date style, but it must mean the same for all writers",
+            at: check.location,
+            hint:
+                "Name the zone, as in (at AT TIME ZONE 'Europe/Berlin')::date or '2026-03-01 00:00+01', and write dates as YYYY-MM-DD."
+        )
     }
 
     /// The text in the first brackets after this place.

@@ -348,7 +348,10 @@ extension Relation {
                 case .select(let select) = query.body, let item = select.items.first
             else { return nil }
             let scope: Scope = Scope(columns: scopeColumns(as: localName))
-            return try ExpressionBinder(scope: scope, clause: "check constraints").condition(item.expression, "CHECK")
+            // A constraint means the same for all writers, whatever their time zones are.
+            return try TextStyle.standard.apply { () throws(Failure) in
+                try ExpressionBinder(scope: scope, clause: "check constraints").condition(item.expression, "CHECK")
+            }
         } catch {
             return nil
         }
