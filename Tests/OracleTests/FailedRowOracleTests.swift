@@ -224,6 +224,8 @@ private struct FailingQueries {
     }
 
     private mutating func filled(_ template: String) -> String {
+        // If one of several computed keys of a step fails, the others count as unknown too.
+        if template.contains("who + 0") { keepsUsersApart = false }
         var text = template
         for (word, choices) in Self.words { text.replace("{\(word)}", with: rng.pick(choices)) }
         return text

@@ -85,7 +85,7 @@ extension Expression {
     /// For a call whose operands are columns and literals: whether no value of the columns makes it fail.
     private var takesAllValues: Bool {
         guard case .call(let key, let operands, let type) = self else { return true }
-        let name: String = key.functionName
+        let name: String = (ZonedFunctions.split(key)?.key ?? key).functionName
         let types: [DataType] = operands.map(\.type)
         if key == Self.sharingKey || Self.totalFunctions.contains(name) { return true }
         if name.hasPrefix("cast_") {

@@ -11,7 +11,8 @@ enum IntervalJoin {
         }
         var found: (left: Expiry?, right: Expiry?)
         for conjunct in condition?.conjuncts ?? [] {
-            let bounds: [TimeBound] = TimeBound.all(in: conjunct)
+            // A join for failed rows must free its state as early as the join that it stands beside.
+            let bounds: [TimeBound] = TimeBound.all(in: conjunct.withoutMayHold)
             // Its errors count also for pairs that only later bounds rule out.
             if bounds.isEmpty, conjunct.mayFail { break }
             for bound in bounds {

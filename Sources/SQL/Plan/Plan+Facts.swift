@@ -9,6 +9,8 @@ extension Plan {
         case .filter(let input, let condition):
             input.isAtMostOneRow || input.uniqueKeys.contains { $0.allSatisfy(Self.fixed(by: condition).contains) }
         case .project(let input, _), .shared(let input, _), .rowNumber(let input, _, _, _): input.isAtMostOneRow
+        case .aggregate(.project(_, let values), let groupBy, []) where !groupBy.isEmpty:
+            groupBy.allSatisfy { values[$0].literalValue != nil }
         case .aggregate(_, let groupBy, let calls): groupBy.isEmpty && !calls.isEmpty
         case .topN(let input, let partitionBy, _, let limit, _):
             partitionBy.isEmpty && limit == 1 || input.isAtMostOneRow

@@ -32,6 +32,14 @@ extension Expression {
     /// For a condition: true for the rows in which it is true or fails.
     var mayHold: Expression { dependsOnGoodValues ? .or([fails, .attempt(self)]) : self }
 
+    /// The condition of which this is the ``mayHold``, or else the expression itself.
+    var withoutMayHold: Expression {
+        guard case .or(let tests) = self, case .call(Self.attemptKey, let operands, _)? = tests.last,
+            tests == [operands[0].fails, .attempt(operands[0])]
+        else { return self }
+        return operands[0]
+    }
+
     /// True if one of the tests is true. nil if there are none.
     static func any(_ tests: [Expression]) -> Expression? { tests.count > 1 ? .or(tests) : tests.first }
 }

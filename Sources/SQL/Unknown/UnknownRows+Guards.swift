@@ -36,7 +36,7 @@ extension UnknownRows {
         case .join(let left, let right, let join):
             var rows: Plan = result
             if join.kind == .left || join.kind == .full { rows = try outer(result, left, right, join) }
-            if join.kind == .anti { rows = try anti(result, right, join) }
+            if join.kind == .anti { rows = try anti(result, left, right, join) }
             let read: (left: Set<Int>, right: Set<Int>) = join.columnsRead(width: left.types.count)
             return without(try doubts(of: right), in: read.right, without(try doubts(of: left), in: read.left, rows))
         case .aggregate(let input, let groupBy, let calls) where !calls.isEmpty:
@@ -53,21 +53,27 @@ extension UnknownRows {
     // MARK: Joins
 
     /// Whether the failed rows of a match can be added to the join's right side, because they have all that the join reads.
-    private static func joinsItself(_ match: Match, _ join: Plan.Join, width: Int) -> Bool {
-        match.part.hasFailed && !join.leftKeys.isEmpty && join.condition?.dependsOnGoodValues != true
+    private static func joinsItself(_ match: Match, _ right: Plan, _ join: Plan.Join, width: Int) -> Bool {
+        match.part.hasFailed && (!join.leftKeys.isEmpty || right.isAtMostOneRow)
+            && join.condition?.dependsOnGoodValues != true
             && match.part.known.isSuperset(of: join.columnsRead(width: width).right)
     }
 
-    private func anti(_ result: Plan, _ right: Plan, _ join: Plan.Join) throws(Failure) -> Plan {
+    /// The matches that leave open whether a left row has a partner.
+    private func doubtfulPartners(of left: Plan, _ right: Plan, _ join: Plan.Join) throws(Failure) -> [Match] {
+        try matches(of: right, join, width: left.types.count) + [failingRows(of: left, right, join)].compactMap(\.self)
+    }
+
+    private func anti(_ result: Plan, _ left: Plan, _ right: Plan, _ join: Plan.Join) throws(Failure) -> Plan {
         let width: Int = result.types.count
-        var all: [Match] = try matches(of: right, join, width: width)
+        var all: [Match] = try doubtfulPartners(of: left, right, join)
         var rows: Plan = result
-        let own: [Plan] = all.filter { Self.joinsItself($0, join, width: width) }.map(\.part.rows)
-        if !own.isEmpty, case let partners = try standIn(.unionAll([result.inputs[1]] + own)),
+        let own: [Plan] = all.filter { Self.joinsItself($0, right, join, width: width) }.map(\.part.rows)
+        if !own.isEmpty, !join.leftKeys.isEmpty, case let partners = try standIn(.unionAll([result.inputs[1]] + own)),
             let joined: Plan = try keepingPromises(of: result, result.with(inputs: [result.inputs[0], partners]))
         {
             rows = joined
-            all.removeAll { Self.joinsItself($0, join, width: width) }
+            all.removeAll { Self.joinsItself($0, right, join, width: width) }
         }
         for match in all { rows = try without(match.part, on: match.join, rows) }
         return rows
@@ -80,7 +86,7 @@ extension UnknownRows {
         let count: Int = right.types.count
         let mirrored: Plan.Join = join.mirrored(width: width, count)
         var sides: [(matches: [Match], first: Int, width: Int, mark: Int)] = [
-            (try matches(of: right, join, width: width), 0, width, width + count + 1),
+            (try doubtfulPartners(of: left, right, join), 0, width, width + count + 1),
             (join.kind == .full ? try matches(of: left, mirrored, width: count) : [], width + 1, count, width),
         ]
         guard sides.contains(where: { !$0.matches.isEmpty }) else { return result }
@@ -90,13 +96,15 @@ extension UnknownRows {
         let moved: Plan.Join = written.mappingColumns(width: width, to: width + 1, left: { $0 }, right: { $0 })
         var rows: Plan = .join(inputs[0], inputs[1], moved)
         // A row whose only partners have failed gets no NULLs, and its pairs with these partners are left out.
-        let own: [Part] = sides[0].matches.filter { Self.joinsItself($0, join, width: width) }.map(\.part)
+        let own: [Part] = sides[0].matches.filter { Self.joinsItself($0, right, join, width: width) }.map(\.part)
         if join.kind == .left, !own.isEmpty {
             let isGood: Expression = try .formula("a IS NOT TRUE", .column(sides[0].mark, type: .boolean))
-            let all: Plan = .join(inputs[0], try marked(second, with: own), moved)
+            var withFailed: Plan.Join = moved
+            if join.leftKeys.isEmpty { withFailed.failedSide = .right }
+            let all: Plan = .join(inputs[0], try marked(second, with: own), withFailed)
             if let joined: Plan = try keepingPromises(of: rows, .filter(all, isGood)) {
                 rows = joined
-                sides[0].matches.removeAll { Self.joinsItself($0, join, width: width) }
+                sides[0].matches.removeAll { Self.joinsItself($0, right, join, width: width) }
             }
         }
         for side in sides {

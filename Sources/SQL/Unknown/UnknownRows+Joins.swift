@@ -21,7 +21,7 @@ extension UnknownRows {
         let width: Int = left.types.count
         let others: [Match] = try matches(of: right, join, width: width)
         var all: [Part] = []
-        for part in try parts(of: left) {
+        for part in try parts(of: left) + [failingRows(of: left, right, join)?.part].compactMap(\.self) {
             guard join.kind.isWide else {
                 all.append(part)
                 continue
@@ -124,45 +124,28 @@ extension UnknownRows {
             own.condition = test
             all.append(Match(Part(try present(right), hasFailed: false), own, isOfCondition: true))
         }
-        return try all + (condition.failsRows ? failingPairs(right, join, condition, width: width) : [])
+        guard condition.failsRows else { return all }
+        // The pairs in which the condition fails. If values of one side are the cause, the other rows need not be compared.
+        var partners: Plan = try present(right)
+        if let values: [Expression] = join.failingValues(of: .right, width: width) {
+            guard let test: Expression = values.failureTest?.mappingColumns({ $0 - width }) else { return all }
+            partners = .filter(partners, test)
+        }
+        return all + [Match(Part(partners, hasFailed: true), join.failing(width: width), isOfCondition: true)]
     }
 
-    /// The matches for the pairs in which a join's condition fails.
-    private func failingPairs(_ right: Plan, _ join: Plan.Join, _ condition: Expression, width: Int) throws(Failure)
-        -> [Match]
-    {
-        let partners = Part(try present(right), hasFailed: true)
-        let possible: Plan.Join = join.weakened(width: width) { _ in true }
-        var exact: Plan.Join = possible
-        exact.condition = Plan.conjunction((possible.condition?.conjuncts ?? []) + [condition.fails])
-        exact.range = join.range
-        let canSearch: Bool =
-            join.range != nil
-            || condition.conjuncts.contains { !$0.failsRows && $0.sidesRead(width: width).count == 2 }
-        // Without a condition to search by, each row would be compared with all rows of its key. That is not needed if only
-        // values of one side can fail.
-        guard !canSearch, let values: [Expression] = condition.failingValuesOfOneSide(width: width) else {
-            return [Match(partners, exact, isOfCondition: true)]
-        }
-        var matches: [Match] = []
-        let own: [Expression] = values.filter { $0.sidesRead(width: width) == [.right] }
-        if let test: Expression = own.map({ $0.mappingColumns { $0 - width } }).failureTest {
-            exact.range = nil
-            matches.append(Match(partners.with(rows: .filter(partners.rows, test)), exact, isOfCondition: true))
-        }
-        if let test: Expression = values.filter({ !own.contains($0) }).failureTest {
-            // One row for each key tells that there is a partner.
-            let columns: [Expression] = right.columns
-            let keys: [Expression] = join.rightKeys.map { columns[$0] } + [.literal(.boolean(true), type: .boolean)]
-            let distinct: Plan = .aggregate(.project(partners.rows, keys), groupBy: Array(keys.indices), calls: [])
-            let part = Part(distinct, hasFailed: true).repeatable.projected(right.types) { column in
-                join.rightKeys.firstIndex(of: column).map { .column($0, type: columns[column].type) }
-            }
-            var byLeft: Plan.Join = join.weakened(width: width) { $0 < width || part.known.contains($0 - width) }
-            byLeft.condition = Plan.conjunction((byLeft.condition?.conjuncts ?? []) + [test])
-            matches.append(Match(part, byLeft, isOfCondition: true))
-        }
-        return matches
+    /// The left rows whose own values make the join's condition fail for some partner, and the join that finds them among
+    /// the left rows. nil if there can be none, or if ``matches(of:_:width:)`` finds them.
+    func failingRows(of left: Plan, _ right: Plan, _ join: Plan.Join) throws(Failure) -> Match? {
+        let width: Int = left.types.count
+        guard let test: Expression = join.failingValues(of: .left, width: width)?.failureTest else { return nil }
+        var own: Plan.Join = join.failing(width: width)
+        own.failedSide = .left
+        let rows: Plan = Plan.filter(try present(left), test).joined(.semi, try present(right), own)
+        let keys: [Int] = join.columnsRead(width: width).left.sorted()
+        return Match(
+            Part(try standIn(rows), hasFailed: true),
+            Plan.Join(kind: .anti, leftKeys: keys, rightKeys: keys, nullSafe: Array(keys.indices)), isOfCondition: true)
     }
 }
 
@@ -172,18 +155,16 @@ extension Expression {
         Set(columnsUsed.map { $0 < width ? .left : .right })
     }
 
-    /// The largest parts of a join's condition that read only one side, and can fail. nil if the rest can fail too, or may keep
-    /// them from being computed.
+    /// The largest parts of a join's condition that read only one side, and can fail. nil if the rest can fail too.
     fileprivate func failingValuesOfOneSide(width: Int) -> [Expression]? {
         guard failsRows else { return [] }
         guard sidesRead(width: width).count == 2 else { return [self] }
-        switch self {
-        case .call, .not, .and:
-            let operands: [Expression] = children.map { $0.failsRows ? .column(0, type: $0.type) : $0 }
-            let found: [[Expression]] = children.compactMap { $0.failingValuesOfOneSide(width: width) }
-            return with(children: operands).failsRows || found.count < operands.count ? nil : found.flatMap(\.self)
-        default: return nil
-        }
+        let operands: [Expression] = children.map { $0.failsRows ? .column(0, type: $0.type) : $0 }
+        let found: [[Expression]] = children.compactMap { $0.failingValuesOfOneSide(width: width) }
+        // Shared values mean nothing outside of the call that names them.
+        let isWhole: Bool = found.joined().allSatisfy { $0.slots(.shared).isEmpty }
+        return with(children: operands).failsRows || found.count < operands.count || !isWhole
+            ? nil : Array(found.joined())
     }
 }
 
@@ -195,6 +176,22 @@ extension Plan.Join {
         other.condition = condition?.mappingColumns { $0 < width ? $0 + count : $0 - width }
         other.range = nil
         return other
+    }
+
+    /// The join whose pairs are those in which this one's condition fails.
+    fileprivate func failing(width: Int) -> Plan.Join {
+        var own: Plan.Join = weakened(width: width) { _ in true }
+        own.condition = Plan.conjunction((own.condition?.conjuncts ?? []) + [condition?.fails].compactMap(\.self))
+        own.range = range
+        return own
+    }
+
+    /// The values of one side that can make the condition fail. nil unless all its failures come from values of single sides.
+    fileprivate func failingValues(of side: OperatorKind.Join.Side, width: Int) -> [Expression]? {
+        guard kind != .full else { return nil }
+        return condition?.failingValuesOfOneSide(width: width)?.filter {
+            ($0.sidesRead(width: width) == [.right]) == (side == .right)
+        }
     }
 
     /// With only those keys and conditions whose columns are known. A pair for which a condition fails may match.

@@ -148,6 +148,21 @@ extension [UnknownRows.Part] {
         return all
     }
 
+    /// Merges the two parts that lose the fewest known columns by it.
+    mutating func mergeMostAlike() {
+        func loss(_ pair: (first: Int, second: Int)) -> Int {
+            let first: UnknownRows.Part = self[pair.first]
+            let second: UnknownRows.Part = self[pair.second]
+            return first.known.union(first.tried).symmetricDifference(second.known.union(second.tried)).count
+        }
+        let pairs: [(first: Int, second: Int)] = indices.flatMap { second in (0..<second).map { ($0, second) } }
+        guard let pair = pairs.min(by: { loss($0) < loss($1) }),
+            let both: UnknownRows.Part = [self[pair.first], self[pair.second]].merged
+        else { return }
+        self[pair.first] = both
+        remove(at: pair.second)
+    }
+
     /// Merges the parts that have the same value of `property`, and keeps their order.
     func merged<Property: Equatable>(by property: (UnknownRows.Part) -> Property) -> [UnknownRows.Part] {
         var groups: [[UnknownRows.Part]] = []

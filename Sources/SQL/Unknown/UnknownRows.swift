@@ -42,7 +42,7 @@ struct UnknownRows {
     }
 
     /// The plan without the results that an unknown row could change. It is the same plan if there can be none.
-    func knownRows(of plan: Plan) throws(Failure) -> Plan { try guarded(try failingEarly(plan)) }
+    func knownRows(of plan: Plan) throws(Failure) -> Plan { try guarded(callingPluginsOnce(try failingEarly(plan))) }
 
     func lowerKnownRows(of plan: Plan) throws(Failure) -> Lowered { try lower(try knownRows(of: plan), of: plan) }
 
@@ -131,7 +131,7 @@ struct UnknownRows {
         try DeepStack.checkWanted()
         let all: [Part] = try ownParts(of: plan) + heldParts(of: plan)
         var failed: [Part] = all.filter(\.hasFailed).merged { [$0.known, $0.tried] }
-        if failed.count > Self.failedPartsMax { failed = [failed.merged].compactMap(\.self) }
+        while failed.count > Self.failedPartsMax { failed.mergeMostAlike() }
         for index in failed.indices { failed[index].rows = try standIn(failed[index].rows) }
         findings.parts[[includesFailedCalls, isForeign], default: [:]][plan] = all.waiting + failed
         return all.waiting + failed
@@ -140,7 +140,13 @@ struct UnknownRows {
     private func ownParts(of plan: Plan) throws(Failure) -> [Part] {
         let types: [DataType] = plan.types
         switch plan {
-        case .leaf: return try definition(of: plan).map(foreign.parts) ?? []
+        case .leaf:
+            // An earlier release may have given a column of that view another type than the statement gets today.
+            return try (definition(of: plan).map(foreign.parts) ?? []).map { part in
+                let columns: [Expression] = part.rows.columns
+                guard columns.map(\.type) != types else { return part }
+                return part.projected(types) { $0 < columns.count && columns[$0].type == types[$0] ? columns[$0] : nil }
+            }
         case .join(let left, let right, let join): return try parts(of: left, right, join, types)
         case .asOf(let left, let right, _):
             // The rows that a failed row on the right could match are among the held parts.

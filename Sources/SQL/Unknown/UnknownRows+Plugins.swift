@@ -1,0 +1,40 @@
+internal import Dataflow
+
+/// Rule: a function of a plug-in runs only once for a good row. Finding the failed rows would call it a second time, and such
+/// a call may be most of the view's work.
+///
+/// The step first tries its values without errors. Only rows that get a NULL go through the step as it was written.
+extension UnknownRows {
+    /// - Parameter isWatched: whether a later step needs to know the rows that fail in this plan.
+    func callingPluginsOnce(_ plan: Plan, isWatched: Bool = false) -> Plan {
+        guard plan.mayFail, !plan.readsRecursion else { return plan }
+        let inputs: [Plan] = plan.inputs.enumerated().map {
+            callingPluginsOnce($1, isWatched: isWatched || holdsBack(in: plan, forInput: $0))
+        }
+        let costly: [Expression] = plan.expressions.failing.filter { ![$0].plugins.isEmpty }
+        guard isWatched, !costly.isEmpty, !plan.mayWait else { return plan.with(inputs: inputs) }
+        let width: Int = inputs[0].types.count
+        let tried: Plan = .project(inputs[0], inputs[0].columns + costly.map(Expression.attempt))
+        let results: [Expression] = Array(tried.columns[width...])
+        guard let hasNull: Expression = .any(results.map { .isNull($0) }) else { return plan.with(inputs: inputs) }
+        let good: Plan
+        switch plan {
+        case .filter: good = .selecting(.filter(tried, results[0]), Array(0..<width))
+        case .project(_, let values):
+            good = .project(
+                .filter(tried, .not(hasNull)),
+                values.map { value in costly.firstIndex(of: value).map { results[$0] } ?? value })
+        default: return plan.with(inputs: inputs)
+        }
+        return .unionAll([good, plan.with(inputs: [.selecting(.filter(tried, hasNull), Array(0..<width))])])
+    }
+
+    /// Whether a step holds back results for the failed rows of one of its inputs.
+    private func holdsBack(in plan: Plan, forInput input: Int) -> Bool {
+        switch plan {
+        case .aggregate(_, _, let calls): !isPartial && !calls.isEmpty
+        case .join(_, _, let join): join.kind == .full || input == 1 && (join.kind == .left || join.kind == .anti)
+        default: !isPartial && OrderedStep(plan) != nil && input == plan.inputs.count - 1
+        }
+    }
+}
