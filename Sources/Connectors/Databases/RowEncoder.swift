@@ -105,7 +105,8 @@ final class RowEncoder {
             guard field.isKey, field.remote.schema().isWider(than: field.own) else { return nil }
             return KeyLimit(field.own).map { (index, $0) }
         }
-        strictDates = fields.indices.filter { index in
+        // A new column refuses no row yet. The log keeps its text for the time when the table reads it.
+        strictDates = fields.indices.filter { fields[$0].place != .max }.filter { index in
             isMySQLDate(fields[index]) && !fields[index].nullsZeroDates && fields[index].own.type != .text
         }
         for field in fields {
