@@ -107,6 +107,11 @@ struct NodeCommand: AsyncParsableCommand {
         if safe { settings.isSafe = true }
         settings.cluster = try ClusterSettings(settings.clusterFlags)
         try settings.cluster?.check(forLater: node.check)
+        if let folder: String = settings.log.directory, Mounts.isInMemory(folder) {
+            complain(
+                "warning: the log in \(folder) is on a file system in memory, so a restart of the machine or the container loses all records. Put --data on a disk"
+            )
+        }
         if node.check {
             var lacks: [String] = []
             do throws(LogError) { lacks = try await settings.log.tryBrokers() } catch {

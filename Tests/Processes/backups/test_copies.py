@@ -11,7 +11,8 @@ import pytest
 from users import User
 
 from testbed.databases import capture, database, same, says, status
-from testbed.support import Bare, until
+from testbed.node import binary
+from testbed.support import Bare, run, succeed, until
 
 pytestmark = pytest.mark.seconds(15)
 PASSWORD = "a long password"
@@ -128,3 +129,12 @@ def test_log_ins_stay_off_until_they_are_resumed(bare: Bare, folder: Path, how: 
     assert ada.status("SELECT 1") == 401
     assert copy.command("backup", "resume", "--data", copy.data) == "resumed user:ada\n"
     until("the last user", lambda: ada.status("SELECT 1") == 200)
+
+
+def test_a_node_says_if_its_log_is_only_in_memory(folder: Path) -> None:
+    kinds = succeed("stat", "--file-system", "--format=%T", "/dev/shm", folder).split()
+    if kinds[0] != "tmpfs":
+        pytest.skip("/dev/shm is no tmpfs here")
+    for place, kind in zip(("/dev/shm", folder), kinds, strict=True):
+        code, said = run(binary(), "node", "--check", "--data", f"{place}/no-such-folder/data")
+        assert (code, "in memory" in said) == (0, kind == "tmpfs"), said
