@@ -249,7 +249,7 @@ extension Policy {
 
     fileprivate func grants(of relation: Relation, on copy: String) -> [String] {
         access.roleNames.flatMap { role in
-            Right.ofRows.filter {
+            (Right.ofRows + [.history]).filter {
                 access[role: role]?.grants.contains(Grant($0, on: relation.id.rawValue)) == true
             }
             .map { "GRANT \($0.rawValue) ON TABLE \(copy) TO \(SQLText.identifier(role))" }
