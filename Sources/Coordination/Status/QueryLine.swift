@@ -12,4 +12,12 @@ package struct QueryLine: Hashable, Sendable, Codable {
         self.seconds = seconds
         self.bytes = bytes
     }
+
+    /// What stands for a statement that the client may not read, as in PostgreSQL.
+    package static let hiddenStatement: String = "<insufficient privilege>"
+
+    /// A statement may have values of rows, and operators may not read these.
+    package func shown(toAdministrator isAdministrator: Bool) -> QueryLine {
+        isAdministrator ? self : QueryLine(id: id, statement: Self.hiddenStatement, seconds: seconds, bytes: bytes)
+    }
 }

@@ -282,10 +282,10 @@ extension SystemContext {
         allows(.right(.monitor)) ? sessions.all : sessions.all.filter { $0.user == rights?.user }
     }
 
-    /// The start of a session's statement. It has names and values, so the role `monitor` is not enough to see it.
+    /// The start of a session's statement. It has names and values, so only its user and administrators see it.
     fileprivate func shown(_ query: String, of session: OpenSession) -> LateCell {
         LateCell {
-            guard allows(.be(session.user)) || allows(.right(.operate)) else { return "<insufficient privilege>" }
+            guard allows(.be(session.user)) else { return QueryLine.hiddenStatement }
             let start: String = String(query.unicodeScalars.prefix(Self.shownQueryMax))
             return start.mayHoldSecret ? "<a statement that may hold a secret>" : start
         }

@@ -163,7 +163,7 @@ extension OwnState {
             .count("id") { $0.id }, .text("statement") { $0.statement },
             .span("duration") { Int64($0.seconds * 1e6) }, .count("memory") { $0.bytes },
         ]
-    ) { $0.queries.lines }
+    ) { context in context.queries.lines.map { $0.shown(toAdministrator: context.allows(.right(.admin))) } }
 
     private static let subscriptions: SystemTable = table(
         "subscriptions", of: Of<SubscriptionLine>.self, needs: .right(.operate),

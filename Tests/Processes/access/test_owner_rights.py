@@ -2,6 +2,7 @@
 
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -231,3 +232,14 @@ def test_a_release_creates_a_sink_under_its_owners_policy(site):
     site.ada.sql(f"STAGE RELEASE $$CREATE VIEW one AS SELECT 1 AS n; CREATE SINK out FROM orders WITH (connector = 'http', url = '{site.server.url}/out')$$ WITH (accept = 'sink:out'); SWITCH RELEASE")
     until("the owner's rows", lambda: site.target("out") == {"first"})
     assert "second" not in site.posted("out")
+
+
+def test_an_operator_sees_that_a_statement_runs_but_not_its_text(site):
+    site.admin.sql("GRANT operator TO bob")
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(site.ada.status, "SELECT pg_sleep(600), 'a value'")
+        query, = until("the query", lambda: [row for row in site.admin.sql("TABLE dataprism.queries") if "a value" in row["statement"]])
+        answers = [str(site.bob.sql("TABLE dataprism.queries")), site.bob.request("GET", "/admin/v1/queries")[2].decode()]
+        site.bob.request("POST", f"/admin/v1/queries/{query['id']}/cancel")
+        assert running.result() == 408
+    assert all("<insufficient privilege>" in answer and "a value" not in answer for answer in answers)

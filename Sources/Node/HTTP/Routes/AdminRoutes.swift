@@ -55,10 +55,18 @@ struct AdminRoutes {
                 "relations": DeployedRelation.all(shown, of: catalog, routes.coordinator.lastPolicy?.access)
             ])
         },
-        .show(
-            "queries", "The queries that run on this node, the oldest first.", lines: "queries",
-            answer: "A query each, with its seconds and the bytes that it holds."
-        ) { $0.sessions.running },
+        AdminRoute(
+            method: .get, path: "/admin/v1/queries", id: "queries",
+            summary: "The queries that run on this node, the oldest first.",
+            answer: "A query each, with its seconds and the bytes that it holds.", lines: "queries",
+            refusals: [400, 403, 421, 503]
+        ) { routes, request, context in
+            try request.parameters.check(single: [])
+            let isAdministrator: Bool = context.allows(.right(.admin))
+            return try Response(encoding: [
+                "queries": routes.sessions.running.map { $0.shown(toAdministrator: isAdministrator) }
+            ])
+        },
         .act(
             "queries/{query}/cancel", "cancel", "Ends a query of this node; who asked it is answered 408.",
             answer: "It ends.", refusals: [400, 403, 404, 421]
