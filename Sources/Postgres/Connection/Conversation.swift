@@ -181,7 +181,7 @@ final class Conversation {
     func note(_ result: StatementResult) {
         if let notice: String = result.notice { tell(notice) }
         for table in result.stoppedTables {
-            tell("table \"\(table)\" has stopped, so these rows show its last known state", isWarning: true)
+            tell("these rows are stale, because \"\(table)\" has stopped or awaits a correction", isWarning: true)
         }
         guard case .session(let tag) = result.effect else { return }
         switch tag {
