@@ -23,7 +23,9 @@ import Dataflow
     /// Short flat records have a reader of their own. A tab behind the brace sends a record to simdjson instead.
     @Test func bothReadersAgree() throws {
         let types: [DataType] = [.smallint, .bigint, .double, .numeric, .text, .timestamp]
-        let table = TextTable(types.enumerated().map { ColumnSchema(name: "c\($0)", type: $1) }, .json)
+        var table = TextTable(types.enumerated().map { ColumnSchema(name: "c\($0)", type: $1) }, .json)
+        // By these rules, any number is a time.
+        table.schema.rules = ReadingRules.signedZeros
         var rng = EngineRandom(seed: 7)
         func digits(_ most: Int) -> String { (0...rng.below(most)).map { _ in String(rng.below(10)) }.joined() }
         func number(_ most: Int) -> String { rng.pick(["", "", "-"]) + digits(most) }
