@@ -182,6 +182,8 @@ def test_statements_of_mysql(bare: Bare, my: Database) -> None:
                        ["SET binlog_format = STATEMENT", "INSERT INTO T VALUES (5)"]):
         with behind(bare, "t"):
             my.another()(*statements)
+        if "DROP" in statements[0]:
+            accept(bare, "t", "another column")
         follows(bare, my, "t")
 
     my("CREATE TABLE texts (k varchar(9) CHARSET sjis PRIMARY KEY, u text CHARSET ujis, e enum('why?', '🌧'), s set('🌞', '🌙') COLLATE utf8mb4_bin, n int)",

@@ -14,6 +14,7 @@ from contextlib import suppress
 import psycopg
 import pymysql
 import pytest
+from mirrors import accept_reused_names
 
 from testbed.databases import Database, database
 from testbed.postgres_client import connect
@@ -140,6 +141,7 @@ class Run:
                 query = history.own(f"SELECT id, n, note FROM {COPIES[name]}")
                 if Counter(own.execute(query).fetchall()) == Counter(self.db(history.own(f"SELECT id, n, note FROM {name}"))):
                     return "equal"
+                accept_reused_names(self.node, history.own(COPIES[name]))
                 return causes[name] if causes.get(name) and causes[name] in self.status(history.own(name)) else None
             for name in COPIES:
                 for history in self.histories:

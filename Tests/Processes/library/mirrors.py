@@ -2,8 +2,10 @@
 
 import json
 import re
+from contextlib import suppress
 from urllib.parse import urlencode
 
+from testbed.node import Refused
 from testbed.support import until
 
 
@@ -37,6 +39,13 @@ def accept(node, source: str, words: str) -> None:
     """Waits for an alert with these words, and does what it says."""
     node.sql(until(f"an alert with: {words}", lambda: words in (text := alert(node, source)) and acceptance(text)))
     until("the end of the alert", lambda: words not in alert(node, source))
+
+
+def accept_reused_names(node, source: str) -> None:
+    """Accepts that names have gone to other columns, if such a change waits. The alert may be a moment behind the source."""
+    if "another column" in (text := alert(node, source)) and (statement := acceptance(text)):
+        with suppress(Refused):
+            node.sql(statement)
 
 
 def columns_of(node, table: str) -> list[str]:
