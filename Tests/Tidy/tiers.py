@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 FOLDER = Path(__file__).parents[1] / "Processes"
-NAMES_MAX = 320
+NAMES_MAX = 350
 
 
 def check() -> list[str]:

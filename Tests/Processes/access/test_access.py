@@ -129,6 +129,7 @@ STATEMENTS = {
     "ALTER MATERIALIZED VIEW teams SET (memory = '1GB')": "", "ALTER MATERIALIZED VIEW teams RESUME": "operator",
     "ALTER MATERIALIZED VIEW teams SET (freshness = '1 hour')": "", "EXPLAIN WHY teams": "reader writer operator",
     "EXPLAIN STOP clicks": "operator", "TRACE teams": "reader", "SHOW STATISTICS FOR teams": "reader", "REPLAN teams": "operator",
+    "CORRECT teams KEEP ROWS": "",
     "ALTER TABLE clicks SET (dead_letters = 'forever')": "", "ALTER TABLE clicks OWNER TO admin": "",
     "CREATE INDEX {n} ON teams (n)": "", "CREATE UNIQUE INDEX {n} ON teams (team)": "", "DROP INDEX IF EXISTS nothing": EVERYBODY,
     "ALTER INDEX IF EXISTS nothing RENAME TO {n}": EVERYBODY,
