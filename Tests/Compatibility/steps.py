@@ -224,6 +224,21 @@ class Player(Node):
     def rows(self, query: str) -> list[str]:
         return sorted(self.post("/sql?" + "&".join(f"after={token}" for token in self.tokens), query).splitlines())
 
+    def await_corrections(self) -> None:
+        """Waits until the job that corrects old results has ended, or has taken a whole step that changes nothing."""
+        since: dict[int, int] = {}
+
+        def complaint() -> str:
+            status = self.status()
+            steps = {job["kind"]: job["steps"] for job in status.get("jobs", [])}
+            # The job for new tables is always there, and is ordered together with the other one.
+            if (own := steps.get("corrections")) is None:
+                return "" if "new tables" in steps else "no job has begun"
+            is_idle = own >= since.setdefault(status["controlVersion"], own) + 2
+            return "" if is_idle else f"the corrections go on: {status.get('warnings')}"
+
+        wait_for(complaint)
+
     def changes(self, sink: str) -> list[dict[str, str]]:
         """All that a sink has delivered, in its order. A request that came again counts once."""
         files = [path for place in ("taken", "sinks") for path in sorted((self.folder / place).glob(f"{sink}-*"))]
@@ -391,6 +406,7 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
             with player.beside(story.get("sides", [])), watched(player):
                 # The file of the pipeline must still count as unchanged.
                 player.begin("dev", "pipeline.sql")
+                player.await_corrections()
                 for number, step in enumerate(story["steps"]):
                     correction = corrections.get(str(number), {})
                     what = f"step {number}, {step['do']} {str(step['with'])[:160]}"

@@ -27,7 +27,10 @@ internal import Logging
 
     /// The views and sinks that a corrected fault may affect.
     var outdated: OutdatedRelations {
-        knownOutdated.follow(state)
+        for own in knownOutdated.follow(state) {
+            context.logger.warning(
+                "a relation is stale", metadata: ["relation": "\(own.relation.name)", "reason": "\(own.explanation)"])
+        }
         return knownOutdated
     }
 

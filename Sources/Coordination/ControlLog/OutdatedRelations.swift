@@ -14,12 +14,14 @@ struct OutdatedRelations {
         stale.values.filter(\.waitsForOwner).sorted { $0.relation.sequence < $1.relation.sequence }
     }
 
-    mutating func follow(_ state: ControlState) {
-        guard version != state.version else { return }
+    /// Returns the relations that have become stale, or have begun to wait for their owners, since the last call.
+    mutating func follow(_ state: ControlState) -> [OutdatedRelation] {
+        guard version != state.version else { return [] }
         version = state.version
-        stale = [:]
-        guard state.reviewsRelations else { return }
-        for own in state.catalog.outdated where own.isStale { stale[own.relation.id] = own }
+        let before: [RelationID: OutdatedRelation] = exchange(&stale, with: [:])
+        let found: [OutdatedRelation] = state.reviewsRelations ? state.catalog.outdated.filter(\.isStale) : []
+        for own in found { stale[own.relation.id] = own }
+        return found.filter { $0.relation.standby == nil && before[$0.relation.id]?.waitsForOwner != $0.waitsForOwner }
     }
 
     /// The stale ones among a relation and all that it reads.

@@ -43,7 +43,6 @@ extension Reports {
         let delays = status.sources.sorted { $0.key < $1.key }.compactMap { name, source in
             source.retentionDelay.map { "\"\(name)\" has records that are older than its retention: \($0)" }
         }
-        if case let count = control.outdated.waiting.count, count > 0 { status.correctionsWaiting = count }
         status.jobs = Array(context.jobs.lines.prefix(1_000))
         let jobs: [String] = (status.jobs ?? []).filter { $0.isHeldUp && $0.kind != Retention.job }.prefix(20).map {
             "the \($0.kind)\($0.subject.map { " of \"\($0)\"" } ?? " job") is held up: \($0.problem ?? "")"
@@ -154,7 +153,7 @@ extension Reports {
         let rates = served.throughput.rates
         var progress: [String: Progress] = [:]
         for (partition, part) in epochs.replayProgress { progress[partition.description] = part }
-        return PipelineStatus(
+        var status = PipelineStatus(
             phase: served.phase, replay: epochs.replayTotal, replayPartitions: progress,
             recovery: generation.recoverySteps,
             epoch: max(epochs.begun.epoch, served.serving?.epoch ?? 0),
@@ -168,6 +167,8 @@ extension Reports {
             latency: latencyStatus(),
             memoryBytes: Int64(ProcessMemory.residentBytes), memory: memory, appended: appends.records,
             rejections: state.rejections, logTrouble: context.health.trouble)
+        if case let count = control.outdated.waiting.count, count > 0 { status.correctionsWaiting = count }
+        return status
     }
 
     private func named<Value>(_ values: [RelationID: Value]) -> [String: Value] {

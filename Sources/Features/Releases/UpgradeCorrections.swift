@@ -92,12 +92,24 @@ extension Releaser {
         if !outdated.faults.allSatisfy(\.isInTarget) {
             var draft = ReleaseDraft(correcting: outdated)
             draft.acceptsLoss = acceptsLoss
+            if !acceptsLoss { try await checkHistory(of: draft) }
             _ = try await runWithNotes(draft)
         }
         if outdated.faults.contains(where: \.isInTarget) {
             _ = try await platform.sessions.open(.patient).execute(
                 "ALTER SINK \(SQLText.typed(outdated.relation)) RESYNC")
         }
+    }
+
+    private func checkHistory(of draft: ReleaseDraft) async throws(SessionError) {
+        let plan: ReleasePlan = try await compile(draft, await platform.catalog().0)
+        let losing: [String] = plan.release.losses(in: plan.after).map { "\"\($0)\"" }
+        guard !losing.isEmpty else { return }
+        throw SessionError.refusal(
+            "a retention has deleted records that the rows of \(losing.joined(separator: ", ")) came from",
+            hint:
+                "Add ACCEPT LOSS to compute them from the records that are left, or KEEP ROWS to leave them as they are."
+        )
     }
 
     /// false also if this release cannot compile the relation. The correction itself then says why.

@@ -27,7 +27,10 @@ extension OwnState {
             .number("lag") { $0.lag },
             .real("progress") { $0.view?.progress.map { $0.total == 0 ? 0 : Double($0.done) / Double($0.total) } },
             .count("dead_letters") { $0.backlog },
-            .text("error") { item in item.inner(item.view?.failure ?? item.view?.held ?? item.heldBack) },
+            .text("error") { item in
+                let view: PipelineStatus.View? = item.view
+                return item.inner(view?.failure ?? view?.held ?? view?.correction ?? item.heldBack)
+            },
             .count("disk") { $0.view?.diskBytes },
         ]
     ) { await running($0, where: \.isQueryable) }
