@@ -23,6 +23,9 @@ extension OwnPlaces {
             settings.clusterFlags.secretFile, settings.clusterFlags.tlsKey, home.map { $0 + "/.aws" },
             configurations.map { $0 + "/dataprism/logins" },
         ]
+        // A hard link has no folder above it that gives it away.
+        places.append(settings.data + "/admin.token")
+        places += ["log.sqlite", "log.sqlite-wal"].map { name in settings.log.directory.map { "\($0)/\(name)" } }
         places += Self.fileVariables.map { environment[$0] }
         var variables: Set<String> = []
         if case .kafka(let kafka, _, _) = settings.log {

@@ -49,10 +49,12 @@ def test_no_path_leads_to_the_nodes_own_files(bare: Bare, folder: Path) -> None:
     eve, token = granted(bare), Path(bare.data, "admin.token")
     (folder / "link").symlink_to(token)
     (folder / "linked").symlink_to(bare.data)
-    os.link(folder / "node.json", folder / "hard")
+    hard = [folder / f"hard{number}" for number in range(3)]
+    for original, link in zip((folder / "node.json", token, f"{bare.data}/log/log.sqlite"), hard, strict=True):
+        os.link(original, link)
     opened = next(entry.name for entry in Path(f"/proc/{bare.process.pid}/fd").iterdir() if os.path.realpath(entry).endswith("log.sqlite"))
     paths = [token, f"{bare.data}/log/log.sqlite", f"{bare.data}/*", f"{bare.data}/missing", f"{folder}/keys/../data/admin.token", folder / "link",
-             folder / "linked/admin.token", folder / "node.json", folder / "hard", next(folder.glob("state/*/*.state")), next(folder.glob("backups/records/*")),
+             folder / "linked/admin.token", folder / "node.json", *hard, next(folder.glob("state/*/*.state")), next(folder.glob("backups/records/*")),
              folder / "keys/ca.key", folder / "keys/hosts/127.0.0.1/admin.token", folder / "keys/clients/ada.key",
              "/proc/self/environ", f"/proc/self/root{token}", f"/proc/self/fd/{opened}", f"/dev/fd/{opened}"]
     for path in paths:
