@@ -183,7 +183,7 @@ struct LogHome: Codable, Equatable {
         for (id, name) in held.sinks {
             holds.reasons[id] =
                 held.isCopy == true
-                ? "\(origin), and that has written nothing after epoch \(held.epoch), run: \(resume). If it has, first empty the target and say ALTER SINK \(name) RESYNC"
+                ? "\(origin), run: \(resume). Nothing else lets the sink write. If the original has written rows since the copy, you must also empty the target and say ALTER SINK \(name) RESYNC before that"
                 : "the log was restored, and its last epoch was \(held.epoch). The target may have rows of later epochs, which the views no longer have. Remove or accept them, or empty the target and say ALTER SINK \(name) RESYNC, which an Iceberg table with later rows always needs. Then run: \(resume)"
         }
         for id in held.sources.keys {
