@@ -64,29 +64,36 @@ extension Releaser {
         // The other system keeps the records of an external table.
         guard isStored(change.servingSchema) else { return [] }
         let id: String = "rows:\(change.name)"
+        let lost: Int64
         do throws(SessionError) {
             try await services.catchUp(beforeAmending: change.servingSchema)
-            if change.changesNewestBy, case let count = try await replacedRecords(of: change), count > 0 {
-                let text: String =
-                    "\"\(change.name)\" gets another newest_by, so up to \(count) of its rows become other versions"
-                return [ReleaseEffect(id, text, .blocked)]
-            }
-            let lost: Int64 = isBuilt ? try await lostRows(comparing: change) : try await lostRows(predicting: change)
-            guard lost > 0 else { return [] }
-            let all: Int64 = try await number(of: "SELECT count(*) FROM \(SQLText.typed(change.serving))")
-            let cause: String =
-                change.changesKey ? "refuses their records, or has one row for each key" : "refuses their records"
-            let text: String =
-                "\"\(change.name)\" has \(all) \(all == 1 ? "row" : "rows") and would lose \(lost) of them, because the other version \(cause)"
-                + (change.next.key.isEmpty || change.changesKey ? "" : ". Earlier rows with their keys may come back")
-            return [ReleaseEffect(id, text, .blocked)]
+            lost =
+                isBuilt && !change.changesNewestBy
+                ? try await lostRows(comparing: change) : try await lostRows(predicting: change)
         } catch {
             guard error.isFinal else { throw error }
-            return [
-                ReleaseEffect(
-                    id, "\"\(change.name)\" may lose rows, which cannot be counted: \(error.message)", .blocked)
-            ]
+            let text: String = "\"\(change.name)\" may lose rows, which cannot be counted: \(error.message)"
+            return [ReleaseEffect(id, text, .blocked)]
         }
+        guard lost > 0 || change.changesNewestBy else { return [] }
+        let replaced: Int64 = try await replacedRecords(of: change)
+        guard lost > 0 else {
+            let text: String =
+                "\"\(change.name)\" gets another newest_by, so up to \(replaced) of its rows become other versions"
+            return replaced == 0 ? [] : [ReleaseEffect(id, text, .blocked)]
+        }
+        // A refused record replaces no row, so the one before it with the same key would be the row again.
+        guard replaced == 0 else {
+            throw SessionError.refusal(
+                "the other version of \"\(change.name)\" refuses \(lost) of its rows, and rows that these have replaced could come back",
+                hint: "Update or delete the rows that do not fit, and try again.")
+        }
+        let all: Int64 = try await number(of: "SELECT count(*) FROM \(SQLText.typed(change.serving))")
+        let cause: String =
+            change.changesKey ? "refuses their records, or has one row for each key" : "refuses their records"
+        let text: String =
+            "\"\(change.name)\" has \(all) \(all == 1 ? "row" : "rows") and would lose \(lost) of them, because the other version \(cause)"
+        return [ReleaseEffect(id, text, .blocked)]
     }
 
     // MARK: Counting lost rows

@@ -152,6 +152,19 @@ def test_a_rollback_asks_before_it_loses_what_was_written_since(bare: Bare, by: 
     assert len(bare.sql("TABLE t", after=token)) == (1 if effect == "rows:t" else 2)
 
 
+def test_no_consent_brings_back_the_row_that_a_refused_one_has_replaced(bare: Bare, db: psycopg.Connection) -> None:
+    strict = "CREATE TABLE t (id int PRIMARY KEY, v text NOT NULL)"
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'blanked'), (2, 'b')")
+    step(bare, "stage", strict)
+    db.execute("UPDATE t SET v = NULL WHERE id = 1")
+    for name, text in [("plan", strict), ("switch", None)]:
+        assert "could come back" in step(bare, name, text, 409, accept="rows:t")["message"]
+    assert rows(db, "t") == [(1, None), (2, "b")]
+    db.execute("DELETE FROM t WHERE id = 1")
+    step(bare, "switch")
+    assert rows(db, "t") == [(2, "b")]
+
+
 def test_another_newest_by_needs_consent_once_rows_were_replaced(bare: Bare, db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (id int PRIMARY KEY, version int)")
     bare.append("t", [{"id": 1, "version": 2}, {"id": 1, "version": 1}])

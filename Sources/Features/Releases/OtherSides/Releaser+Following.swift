@@ -13,6 +13,14 @@ struct Following {
     var effects: [ReleaseEffect] = []
     var obstacles: [String] = []
 
+    /// Lets changes wait whose release is refused for a reason that no consent can mend. Other errors are thrown again.
+    mutating func hold(_ changes: [SchemaChange], because error: SessionError) throws(SessionError) {
+        guard error.isFinal, error.code != .insufficientPrivilege else { throw error }
+        waiting += changes
+        let reason: String = error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
+        obstacles.append("It cannot follow that: \(reason). Release a version that fits")
+    }
+
     /// For the user. nil if nothing waits.
     func note(for table: Relation) -> String? {
         guard !waiting.isEmpty else { return nil }
@@ -68,17 +76,17 @@ extension Releaser {
                     passing += own
                 }
             } catch {
-                guard error.isFinal, error.code != .insufficientPrivilege else { throw error }
-                result.waiting += own
-                result.obstacles.append(
-                    "It cannot follow that: \(error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message). Release a version that fits"
-                )
+                try result.hold(own, because: error)
             }
         }
         guard !passing.isEmpty else { return result }
         let draft: ReleaseDraft = try await draft(passing, of: table, catalog, accepted: accepted)
         // Counting rows reads the table's records, so it is done once for all columns.
-        let ofRows: [ReleaseEffect] = try await effects(onRowsOf: try await compile(draft, catalog))
+        let ofRows: [ReleaseEffect]
+        do throws(SessionError) { ofRows = try await effects(onRowsOf: try await compile(draft, catalog)) } catch {
+            try result.hold(passing, because: error)
+            return result
+        }
         guard ofRows.blockedIDs != nil else {
             result.draft = draft
             return result
