@@ -89,7 +89,9 @@ extension SQLSession {
         for check in added.map(\.check) where try await !rows(of: check.query).isEmpty {
             throw SessionError(
                 .statement, check.code, check.message,
-                hint: "Fix the table's rows, or take the constraint out of the file. Nothing was switched.")
+                hint:
+                    "Nothing was switched. Fix the table's rows, or remove the constraint. The row may also be a dead letter that the change would let in: CORRECT or DISMISS DEAD LETTERS first."
+            )
         }
     }
 }
