@@ -132,3 +132,9 @@ def test_a_snapshot_from_before_a_grant_shows_nothing_by_that_grant(site):
             db.execute("TABLE notes")
         db.execute("ROLLBACK")
         assert db.execute("SELECT body FROM notes").fetchall() == [("blank",)]
+
+
+def test_a_table_that_gets_a_primary_key_keeps_the_right(site):
+    site.admin.sql("CREATE TABLE notes (id int); GRANT SELECT, HISTORY ON notes TO ada")
+    site.admin.sql("ALTER TABLE notes ADD PRIMARY KEY (id)")
+    assert site.ada.sql("TABLE notes.dead") == []
