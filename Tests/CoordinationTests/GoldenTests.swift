@@ -95,7 +95,9 @@ import Testing
             #expect(next == .unknown(kind: kind, version: 1))
         }
         // A record of a kind that only the next version has.
-        #expect(ControlCodec.decode(try ControlCodec.encodeHint("x")) == .unknown(kind: "hint", version: 13))
+        #expect(
+            ControlCodec.decode(try ControlCodec.encodeHint("x"))
+                == .unknown(kind: "hint", version: WireVersions.current.highest + 1))
         let epoch = Array(#"{"body":{},"kind":"hint","version":1}"#.utf8)
         #expect(try ControlCodec.decodeEpoch(epoch) == nil)
         #expect(ControlCodec.decode(epoch) == .unknown(kind: "hint", version: 1))
