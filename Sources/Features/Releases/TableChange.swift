@@ -12,8 +12,8 @@ struct TableChange {
     /// Whether the two versions choose the row of a key by different columns (the option `newest_by`).
     let changesNewestBy: Bool
 
-    /// Returns nil unless both relations are tables over one topic.
-    private init?(named name: String, from serving: Relation?, to next: Relation?) {
+    /// Returns nil unless both relations are tables over one topic. `catalog` must have the operators of both.
+    private init?(named name: String, from serving: Relation?, to next: Relation?, in catalog: Catalog) {
         guard let serving, let next, serving.id != next.id, case .table(let servingSchema) = serving.kind,
             case .table(let nextSchema) = next.kind, servingSchema.topic == nextSchema.topic
         else { return nil }
@@ -22,8 +22,11 @@ struct TableChange {
         self.next = next
         self.servingSchema = servingSchema
         self.nextSchema = nextSchema
-        let newestBy: String? = servingSchema.options["newest_by"].map { serving.columnNames(in: next)[$0] ?? "" }
-        changesNewestBy = newestBy != nextSchema.options["newest_by"]
+        func newestBy(_ table: Relation) -> String? {
+            guard case .upsert(_, let column?)? = catalog.state.node(table.node)?.kind else { return nil }
+            return table.columns[column].name
+        }
+        changesNewestBy = newestBy(serving).map { serving.columnNames(in: next)[$0] ?? "" } != newestBy(next)
     }
 
     /// The tables of a release's next switch or rollback. `catalog` must have both versions.
@@ -31,14 +34,15 @@ struct TableChange {
         release.members.filter(\.changesDefinition).compactMap { member in
             let (standing, serving) = release.sides(of: member)
             return TableChange(
-                named: member.name, from: serving?.id.flatMap { catalog[$0] }, to: standing?.id.flatMap { catalog[$0] })
+                named: member.name, from: serving?.id.flatMap { catalog[$0] }, to: standing?.id.flatMap { catalog[$0] },
+                in: catalog)
         }
     }
 
     /// The tables of a release that is only planned.
     static func all(of plan: ReleasePlan) -> [TableChange] {
         plan.versions.filter { $0.change == .changed || $0.change == .follows }.compactMap { version in
-            TableChange(named: version.new.relation.name, from: version.old, to: version.new.relation)
+            TableChange(named: version.new.relation.name, from: version.old, to: version.new.relation, in: plan.after)
         }
     }
 
@@ -54,7 +58,8 @@ struct TableChange {
         let after: Catalog = before.applying(operations)
         return topics.sorted().flatMap { after.relations(with: .topic($0)) }.compactMap { next in
             guard next.standby == nil, before[next.id] == nil else { return nil }
-            return TableChange(named: next.name, from: next.inheritance.flatMap { before[$0.from] }, to: next)
+            return TableChange(
+                named: next.name, from: next.inheritance.flatMap { before[$0.from] }, to: next, in: after)
         }
     }
 

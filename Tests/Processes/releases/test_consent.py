@@ -165,12 +165,19 @@ def test_no_consent_brings_back_the_row_that_a_refused_one_has_replaced(bare: Ba
     assert rows(db, "t") == [(2, "b")]
 
 
-def test_another_newest_by_needs_consent_once_rows_were_replaced(bare: Bare, db: psycopg.Connection) -> None:
+@pytest.mark.parametrize("form", ["{}", "BEGIN; {}; COMMIT"], ids=["alone", "transaction"])
+def test_another_newest_by_needs_consent_once_rows_were_replaced(bare: Bare, db: psycopg.Connection, form: str) -> None:
     db.execute("CREATE TABLE t (id int PRIMARY KEY, version int)")
     bare.append("t", [{"id": 1, "version": 2}, {"id": 1, "version": 1}])
-    with pytest.raises(psycopg.Error, match="rows:t"):
-        db.execute("ALTER TABLE t SET (newest_by = 'version')")
+    change = form.format("ALTER TABLE t SET (newest_by = 'version')")
+    with pytest.raises(psycopg.Error, match="gets another newest_by"):
+        db.execute(change)
     assert rows(db, "t") == [(1, 1)]
+    db.execute("SET accept = 'rows:t'")
+    db.execute(change)
+    db.execute("RESET accept")
+    db.execute("ALTER TABLE t RENAME version TO revision")
+    assert rows(db, "t") == [(1, 2)]
 
 
 BY_ID = "CREATE TABLE t (id int PRIMARY KEY, tenant text NOT NULL)"
