@@ -33,21 +33,23 @@ import Testing
     ]
     private static let tenfold =
         "'CREATE MATERIALIZED VIEW v AS SELECT 10 * sum(id) AS n FROM t; GRANT SELECT ON v TO PUBLIC'"
+    private static let applyTenfold = "APPLY RELEASE \(tenfold) WITH (accept = 'grant:public:v')"
     private static let wasBegun = "SELECT FROM dataprism.releases WHERE state IN ('erasing', 'erased')"
     private static let isErased = "SELECT FROM dataprism.releases WHERE state = 'erased'"
 
     static let release = Work(
-        statement: "APPLY RELEASE \(tenfold) WITH (gate = false, keep = '0')", wasTaken: "TABLE dataprism.releases",
+        statement: "APPLY RELEASE \(tenfold) WITH (gate = false, keep = '0', accept = 'grant:public:v')",
+        wasTaken: "TABLE dataprism.releases",
         done: [
             "SELECT FROM v WHERE n = 30", "SELECT FROM dataprism.grants WHERE privilege = 'SELECT ON v'",
             "SELECT WHERE NOT EXISTS (TABLE dataprism.versions)",
         ])
     static let amendment = Work(
-        before: ["APPLY RELEASE \(tenfold)"], statement: "DELETE FROM t WHERE id = 2",
+        before: [applyTenfold], statement: "DELETE FROM t WHERE id = 2",
         wasTaken: "SELECT FROM dataprism.releases WHERE number = 2",
         done: ["SELECT FROM v WHERE n = 10", "SELECT FROM previous.v WHERE n = 1"])
     static let erasure = Work(
-        before: ["APPLY RELEASE \(tenfold)"], statement: "ERASE FROM t WHERE id = 2 CONFIRM", wasTaken: wasBegun,
+        before: [applyTenfold], statement: "ERASE FROM t WHERE id = 2 CONFIRM", wasTaken: wasBegun,
         done: [isErased] + amendment.done, erased: "secret")
     /// The staged version has no key, so no deletion takes its row back.
     static let keyedErasure = Work(

@@ -316,5 +316,6 @@ def test_a_source_follows_changes_of_the_schema(bare: Bare, folder: Path) -> Non
     table.update_schema().delete_column("b").commit()
     table.update_schema().union_by_name(pa.schema([("b", pa.string()), ("a", pa.string())])).commit()
     append(id=4, a="again", b="again")
-    accept(bare, "t", "another column")
+    accept(bare, "t", 'the name "b" to another column')
+    accept(bare, "t", 'the name "a" to another column')
     copies(bare, "t", pyiceberg_rows(table))
