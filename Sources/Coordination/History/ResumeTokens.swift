@@ -68,6 +68,8 @@ struct ResumeTokens: Sendable {
 
     /// The digest and the clock of the filter under which a token was given.
     static func mark(of token: String) -> (digest: String?, clock: Int64?) {
+        // In the first format, `~` is part of the frontier.
+        guard !token.hasPrefix("s1") else { return (nil, nil) }
         let fields: [Substring] = token.split(separator: "~", omittingEmptySubsequences: false)
         let mark: [Substring] = fields.count > 1 ? fields[1].split(separator: "-") : []
         return (mark.first.map(String.init), mark.dropFirst().first.flatMap { Int64($0, radix: 36) })
