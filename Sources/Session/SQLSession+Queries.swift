@@ -35,10 +35,11 @@ extension SQLSession {
     }
 
     /// Runs a query. The parts that look at rows one by one run where the rows are.
-    /// It sees tables with the `own` rows of its transaction.
+    /// It sees tables with the `own` rows of its transaction. With `check`, it minds the failed rows of the views that it reads.
     package func query(
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false,
-        own: [RelationID: OwnRows] = [:], pin: PinnedEpoch? = nil
+        own: [RelationID: OwnRows] = [:], pin: PinnedEpoch? = nil,
+        checking check: (use: RowsUse, catalog: Catalog)? = nil
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
         let (plan, loan): (QueryPlan, FunctionLoan?) = try await filled(plan)
@@ -74,6 +75,11 @@ extension SQLSession {
             throw error.origin == .node(.timeout) && .now >= deadline ? .late : error
         }
         if let failure = read.failure { throw SessionError(failure) }
+        var notice: String?
+        if let check, !isLookUp {
+            notice = try await checkFailedRows(
+                of: plan, relations.filter { own[$0] == nil }, read, for: check.use, in: check.catalog)
+        }
         do throws(QueryError) {
             for (table, own) in changes {
                 read.rows[table] = try OwnRows.adding(own, to: read.rows[table] ?? [], read.fragments[table])
@@ -86,6 +92,7 @@ extension SQLSession {
         result.epoch = read.epoch == .min ? nil : read.epoch
         result.frontier = read.frontier
         result.stoppedTables = read.stoppedTables
+        result.notice = notice
         if read.hold != nil {
             result.notice = "an expectation holds these rows at epoch \(read.epoch); see dataprism.expectations"
         }

@@ -206,7 +206,9 @@ package actor SQLSession {
                 && plan.findsRow(in: relations[0], key: catalog[relations[0]]?.key ?? [])
             let own: [RelationID: OwnRows] = try await prepare(toRead: relations, for: plan)
             if plan.readsSystem == true, relations.isEmpty { return try await queryThatMayLock(plan) }
-            return try await query(plan, relations, isExplained: false, isLookUp: isLookUp, own: own).result
+            return try await query(
+                plan, relations, isExplained: false, isLookUp: isLookUp, own: own, checking: (.shown, catalog)
+            ).result
         case .explain(let lines): return Self.explanation(lines)
         case .analyze(let plan, let relations, let lines):
             let own: [RelationID: OwnRows] = try await prepare(toRead: relations, for: plan)

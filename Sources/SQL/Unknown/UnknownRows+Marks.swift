@@ -26,7 +26,10 @@ extension UnknownRows {
         guard part.hasFailed else { return rows.joined(.anti, part.rows, join) }
         var own: Plan.Join = join
         own.failedSide = .right
-        if let guarded: Plan = try keepingPromises(of: rows, rows.joined(.anti, part.rows, own)) { return guarded }
+        // Each change of the rows meets all failed rows of its key, so these should be few.
+        let isByKeys: Bool = join.columnsRead(width: rows.types.count).right == Set(join.rightKeys)
+        let failed: Plan = isByKeys ? part.distinct(Set(join.rightKeys)).rows : part.rows
+        if let guarded: Plan = try keepingPromises(of: rows, rows.joined(.anti, failed, own)) { return guarded }
         if !isForeign { findings.passesOverFailures = true }
         return rows
     }

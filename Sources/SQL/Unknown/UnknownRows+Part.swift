@@ -100,6 +100,25 @@ extension UnknownRows {
             return result
         }
 
+        /// One row for each combination of values in these columns. It knows no others.
+        func distinct(_ columns: Set<Int>) -> Part {
+            let all: [Expression] = rows.columns
+            let kept: [Int] = columns.sorted()
+            // Groups need at least one column.
+            let values: [Expression] = kept.isEmpty ? [.literal(.boolean(true), type: .boolean)] : kept.map { all[$0] }
+            let groups: Plan = .aggregate(.project(rows, values), groupBy: Array(values.indices), calls: [])
+            var result: Part = with(
+                rows: .project(
+                    groups,
+                    all.enumerated().map { index, column in
+                        kept.firstIndex(of: index).map { .column($0, type: column.type) }
+                            ?? .literal(.null, type: column.type)
+                    }))
+            result.known.formIntersection(columns)
+            result.tried.formIntersection(columns)
+            return result
+        }
+
         func padded(to types: [DataType], at first: Int = 0) -> Part {
             let columns: [Expression] = rows.columns
             return projected(types) { columns.indices.contains($0 - first) ? columns[$0 - first] : nil }

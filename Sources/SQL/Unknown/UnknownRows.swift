@@ -216,7 +216,11 @@ struct UnknownRows {
         case .project(_, let values): return [part.projected(types) { values[$0] }]
         case .aggregate(_, let groupBy, _):
             let groups: Part = part.known.isSuperset(of: groupBy) ? part : part.repeatable
-            return [groups.projected(types) { $0 < groupBy.count ? .column(groupBy[$0], type: types[$0]) : nil }]
+            let keys: Part = groups.projected(types) {
+                $0 < groupBy.count ? .column(groupBy[$0], type: types[$0]) : nil
+            }
+            // Otherwise later joins would multiply the rows of a group, of which the query itself has only one.
+            return [part.hasFailed ? keys.distinct(keys.known.union(keys.tried)) : keys]
         case .analytic(let input, .expand(var expand)):
             let mayFail: Bool = part.hasFailed && expand.failsRows
             if mayFail { expand.failedRows = .dropped }

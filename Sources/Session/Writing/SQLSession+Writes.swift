@@ -191,7 +191,8 @@ extension SQLSession {
             own[id] = OwnRows(keyless, changes: rows, replacesAll: true)
         }
         let answer: StatementResult = try await query(
-            source.plan, relations, isExplained: false, own: own, pin: statement?.pin
+            source.plan, relations, isExplained: false, own: own, pin: statement?.pin,
+            checking: (.written, await catalogForRows())
         ).result
         guard let rows: Rows = answer.rows else { preconditionFailure("a query without rows") }
         return rows

@@ -2,6 +2,7 @@
 
 import re
 
+import psycopg
 import pytest
 from outputs import folded, in_files
 
@@ -154,3 +155,29 @@ def test_a_view_that_cannot_fail_gets_no_further_steps(db):
     plan = db.execute("""EXPLAIN CREATE MATERIALIZED VIEW v AS SELECT window_end, k % 10, max(to_char(at + INTERVAL '1 hour', 'HH24') || upper(n))
         FROM tumble(events, at, INTERVAL '1 minute') WHERE split_part(n, '/', 2) <> k::text GROUP BY 1, 2""").fetchall()
     assert not [line for line, in plan if "Union" in line or "join" in line]
+
+
+def test_a_query_does_not_take_a_failed_row_of_a_view_for_absent(db):
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute(TABLES)
+    db.execute("CREATE MATERIALIZED VIEW amounts AS SELECT user_id, n::int AS amount FROM notes")
+    db.execute("CREATE MATERIALIZED VIEW large AS SELECT * FROM amounts WHERE amount > 0")
+    db.execute("CREATE MATERIALIZED VIEW total AS SELECT sum(amount) FROM amounts")
+    db.execute("CREATE VIEW others AS SELECT id FROM users WHERE NOT EXISTS (SELECT FROM large WHERE user_id = id)")
+    db.execute("CREATE VIEW plain_total AS SELECT sum(amount) FROM amounts")
+    db.execute(NOTES)
+    statements = [
+        "TABLE others", "TABLE plain_total", "SELECT id FROM users EXCEPT SELECT user_id FROM large", "CREATE TABLE saved AS TABLE others",
+        "INSERT INTO users SELECT 10 + count(*) FROM amounts", "DELETE FROM users WHERE id NOT IN (SELECT user_id FROM large)",
+    ]
+    for statement in statements:
+        with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="amounts.dead"):
+            db.execute(statement)
+    assert (len(rows(db, "TABLE users")), rows(db, "TABLE large"), notices) == (4, [(1, 5)], [])
+    assert (rows(db, "TABLE total"), rows(db, "SELECT count(*) FROM amounts")) == ([], [(3,)])
+    assert notices == [f'"{name}" lacks rows that have failed or are held back; see amounts.dead' for name in ["total", "amounts"]]
+    db.execute(CORRECTIONS[0])
+    for statement in statements:
+        db.execute(statement)
+    assert rows(db, "TABLE saved") == [(3,), (4,)]
