@@ -614,7 +614,10 @@ final class Lane {
         if !overgrown.isEmpty { report.overgrown = overgrown }
         if !faults.isEmpty { report.faults = faults }
         if !slow.isEmpty { report.slow = slow }
-        report.violated = plan.watched?.filter { shards.views[$0]?.assumeIsolated { $0.size.rows > 0 } == true }
+        report.violated = plan.watched?.filter { id in
+            shards.views[id]?.assumeIsolated { $0.size.rows > 0 } == true
+                || shards.errors[id]?.assumeIsolated { $0.sizeOfErrors.rows > 0 } == true
+        }
         if taps.pausesAt.take() != nil { report.tapped = taps.tableRows }
         if taps.donorsErr { report.donorsErr = true }
         if plan.move != nil { report.moved = move.report }

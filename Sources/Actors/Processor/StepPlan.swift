@@ -168,7 +168,7 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var donorsErr: Bool?
     /// nil without a ``StepPlan/tapTime``.
     package var tapped: TappedCount?
-    /// Those of ``StepPlan/watched`` that have rows on this worker. nil for none.
+    /// Those of ``StepPlan/watched`` that have rows or dead letters on this worker. nil for none.
     package var violated: Set<RelationID>?
 
     /// For each partition that the step has read, its first record. nil for none.

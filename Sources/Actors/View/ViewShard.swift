@@ -511,7 +511,8 @@ package actor ViewShard {
     /// Of row errors. nil until it is asked for.
     private var waitingRows: Int?
 
-    private var sizeOfErrors: Size {
+    /// For a shard of row errors. Its `rows` leave out those that wait for an answer.
+    var sizeOfErrors: Size {
         var size: Size = backlogSize
         guard size.rows > 0 else { return size }
         var waiting: Int = waitingRows ?? 0

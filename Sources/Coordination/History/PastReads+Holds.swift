@@ -18,17 +18,17 @@ extension Coordinator {
         let violations: ViewRead = try await pastReads.read(
             expectations.map(\.id), for: nil, at: point, timeout: timeout)
         var holds: [ViewHold] = []
-        for expectation in expectations where violations.rows[expectation.id]?.contains(where: { $0.count > 0 }) == true
-        {
-            guard let hold: ViewHold = viewHolds.first(where: { $0.expectation == expectation.id }),
+        for expectation in expectations {
+            if let hold: ViewHold = viewHolds.first(where: { $0.expectation == expectation.id }),
                 hold.since.epoch == violations.epoch || !hold.since.frontier.covers(violations.frontier)
-            else {
+            {
+                holds.append(hold)
+            } else if violations.rows[expectation.id]?.contains(where: { $0.count > 0 }) == true {
                 throw CoordinationError(
                     .refused,
                     "an expectation with ON VIOLATION HOLD was violated at that time, so the views behind it had no rows to show; choose a time before the violation or after its correction"
                 )
             }
-            holds.append(hold)
         }
         return holds.min { $0.since.epoch < $1.since.epoch }
     }

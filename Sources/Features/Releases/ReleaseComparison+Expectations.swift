@@ -21,7 +21,7 @@ extension Release.Rule {
             }
         var findings: [(text: String, holds: Bool)] = []
         for (name, view) in all where view.expectation != nil && (relation ?? name) == name {
-            let rows: [[Datum]] = try await session.rows(of: "SELECT count(*) FROM \(SQLText.typed(view))")
+            let rows: [[Datum]] = try await session.rows(of: view.countOfViolations)
             guard case .bigint(let count)? = rows.first?.first else { preconditionFailure("a count is a bigint") }
             findings.append(
                 ("\"\(name)\" has \(count) \(count == 1 ? "violation" : "violations")", Double(count) <= limit))

@@ -249,8 +249,3 @@ extension Releaser {
         if case .bigint(let number)? = try await rows(of: query).first?.first { number } else { 0 }
     }
 }
-
-extension Relation {
-    /// The name in SQL of its dead letters.
-    var deadRows: String { "\(SQLText.typed(schemaName)).\(SQLText.identifier(localName + RelationID.deadSuffix))" }
-}

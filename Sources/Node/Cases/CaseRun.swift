@@ -73,7 +73,8 @@ struct CaseRun {
         async throws
     {
         for holder in expectation.holders(in: plan.catalog) {
-            guard await workers.rows(of: holder.id).contains(where: { $0.count > 0 }) else { continue }
+            let failed: [Delta] = await workers.rows(of: holder.id.deadLetters).map { $0.rowErrors(waiting: false) }
+            guard await (workers.rows(of: holder.id) + failed).contains(where: { $0.count > 0 }) else { continue }
             throw CommandFailure(
                 "line \(expectation.line): the expectation \"\(holder.name)\" is violated here, and holds \(expectation.subject). Correct the rows first, or expect the rows of \"\(holder.name)\""
             )

@@ -54,6 +54,17 @@ extension Relation {
         }
     }
 
+    /// The name in SQL of its dead letters.
+    package var deadRows: String {
+        "\(SQLText.typed(schemaName)).\(SQLText.identifier(localName + RelationID.deadSuffix))"
+    }
+
+    /// For an expectation, the query that counts its violations. A row for which its check has failed is not known to be good,
+    /// so it counts too.
+    package var countOfViolations: String {
+        "SELECT (SELECT count(*) FROM \(SQLText.typed(self))) + (SELECT count(*) FROM \(deadRows))"
+    }
+
     /// The name in SQL of its rows that wait for answers.
     package var waitingRows: String {
         "\(SQLText.identifier(schemaName)).\(SQLText.identifier(localName + ".waiting"))"

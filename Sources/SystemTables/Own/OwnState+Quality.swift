@@ -21,7 +21,7 @@ extension OwnState {
         for relation in context.watched {
             guard let own: Expectation = relation.expectation else { continue }
             let (found, failure): ([[Datum]]?, String?) = try await context.rows(
-                of: relation, "SELECT count(*) FROM \(SQLText.typed(relation))", session)
+                of: relation, relation.countOfViolations, session)
             let hold: ViewHold? = await context.coordinator.viewHolds.first { $0.expectation == relation.id }
             let (count, isShown): (Datum?, Bool) = (found?.first?.first, context.showsState(of: relation))
             var state: String = count == nil ? "building" : count == Datum.bigint(0) ? "met" : "violated"

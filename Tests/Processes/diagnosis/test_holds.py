@@ -110,3 +110,14 @@ def test_a_case_cannot_expect_the_rows_of_a_held_view(folder):
     (folder / "shop.test").write_text(
         f"case corrected\n{given.format(-5)}expect positive\n| id |\n| 1 |\n{given.format(5)}expect plain\n| total |\n| 5 |\n")
     assert run(binary(), "test", folder / "shop.test")[0] == 0
+
+
+def test_a_row_whose_check_fails_is_a_violation(db):
+    create(db, "CREATE TABLE notes (id int PRIMARY KEY, n text); CREATE MATERIALIZED VIEW kept AS TABLE notes;",
+           "CREATE EXPECTATION positive ON notes CHECK (n::int > 0) ON VIOLATION HOLD; INSERT INTO notes VALUES (1, '5');")
+    state = "SELECT state, violations FROM dataprism.expectations"
+    assert (rows(db, "TABLE kept"), rows(db, state)) == ([(1, "5")], [("met", 0)])
+    db.execute("INSERT INTO notes VALUES (2, 'many')")
+    assert (rows(db, "TABLE kept"), rows(db, state)) == ([(1, "5")], [("holding", 1)])
+    db.execute("UPDATE notes SET n = '7' WHERE id = 2")
+    until("the corrected row", lambda: len(rows(db, "TABLE kept")) == 2)
