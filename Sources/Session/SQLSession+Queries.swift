@@ -2,7 +2,7 @@ internal import Actors
 package import Coordination
 package import Dataflow
 internal import Log
-internal import SQL
+package import SQL
 
 /// Statements that read rows.
 extension SQLSession {
