@@ -143,6 +143,9 @@ struct GraphCheck {
             }
         case .slot(let slot, _, _): problems.append("\(id) has a \(slot) that was not put in")
         case .literal: break
+        case .call(Expression.attemptKey, let arguments, let type):
+            if arguments.map(\.type) != [type] { problems.append("\(id) attempts a value of another type") }
+            for argument in arguments { check(argument, input, id) }
         case .call(let key, let arguments, let type):
             guard let function = FunctionRegistry.function(key: key) else {
                 return problems.append("\(id) calls unknown \(key)")

@@ -107,14 +107,19 @@ extension UnknownRows {
                 sides[0].matches.removeAll { Self.joinsItself($0, right, join, width: width) }
             }
         }
-        for side in sides {
+        for side in sides where !side.matches.isEmpty {
+            let isAlone: Expression = .isNull(.column(side.mark, type: .boolean))
+            // Each further join keeps its left rows. The rows with a partner, which are usually most, can go past them.
+            let splits: Bool = side.matches.allSatisfy(\.part.hasFailed) && !rows.isAtMostOneRow
+            if splits { rows = try standIn(rows) }
+            var known: Plan = splits ? .filter(rows, isAlone) : rows
             for match in side.matches {
                 var own: Plan.Join = match.join.mappingColumns(
                     width: side.width, to: width + count + 2, left: { $0 + side.first }, right: { $0 })
-                own.condition = Plan.conjunction(
-                    [.isNull(.column(side.mark, type: .boolean))] + (own.condition?.conjuncts ?? []))
-                rows = try without(match.part, on: own, rows)
+                if !splits { own.condition = Plan.conjunction([isAlone] + (own.condition?.conjuncts ?? [])) }
+                known = try without(match.part, on: own, known)
             }
+            rows = splits ? .unionAll([.filter(rows, .not(isAlone)), known]) : known
         }
         return .selecting(rows, (0...width + count).filter { $0 != width })
     }
