@@ -33,7 +33,9 @@ extension Tracer {
             if isMissing { try findOtherValues(in: step, terms, kept: Set(below[0].map(\.root))) }
         }
         if step.inputs.count > 1 || step.node.kind.expressions.isEmpty { noteErrors(of: step) }
-        for (input, own) in zip(step.inputs, below) { try findDrops(in: input, own, isMissing: isMissing) }
+        for (input, own) in zip(step.inputs, below) where !step.addsUnknownRows(input) {
+            try findDrops(in: input, own, isMissing: isMissing)
+        }
     }
 
     private func note(
@@ -63,12 +65,19 @@ extension Tracer {
         switch step.node.kind {
         case .filter(let condition):
             let names: [String] = text.names(of: step.node.inputs[0])
+            let marks: Set<Int> = from.marks
             for test in condition.conjuncts {
                 let fails: Expression = .not(
                     .coalesce([test, .literal(.boolean(false), type: .boolean)], type: .boolean))
                 let lost: [Delta] = try self.rows(rows, where: fails)
                 let detail: String = "\(ExpressionText.describe(test, names)) is not true"
-                try note(.filtered, detail + Self.values(test.columns, of: lost, names), lost, of: from, in: step)
+                // A test for NULL of a mark, or of a value that was only tried, sends rows on by another way.
+                let isFork: Bool = test.testsOnlyForNull
+                if !test.columns.isDisjoint(with: marks) {
+                    if !isFork { try note(.waiting, TraceStep.heldBack, lost, of: from, in: step) }
+                } else if !isFork || !detail.contains("attempt(") {
+                    try note(.filtered, detail + Self.values(test.columns, of: lost, names), lost, of: from, in: step)
+                }
                 rows = try self.rows(rows, where: test)
             }
         case .upsert(let key, _):
@@ -192,6 +201,10 @@ extension Tracer {
             let passed: RowValueSet = RowValueSet(step.made, side * width..<side * width + types[side].count)
             let lost: [Delta] = try slice(sides[side]).rows(of: step.inputs[side].rows)
                 .having(types[side].indices, in: passed, false)
+            if join.kind == .anti, step.inputs[1].givesUnknownRows {
+                try note(.waiting, TraceStep.heldBack, lost, of: step.inputs[side], in: step)
+                continue
+            }
             let others: String = plan.catalog.names(of: Self.relations(step.inputs[1 - side], under: step.relation))
                 .joined(separator: ", ")
             if case .or(let tests)? = join.condition, join.keys[0].isEmpty, on.contains("> 0 THEN 1 ELSE 0 END"),

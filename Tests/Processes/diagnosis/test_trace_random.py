@@ -130,9 +130,10 @@ def test_each_reason_is_true_of_its_record(bare: Bare) -> None:
         CREATE MATERIALIZED VIEW best AS SELECT * FROM open ORDER BY id LIMIT 3""")
     token = bare.append("t", [{"id": id_, "a": chance.choice([None, *range(5)]), "b": chance.choice([None, *range(6)])} for id_ in range(60)])["token"]
     claims = {"no partner": "NOT EXISTS (SELECT FROM known WHERE k = a)", "excluded": "b IN (TABLE banned)", "error": "a = 0",
-              "outranked": "id IN (SELECT id FROM open ORDER BY id OFFSET 3)"}
+              "outranked": f"id >= {bare.sql('SELECT id FROM open ORDER BY id', token)[3]['id']}", "waiting": "id > (SELECT min(id) FROM t WHERE a = 0)"}
     seen = set()
-    for row in bare.sql("SELECT id FROM t EXCEPT SELECT id FROM best", token):
+    shown = bare.sql("SELECT id FROM best", token)
+    for row in [row for row in bare.sql("SELECT id FROM t") if row not in shown]:
         reasons = [line for line in bare.sql(f"TRACE best WHERE id = {row['id']}") if line["part"] == "dropped" and line["source"] == "t"]
         assert reasons, row
         for line in reasons:

@@ -181,3 +181,21 @@ def test_a_query_does_not_take_a_failed_row_of_a_view_for_absent(db):
     for statement in statements:
         db.execute(statement)
     assert rows(db, "TABLE saved") == [(3,), (4,)]
+
+
+@pytest.mark.parametrize("query", [
+    "SELECT user_id AS id, sum(n::int) FROM notes GROUP BY 1",
+    "SELECT user_id AS id, sum(n::int) OVER (PARTITION BY user_id) FROM notes",
+    "SELECT u.id FROM users u LEFT JOIN notes o ON user_id = u.id AND n::int > 0",
+    "SELECT u.id FROM users u LEFT JOIN notes o ON n::int = u.id + 4",
+    "SELECT DISTINCT ON (user_id) user_id AS id FROM notes ORDER BY user_id, n::int",
+])
+def test_a_trace_says_that_a_row_is_held_back(bare, db, query):
+    def steps(id):
+        return {line["step"] for line in bare.sql(f"TRACE v WHERE id = {id}") if line["part"] == "dropped"}
+
+    db.execute(TABLES)
+    db.execute(NOTES)
+    db.execute(f"CREATE MATERIALIZED VIEW v AS {query}")
+    assert "waiting" in steps(2)
+    assert not steps(1) & {"waiting", "filtered", "excluded"}
