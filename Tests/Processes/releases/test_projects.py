@@ -38,7 +38,7 @@ def test_a_new_project_goes_through_ci_to_a_release(bare: Bare, folder: Path) ->
     assert code == 3 and "2 passed" in said and "+ | nordic" in said and "BROKEN" in said
     assert bare.sql("TABLE dataprism.versions") == []
 
-    shop.write({"grants.sql": "GRANT SELECT ON regions TO analyst"}).ask("release", "stage", "--env", "production")
+    shop.write({"more_grants.sql": "GRANT SELECT ON regions TO analyst"}).ask("release", "stage", "--env", "production")
     assert "regions" not in str(bare.sql("SELECT privilege FROM dataprism.grants WHERE role = 'analyst'"))
     shop.ask("release", "diff", code=3)
     assert "would end release" in shop.ask("release", "preview", code=1)
