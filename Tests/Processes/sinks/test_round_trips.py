@@ -71,12 +71,14 @@ def change(node, luck):
         columns = [luck.sample([*values, None] * (count // (len(values) + 1) + 1), count) for values in VALUES.values()]
         return [dict(zip(ALL, values, strict=True)) for values in zip(*columns, strict=True)]
 
-    def insert(table, rows):
+    def insert(table, rows, conflict=""):
         quoted = [", ".join("NULL" if value is None else f"$v${value}$v$" for value in row.values()) for row in rows]
-        node.sql(f"INSERT INTO {table} VALUES ({'), ('.join(quoted)})")
+        node.sql(f"INSERT INTO {table} VALUES ({'), ('.join(quoted)}) {conflict}")
 
     insert("added", rows(len(TEXTS) + 1))
-    insert("kept", [{"id": luck.randrange(16), **row} for row in rows(12)])
+    replacing = f"ON CONFLICT (id) DO UPDATE SET {', '.join(f'{name} = excluded.{name}' for name in ALL)}"
+    for row in rows(12):
+        insert("kept", [{"id": luck.randrange(16), **row}], replacing)
     deleted = [{"id": number, "_deleted": True} for number in luck.sample(range(16), 6)]
     return [node.append("kept", deleted)["token"], node.append("added", [{}])["token"]]
 
