@@ -21,19 +21,19 @@ from pathlib import Path
 from testbed import kafka
 from testbed.cluster import until
 from testbed.node import Node
+from testbed.topic_client import Topics
 
 PASSWORD = "correct-horse-7"
 # Numbers of requests in Kafka's protocol.
 METADATA, COORDINATOR, HANDSHAKE, VERSIONS, LOGIN = 3, 10, 17, 18, 36
 PIPELINE = """
 CREATE TABLE pushed (id bigint);
-CREATE TABLE written (id bigint);
-CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM written;
+CREATE MATERIALIZED VIEW ids AS SELECT id FROM pushed GROUP BY id;
 """
 CONNECTORS = """
-CREATE SOURCE copied (id bigint) WITH (topic = 'log.pushed', {access});
-CREATE MATERIALIZED VIEW ids AS SELECT id FROM copied GROUP BY id;
-CREATE SINK ids_out FROM ids WITH (topic = 'log.written', {access});
+CREATE SINK ids_out FROM ids WITH (topic = 'passed', {access});
+CREATE SOURCE copied (id bigint) WITH (topic = 'passed', {access});
+CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM copied;
 """
 
 
@@ -95,10 +95,12 @@ def main():
     with tempfile.TemporaryDirectory(prefix="dataprism-kafka-tls-") as folder, contextlib.ExitStack() as ends:
         broker = kafka.Broker(f"{folder}/broker").start()
         ends.callback(broker.stop)
+        Topics(broker).create("passed")
         gate = Gate(broker, folder)
         Path(folder, "pipeline.sql").write_text(PIPELINE)
         os.environ.update(kafka.environment(
-            DATAPRISM_LOG_LEVEL="debug", DATAPRISM_SECRET_LOGIN=PASSWORD, DATAPRISM_SECRET_CA=Path(gate.certificate).read_text()))
+            DATAPRISM_LOG_LEVEL="debug", DATAPRISM_SECRET_LOGIN=PASSWORD, DATAPRISM_SECRET_CONNECTORS=PASSWORD,
+            DATAPRISM_SECRET_CA=Path(gate.certificate).read_text()))
 
         def start(name, password, trust=f"&ssl.ca.location={gate.certificate}"):
             log = (f"kafka://127.0.0.1:{gate.port}/log?security.protocol=SASL_SSL&sasl.mechanism=PLAIN"
@@ -112,7 +114,7 @@ def main():
         node.wait_ready()
         node.sql(CONNECTORS.format(
             access=f"connector = 'kafka', brokers = '127.0.0.1:{gate.port}', security_protocol = 'sasl_ssl', sasl_mechanism = 'PLAIN', "
-            "sasl_username = 'ada', sasl_password = 'env:DATAPRISM_SECRET_LOGIN', ssl_ca_pem = 'env:DATAPRISM_SECRET_CA'"))
+            "sasl_username = 'ada', sasl_password = 'env:DATAPRISM_SECRET_CONNECTORS', ssl_ca_pem = 'env:DATAPRISM_SECRET_CA'"))
         node.append("pushed", [{"id": number} for number in range(100)])
         until("records through source and sink", 60, lambda: node.sql("SELECT n FROM total") == [{"n": 100}])
         for reason, other in refused.items():
