@@ -125,6 +125,8 @@ private struct FailingQueries {
         "SELECT id, who, n FROM t WHERE CAST(x AS int) {op} {k}",
         "SELECT id, who, n FROM t WHERE n {op} {k} OR CAST(x AS int) = 1",
         "SELECT id, who, CAST(x AS int) AS n FROM t",
+        "SELECT id, who, CAST(lower(x) AS int) AS n FROM t",
+        "SELECT id, who, n FROM t WHERE CAST(lower(x) AS int) {op} n",
         "SELECT id, who + 0 AS who, CAST(x AS int) AS n FROM t",
         "SELECT id, who, n + 1 AS n FROM t WHERE CAST(x AS int) {op} {k}",
         "SELECT id, who, CASE WHEN n > {k} THEN CAST(x AS int) ELSE n END AS n FROM t",

@@ -226,6 +226,8 @@ extension Plan {
             values[column].literalValue ?? values[column].columnIndex.flatMap(input.constant)
         case .filter(let input, _), .analytic(let input, .over):
             column < input.types.count ? input.constant(column) : nil
+        case .unionAll(let inputs):
+            Set(inputs.map { $0.constant(column) }).count == 1 ? inputs[0].constant(column) : nil
         default: nil
         }
     }

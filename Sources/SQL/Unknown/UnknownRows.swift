@@ -42,7 +42,9 @@ struct UnknownRows {
     }
 
     /// The plan without the results that an unknown row could change. It is the same plan if there can be none.
-    func knownRows(of plan: Plan) throws(Failure) -> Plan { try guarded(callingPluginsOnce(try failingEarly(plan))) }
+    func knownRows(of plan: Plan) throws(Failure) -> Plan {
+        try guarded(computingCostlyValuesOnce(try failingEarly(plan)))
+    }
 
     func lowerKnownRows(of plan: Plan) throws(Failure) -> Lowered { try lower(try knownRows(of: plan), of: plan) }
 

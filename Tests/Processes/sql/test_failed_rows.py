@@ -124,6 +124,7 @@ WINDOWS = {
     f"SELECT DISTINCT ON (1, 2) {MINUTE}, k, n::int AS total FROM events ORDER BY 1, 2, 3 DESC": [(1, 2), (1, 8), (2, 16)],
     "SELECT at, k, sum(n::int) OVER (PARTITION BY k ORDER BY at RANGE '10 seconds' PRECEDING) AS total FROM events":
         [(1, 1), (1, 3), (1, 8), (2, 16)],
+    "SELECT at, k, lag(lower(n)::int, 2) OVER (PARTITION BY k ORDER BY at) AS total FROM events": [(1, None), (1, None), (1, 1)],
     "SELECT at, k, lag(n::int) OVER (PARTITION BY k ORDER BY at) AS total FROM events": [(1, None), (1, 1), (1, 2), (2, 4)],
     """SELECT at, k, 0 AS total FROM events a WHERE NOT EXISTS (
         SELECT FROM events b WHERE b.k = a.k AND b.at BETWEEN a.at - INTERVAL '10 seconds' AND a.at AND b.n::int > 4)""": [(1, 0), (1, 0)],
@@ -185,6 +186,7 @@ def test_a_query_does_not_take_a_failed_row_of_a_view_for_absent(db):
 
 @pytest.mark.parametrize("query", [
     "SELECT user_id AS id, sum(n::int) FROM notes GROUP BY 1",
+    "SELECT user_id AS id, sum(lower(n)::int) FROM notes GROUP BY 1",
     "SELECT user_id AS id, sum(n::int) OVER (PARTITION BY user_id) FROM notes",
     "SELECT u.id FROM users u LEFT JOIN notes o ON user_id = u.id AND n::int > 0",
     "SELECT u.id FROM users u LEFT JOIN notes o ON n::int = u.id + 4",

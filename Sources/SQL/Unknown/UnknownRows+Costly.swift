@@ -1,17 +1,17 @@
 internal import Dataflow
 
-/// Rule: a function of a plug-in runs only once for a good row. Finding the failed rows would call it a second time, and such
-/// a call may be most of the view's work.
+/// Rule: a costly value is computed only once for a good row. Finding the failed rows would compute it a second time, and it may
+/// be most of the view's work.
 ///
 /// The step first tries its values without errors. Only rows that get a NULL go through the step as it was written.
 extension UnknownRows {
     /// - Parameter isWatched: whether a later step needs to know the rows that fail in this plan.
-    func callingPluginsOnce(_ plan: Plan, isWatched: Bool = false) -> Plan {
+    func computingCostlyValuesOnce(_ plan: Plan, isWatched: Bool = false) -> Plan {
         guard plan.mayFail, !plan.readsRecursion else { return plan }
         let inputs: [Plan] = plan.inputs.enumerated().map {
-            callingPluginsOnce($1, isWatched: isWatched || holdsBack(in: plan, forInput: $0))
+            computingCostlyValuesOnce($1, isWatched: isWatched || holdsBack(in: plan, forInput: $0))
         }
-        let costly: [Expression] = plan.expressions.failing.filter { ![$0].plugins.isEmpty }
+        let costly: [Expression] = plan.expressions.failing.filter(\.isCostly)
         guard isWatched, !costly.isEmpty, !plan.mayWait else { return plan.with(inputs: inputs) }
         let width: Int = inputs[0].types.count
         let tried: Plan = .project(inputs[0], inputs[0].columns + costly.map(Expression.attempt))
@@ -36,5 +36,21 @@ extension UnknownRows {
         case .join(_, _, let join): join.kind == .full || input == 1 && (join.kind == .left || join.kind == .anti)
         default: !isPartial && OrderedStep(plan) != nil && input == plan.inputs.count - 1
         }
+    }
+}
+
+extension Expression {
+    /// Whether it calls a plug-in, matches patterns, or makes texts, documents or arrays. Arithmetic, casts of texts and paths into
+    /// documents are computed twice faster than their rows could be split.
+    fileprivate var isCostly: Bool {
+        if case .call(let key, _, let type) = self {
+            let makesBytes: Bool = type.storage == .bytes && !["->", "->>", "#>", "#>>"].contains(key.functionName)
+            if makesBytes || key.hasPrefix(PluginSignature.keyPrefix)
+                || FunctionRegistry.function(key: key)?.isCostly == true
+            {
+                return true
+            }
+        }
+        return children.contains(where: \.isCostly)
     }
 }
