@@ -49,7 +49,7 @@ def test_renamed_relations_keep_rows_readers_and_files(cluster, folder):
         assert node.stop() == 0
         node.start().wait_ready(120)
     relations = json.loads(node.request("GET", "/admin/v1/pipeline")[2])["relations"]
-    assert relations[2]["statement"].startswith('CREATE MATERIALIZED VIEW "Sums" AS')
+    assert relations[2]["statement"].startswith('CREATE MATERIALIZED VIEW "Sums" WITH')
     assert relations[2]["dependencies"] == ["u"]
     assert "already exists" in refusal(node, "ALTER TABLE u RENAME TO v")
     assert "does not exist" in refusal(node, "SELECT * FROM big")
