@@ -12,14 +12,25 @@ struct ClaimCheck {
     /// Those of the last epoch. Operators may answer a watermark within its epoch.
     private var watermarks: [RelationID: Int64] = [:]
 
-    init(_ node: GraphNode, _ claims: RowClaims, of statement: String, _ workers: [Worker]) {
+    init(_ node: GraphNode, _ claims: RowClaims, of statement: String, _ workers: [Worker], checksKeys: Bool) {
         what = "\(node.kind.name) \(node.id) of \(statement)"
         self.claims = claims
         taps = workers.compactMap { $0.open(Supply.Tap(outputOf: node), rows: []) }
-        // The spans of a comparison with the clock keep their row's key, because the next step shows only one of them.
-        var isOfClock = false
-        if case .expand(let expand) = node.kind { isOfClock = expand.functions[0].key.hasPrefix("clock_") }
-        counts = isOfClock ? [] : claims.keys.map { _ in [:] }
+        counts = checksKeys ? claims.keys.map { _ in [:] } : []
+    }
+
+    /// The operators between a comparison with the clock and its filter. They have a row for each span of time. The planner
+    /// keeps the key for them, because the filter shows only one span at a time.
+    static func spansOfClock(in nodes: [GraphNode]) -> Set<OperatorID> {
+        var found: Set<OperatorID> = []
+        for node in nodes {
+            switch node.kind {
+            case .expand(let expand) where expand.functions[0].key.hasPrefix("clock_"): found.insert(node.id)
+            case .project where found.contains(node.inputs[0]): found.insert(node.id)
+            default: break
+            }
+        }
+        return found
     }
 
     mutating func endEpoch(watermarks new: [RelationID: Int64]) {

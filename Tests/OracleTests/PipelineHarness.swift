@@ -108,11 +108,10 @@ final class PipelineHarness {
             for (worker, outlets) in zip(workers, outlets) {
                 try worker.install(deployment.graph.nodes, outlets: outlets)
             }
+            let spans = ClaimCheck.spansOfClock(in: deployment.graph.nodes)
             for node in deployment.graph.nodes {
-                guard let check = claims[node.id].map({ ClaimCheck(node, $0, of: statement.text, workers) }) else {
-                    continue
-                }
-                checks?.append(check)
+                guard let own = claims[node.id] else { continue }
+                checks?.append(ClaimCheck(node, own, of: statement.text, workers, checksKeys: !spans.contains(node.id)))
             }
             if case .table(let schema) = deployment.relation.kind, schema.format != .native {
                 let partitions = partitions[schema.name] ?? 1
