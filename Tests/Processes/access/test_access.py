@@ -514,6 +514,9 @@ def test_roles_come_back_with_a_log_that_is_founded_from_a_snapshot(admin, folde
     node.start()
     assert node.request("GET", "/views")[0] == 401
     ada = User.named(node, "ada", "lovelace")
+    assert ada.status("TABLE teams") == 401
+    node.command("backup", "resume", "--data", node.data)
+    until("the resumed user", lambda: ada.status("TABLE teams") == 200)
     assert len(ada.sql("TABLE teams")) == 2
     ada.refusal("TABLE staff")
 
