@@ -223,9 +223,10 @@ def test_the_free_pages_of_a_large_log_are_cleared(bare: Bare) -> None:
     bare.stop()
     # Such pages are left by deletions on a full disk.
     with contextlib.closing(sqlite3.connect(f"{bare.data}/log/log.sqlite")) as log:
-        log.execute("PRAGMA secure_delete = OFF")
-        # A log with little in it would be written anew instead.
+        # A log with little in it would be written anew instead. The new table takes over a page of records, and must clear it.
+        log.execute("PRAGMA secure_delete = ON")
         log.execute("CREATE TABLE kept AS SELECT zeroblob(33 << 20) AS bytes")
+        log.execute("PRAGMA secure_delete = OFF")
         log.execute("CREATE TABLE gone AS SELECT ? AS text", [NAME * 2_000_000])
         log.execute("DROP TABLE gone")
     bare.start().command("erase", "t", "--where", WHERE, "--yes")
