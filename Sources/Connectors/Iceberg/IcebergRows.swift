@@ -263,7 +263,8 @@ final class IcebergRows {
     /// Whether a release before 0.6.0 has written the data file. Its statistics have bounds, but do not count NULLs. Another
     /// engine that deletes by a condition may then take all its rows to meet that condition, and drop the whole file.
     func hidesNulls(_ file: IcebergFile) -> Bool {
-        file.content == .data && file.statistics.nulls.isEmpty && !file.statistics.lower.isEmpty && table.isOwn(file.path)
+        file.content == .data && file.statistics.nulls.isEmpty && !file.statistics.lower.isEmpty
+            && table.isOwn(file.path)
     }
 
     /// Merges small files, and rewrites those that have lost a third of their rows or that hide their NULLs.
@@ -294,7 +295,8 @@ final class IcebergRows {
         let gone: [String: Int] = deletes.reduce(into: [:]) { $0.merge(counts($1), uniquingKeysWith: +) }
         // Files of other engines may have values in the owner's columns.
         let plain: [IcebergFile] = foreign.isEmpty ? data : data.filter { table.isOwn($0.path) }
-        let old: Set<String> = small(plain).union(plain.filter { 3 * (gone[$0.path] ?? 0) > $0.rows || hidesNulls($0) }.map(\.path))
+        let old: Set<String> = small(plain).union(
+            plain.filter { 3 * (gone[$0.path] ?? 0) > $0.rows || hidesNulls($0) }.map(\.path))
         let (staying, merged): (Set<String>, Set<String>) = (Set(data.map(\.path)).subtracting(old), small(deletes))
         let spent: [IcebergFile] = deletes.filter { file in
             merged.contains(file.path)

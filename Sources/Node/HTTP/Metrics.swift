@@ -82,7 +82,8 @@ enum Metrics {
                 return (label("view", name), view.failure != nil || isStopped ? "1" : "0")
             })
         metrics.gauge(
-            "corrections_waiting", "Views and sinks that an upgrade cannot compute again without their owner's decision.",
+            "corrections_waiting",
+            "Views and sinks that an upgrade cannot compute again without their owner's decision.",
             status.correctionsWaiting ?? 0)
         let sources = status.sources.sorted { $0.key < $1.key }
         metrics.family(
