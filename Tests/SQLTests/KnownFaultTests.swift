@@ -11,9 +11,9 @@ struct KnownFaultTests {
     init() throws {
         try pipeline.run(
             """
-            CREATE TABLE sales (id int, amount int, place vector(2), at timestamptz)
+            CREATE TABLE sales (id int, amount int, place vector(2), at timestamp, paid timestamptz)
                 WITH (event_time = 'at', lateness = '1 minute');
-            CREATE TABLE refunds (id int, at timestamptz) WITH (event_time = 'at', lateness = '1 minute');
+            CREATE TABLE refunds (id int, at timestamp) WITH (event_time = 'at', lateness = '1 minute');
             CREATE TABLE carts (shop text, customer text, PRIMARY KEY (shop, customer));
             """)
     }
@@ -23,11 +23,11 @@ struct KnownFaultTests {
         throws -> Catalog
     {
         var trial = pipeline
-        let style = TextStyle(zone: zone.flatMap(TimeZones.setting), readsDayFirst: false)
-        guard case .create(var deployment, _)? = try style.apply({ try trial.run(statement) }).last else {
+        guard case .create(var deployment, _)? = try trial.run(statement).last else {
             throw SQLError(code: .internalError, message: "\(statement) creates nothing")
         }
         for place in deployment.graph.nodes.indices { change(&deployment.graph.nodes[place].kind) }
+        deployment.relation.zone = zone
         var catalog = pipeline.catalog
         catalog.apply(deployment)
         return catalog
@@ -43,15 +43,16 @@ struct KnownFaultTests {
     func aFrameOfDaysIsWrongOnlyOutsideUTC(zone: String?, isWrong: Bool) throws {
         let view = """
             CREATE MATERIALIZED VIEW v AS
-            SELECT id, count(*) OVER (ORDER BY at RANGE INTERVAL '1 day' PRECEDING) FROM sales
+            SELECT id, count(*) OVER (ORDER BY paid RANGE INTERVAL '1 day' PRECEDING) FROM sales
             """
-        let old = try stored(view, zone: zone) { kind in
+        let zoned = try stored(view, zone: zone) { kind in
             guard case .over(var over) = kind else { return }
-            for place in over.calls.indices { over.calls[place].frame.zone = nil }
+            for place in over.calls.indices { over.calls[place].frame.zone = zone }
             kind = .over(over)
         }
-        #expect(try faults(in: old) == (isWrong ? [.rangeFrameInUTC] : []))
-        #expect(try faults(in: stored(view, zone: zone)).isEmpty)
+        let found = try faults(in: stored(view, zone: zone))
+        #expect(found == (isWrong ? [.rangeFrameInUTC] : []))
+        #expect(try faults(in: zoned).isEmpty)
     }
 
     @Test func aVectorWithoutItsBracketsIsWrong() throws {
