@@ -144,7 +144,10 @@ def test_a_table_without_a_key_gets_its_updates(bare: Bare, shop: Database) -> N
             shop(change)
     same(bare, shop, query)
     assert [(row["result"], "3 rows were read" in row["note"]) for row in bare.sql("VERIFY bag")] == [("equal", True)]
-    shop("ALTER TABLE bag DROP note", "ALTER TABLE bag ADD note varchar(9) DEFAULT 'new'", "UPDATE bag SET n = 3")
+    with behind(bare, "bag"):
+        shop("ALTER TABLE bag DROP note", "ALTER TABLE bag ADD note varchar(9) DEFAULT 'new'", "UPDATE bag SET n = 3")
+    says(bare, "bag", "values:bag.note")
+    bare.sql("ALTER SOURCE bag ACCEPT 'values:bag.note'")
     same(bare, shop, query)
     assert not rows(bare, 'SELECT * FROM "bag.dead"')
     if is_postgres:
