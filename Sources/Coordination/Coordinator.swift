@@ -302,11 +302,14 @@ package import Logging
         async throws(CoordinationError) -> Int64
     {
         try await deletion.finish(before: operations.deployments)
-        return try await changes.ask(
+        let before: Policy? = lastPolicy
+        let next: Int64 = try await changes.ask(
             .change(
                 ChangeRequest(
                     after: version, operations: operations, access: access.isEmpty ? nil : access,
                     askedOf: seat.own?.incarnation)))
+        if !access.isEmpty { try await pauseSinksOnFormerNodes(since: before) }
+        return next
     }
 
     /// How many records a relation has read that catches up with the log. nil if it does not.

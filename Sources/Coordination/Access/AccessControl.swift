@@ -96,7 +96,9 @@ extension Coordinator {
 
     /// Changes roles and rights, all or none. It is valid on this node when it returns, and on the others soon.
     package func change(access operations: [AccessOperation]) async throws(CoordinationError) {
+        let before: Policy? = lastPolicy
         try await access.change(operations)
+        try await pauseSinksOnFormerNodes(since: before)
     }
 
     /// Whether the log has a topic with this name, whoever made it. In the embedded log, one that has had neither records
