@@ -225,8 +225,11 @@ struct BackupCommand: AsyncParsableCommand {
                     )
                 }
                 let status: PipelineStatus = await $0.coordinator.status()
-                let failures: [String] = status.sources.compactMapValues(\.failure).sorted(by: <).map {
+                var failures: [String] = status.sources.compactMapValues(\.failure).sorted(by: <).map {
                     "\"\($0)\" has stopped, so its views are stale or lost: \($1)"
+                }
+                failures += status.views.compactMapValues(\.failure).sorted(by: <).map {
+                    "view \"\($0)\" cannot be read: \($1)"
                 }
                 guard failures.isEmpty else {
                     throw CommandFailure("the test restore has failed: " + failures.joined(separator: "; "))
@@ -251,8 +254,16 @@ struct BackupCommand: AsyncParsableCommand {
                     "is restored to \(settings.log.place) as a test, as of its snapshot", json: flags.json)
             }
             let log: (any StoredLog)? = settings.log.directory == nil ? try await settings.log.open() : nil
-            let isNew: Bool? = try await log?.topics().isEmpty
+            let existing: [String]? = try await log?.topics().map(\.name)
+            let isNew: Bool? = existing?.isEmpty
+            let foreign: String? = existing?.contains(where: StartCheck.topics[0]) == false ? existing?.first : nil
+            let foreignName: String? = foreign.flatMap { log?.outsideName(of: $0) }
             await log?.close()
+            if let foreignName {
+                throw CommandFailure(
+                    "the prefix of \(settings.log.place) has no log, but has the topic \(foreignName). Name a prefix without topics"
+                )
+            }
             if isNew == false, let export: Backup.Export = reader.backup.export {
                 return try await bringBack(export, reader, settings)
             }
