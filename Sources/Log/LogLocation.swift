@@ -20,6 +20,9 @@ package protocol StoredLog: EventLog {
     /// Refuses new tables on these topics if the log's store would delete their records by itself.
     func checkKeepsRecords(topics names: [String]) async throws(LogError)
 
+    /// Takes a topic as it is now, whatever former tables have read under its name. No table may be reading it.
+    func beginReading(topic name: String) async throws(LogError)
+
     /// From now on, the log treats a topic as if it had made it.
     func adopt(topic name: String) async throws(LogError)
 
@@ -52,6 +55,7 @@ extension EmbeddedLog: StoredLog {
     package func reasonToKeep(topic name: String) -> String? { nil }
     package func checkUnshared(topic name: String) {}
     package func checkKeepsRecords(topics names: [String]) {}
+    package func beginReading(topic name: String) {}
     package func adopt(topic name: String) {}
     package func dangers(to partitions: [String: Int]) -> [String] { [] }
 }

@@ -13,6 +13,9 @@ extension CatalogChanges {
         if let log: any StoredLog = context.stored, !new.isEmpty {
             let topics: [String] = new.compactMap(\.relation.schema?.topic)
             try await context.once { () async throws(LogError) in try await log.checkKeepsRecords(topics: topics) }
+            for topic in topics where state.topics[topic] == nil {
+                try await context.once { () async throws(LogError) in try await log.beginReading(topic: topic) }
+            }
         }
         for deployment in new {
             try await checkOnlyWriter(of: deployment.relation)

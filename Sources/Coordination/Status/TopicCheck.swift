@@ -36,7 +36,11 @@ extension Coordinator {
     }
 
     package func adopt(topic: String) async throws(CoordinationError) {
-        do { try await context.stored?.adopt(topic: topic) } catch {
+        do throws(LogError) {
+            // Adopting must not hide that the topic is another one than the tables have read.
+            if control.state.topics[topic] != nil { _ = try await context.log.bounds([TopicPartition(topic, 0)]) }
+            try await context.stored?.adopt(topic: topic)
+        } catch {
             throw error.code == .topicUnknown
                 ? CoordinationError(.topicUnknown, error.message) : CoordinationError(error)
         }

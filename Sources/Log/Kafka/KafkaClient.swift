@@ -102,6 +102,7 @@ final class KafkaClient: @unchecked Sendable {
         let kind = Self.kind(code)
         var detail = kind.isOutage && !known.isEmpty ? "\(reason); \(known)" : reason
         if known.contains("SASL"), let shortcomings = KafkaLibrary.shortcomings { detail += ". \(shortcomings)" }
+        if code == RD_KAFKA_RESP_ERR_INVALID_RECORD { detail += ". A compacted topic takes no record without a key" }
         return LogError(kind, "Kafka: \(attempt): \(detail)")
     }
 

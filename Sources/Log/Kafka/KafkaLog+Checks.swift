@@ -11,7 +11,8 @@ extension KafkaLog {
             let needed: String = Self.retentionSettings.map { "\($0)=\(Self.created[$0] ?? "")" }.joined(
                 separator: ", ")
             let remedy: String =
-                "Give the topic \(needed), or read it with connector = 'kafka', or choose another one with topic = '…'"
+                "Give the topic \(needed), or give the table another name or topic. "
+                + "To read the topic as it is, create a source of another name with connector = 'kafka'"
             guard let settings: [String: String] = all[prefix + name], settings["retention.ms"] != nil else {
                 // The log has made its own topics with the right settings.
                 guard try await reasonToKeep(topic: name) != nil else { continue }

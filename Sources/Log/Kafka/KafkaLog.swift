@@ -37,6 +37,8 @@ package final class KafkaLog: EventLog {
     let controlChanges = Atomic<Int64>(0)
     private let known = Mutex(Known())
     let register = Mutex(KafkaRegister())
+    /// When the brokers last said that they do not compact a topic, by topic.
+    let uncompacted = Mutex<[String: ContinuousClock.Instant]>([:])
     /// That of new topics. nil for the brokers' default.
     let replicas: Int?
 
@@ -151,7 +153,8 @@ package final class KafkaLog: EventLog {
         }
     }
 
-    private func forget(_ topic: String) {
+    func forget(_ topic: String) {
+        uncompacted.withLock { $0[topic] = nil }
         known.withLock { known in
             known.forget(topic)
             news.withLock { $0.forget(topic) }
@@ -245,7 +248,7 @@ package final class KafkaLog: EventLog {
     }
 
     package func deleteTopic(_ name: String) async throws(LogError) {
-        _ = try await partitionCount(name)
+        _ = try await currentPartitionCount(name)
         try await asker.deleteTopic(prefix + name)
         forget(name)
         try await forgetEverywhere(name)
@@ -284,10 +287,16 @@ package final class KafkaLog: EventLog {
 
     private func partitionCount(_ topic: String) async throws(LogError) -> Int {
         if let count = known.withLock({ $0.partitionCounts[topic] }) { return count }
+        let count: Int = try await currentPartitionCount(topic)
+        try await checkIsSame(topic)
+        known.withLock { $0.partitionCounts[topic] = count }
+        return count
+    }
+
+    private func currentPartitionCount(_ topic: String) async throws(LogError) -> Int {
         guard let count = try await asker.partitionCount(of: prefix + topic) else {
             throw LogError(.topicUnknown, "Kafka has no topic \(prefix + topic)")
         }
-        known.withLock { $0.partitionCounts[topic] = count }
         return count
     }
 
@@ -331,6 +340,9 @@ package final class KafkaLog: EventLog {
         let reader = BatchReader(from: offset, hasVoid: QuickRecord.canBe(in: partition))
         let position = try await readers.read(kafka(partition), from: offset, bytesMax: bytesMax) { reader.append($0) }
         let batches: [RecordBatch] = reader.end(at: position)
+        if batches.reduce(0, { $0 + $1.records.count }) < position - offset {
+            try await checkIsNotCompacted(partition.topic)
+        }
         news.withLock { $0.note(batches, of: partition, from: offset) }
         return batches
     }

@@ -5,6 +5,7 @@ internal import Synchronization
 /// | key | value |
 /// | --- | --- |
 /// | `own TOPIC` | the id of a topic that the log has made or adopted. `?` while it is being made, or without ids |
+/// | `read TOPIC` | the id of this register's topic, a space, and the id of the topic that tables began to read |
 /// | `complete` | empty. The topics from before the register are listed |
 /// | `moved`, `moved TOPIC` | see ``MovedLog`` |
 struct KafkaRegister: Sendable {
@@ -13,6 +14,8 @@ struct KafkaRegister: Sendable {
     /// For a topic that was adopted on brokers without ids.
     static let anyID: String = "*"
 
+    /// The id of the register's own topic, once it is known.
+    var id: String?
     fileprivate var next: Int64 = 0
     fileprivate(set) var values: [String: String] = [:]
 }
@@ -71,6 +74,7 @@ extension KafkaLog {
 
     func unregister(_ name: String) async throws(LogError) {
         let known: [String: String] = try await registered()
-        try await register(["own " + name, "moved " + name].filter { known[$0] != nil }.map { ($0, nil) })
+        try await register(
+            ["own " + name, "read " + name, "moved " + name].filter { known[$0] != nil }.map { ($0, nil) })
     }
 }

@@ -246,6 +246,7 @@ final class MovedLog: StoredLog {
         try await kafka.checkKeepsRecords(topics: topics)
     }
     func checkUnshared(topic: String) async throws(LogError) { try await kafka.checkUnshared(topic: topic) }
+    func beginReading(topic: String) async throws(LogError) { try await kafka.beginReading(topic: topic) }
     func adopt(topic: String) async throws(LogError) { try await kafka.adopt(topic: topic) }
     func dangers(to all: [String: Int]) async throws(LogError) -> [String] { try await kafka.dangers(to: all) }
     func bytes(of topic: TopicDescription) async throws(LogError) -> Int64 { try await kafka.bytes(of: topic) }

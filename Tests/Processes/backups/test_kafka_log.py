@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from testbed import kafka
-from testbed.node import Refused
-from testbed.support import Bare, until
+from testbed.node import Refused, binary
+from testbed.support import Bare, run, until
 
 pytestmark = pytest.mark.seconds(20)
 ADMIN = """
@@ -95,6 +95,54 @@ def test_a_table_is_refused_on_a_topic_that_deletes_records(site):
         node.sql("ALTER TABLE kept ADD UNIQUE (id)")
     # Dropping the table has deleted nothing of the other system's topic.
     assert node.sql("CREATE TABLE whole (id int) WITH (topic = 'kept'); TABLE whole") == [{"id": 1}]
+
+
+@pytest.mark.skipif(not kafka.is_given(), reason="only real brokers give a new topic another id; name them in KAFKA_BROKERS")
+def test_a_table_stops_if_its_topic_is_made_again(site):
+    make = "admin.create_topics([NewTopic(topic, 1, 1, config={'retention.ms': '-1', 'message.timestamp.type': 'LogAppendTime'})])[topic].result()"
+    fill = """
+producer = Producer(client)
+for number in range(10, 20):
+    producer.produce(topic, '{"id": %d}' % number)
+producer.flush()"""
+    node = site.start("a")
+    node.sql("CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 1); INSERT INTO t VALUES (1), (2); CREATE TABLE other AS SELECT 1 AS n")
+    node.stop()
+    site.neighbour("a.t", "admin.delete_topics([topic])[topic].result()")
+    until("the topic is gone", lambda: site.neighbour("a.t", "print(topic in admin.list_topics().topics)") == "False")
+    site.neighbour("a.t", make + fill)
+    node.start()
+    until("the table stops", lambda: "deleted and made again" in node.request("GET", "/status")[2].decode())
+    with pytest.raises(Refused, match="deleted and made again"):
+        node.sql("ADOPT TOPIC t")
+    assert node.sql("TABLE other") == [{"n": 1}]
+    node.sql("DROP TABLE t")
+    node.sql("CREATE TABLE again (id int) WITH (topic = 't')")
+    until("the new topic's records", lambda: node.sql("SELECT count(*) AS n FROM again") == [{"n": 10}])
+
+
+@pytest.mark.skipif(not kafka.is_given(), reason="only real brokers change a topic's settings; name them in KAFKA_BROKERS")
+def test_no_query_reads_a_topic_that_became_compacted(site):
+    node = site.start("a")
+    node.sql("CREATE TABLE t (id int) WITH (partitions = 1); INSERT INTO t VALUES (1)")
+    node.sql("INSERT INTO t VALUES (2)")
+    site.neighbour("a.t", """from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
+policy = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)
+[changed.result() for changed in admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=[policy])]).values()]""")
+    node.stop()
+    node.start()
+    with pytest.raises(Refused, match="cleanup.policy=compact"):
+        node.sql("SELECT count(*) FROM t")
+
+
+def test_a_restore_names_the_foreign_topic_under_its_prefix(site, folder):
+    node = site.start("a")
+    node.sql(SHOP.format(""))
+    push(node, range(3))
+    node.command("backup", "create", folder / "backup", "--data", node.data, *site.flags("a"))
+    site.neighbour("b.theirs", "admin.create_topics([NewTopic(topic, 1, 1)])[topic].result()")
+    code, text = run(binary(), "backup", "restore", folder / "backup", "--data", folder / "restored", *site.flags("b"))
+    assert code != 0 and "b.theirs" in text
 
 
 def test_added_partitions_raise_the_alert(site):
