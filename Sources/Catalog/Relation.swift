@@ -46,10 +46,13 @@ package struct Relation: Hashable, Sendable {
     package var dependencies: [RelationID]
     /// For an inlined view, what the names in its statement stood for when it was created. nil if they are the ids.
     package var bindings: [String: RelationID]?
-    /// For a view, the time zone in which it was created. nil for UTC.
+    /// The time zone in which ``statement`` is read. nil for UTC, and for a table whose columns depend on no zone.
     package var zone: String?
-    /// For a view, whether `01/02/2024` was in February when it was created. nil for no.
+    /// Whether `01/02/2024` in ``statement`` is a day in February. nil for no.
     package var readsDayFirst: Bool?
+    /// Whether the plain views and functions below a materialized view compute in that view's time zone and date style, as
+    /// they do in a query. nil if a release before 0.7.0 has created the view: each of them then computes in its own.
+    package var passesStyleOn: Bool?
     /// The statement as the user wrote it. A new name replaces the relation's own.
     package var statement: String
     /// Its place in the order of creation, which the control log's fold sets.

@@ -5,12 +5,21 @@ package struct RowCondition: Hashable, Sendable, Codable {
     package var table: String
     /// For each column that the text names, its present name.
     package var columns: [String: String]
+    /// The time zone of the session that wrote the condition, if its result depends on one. nil stands for UTC.
+    package var zone: String?
+    /// Whether that session read `01/02/2024` as a day in February, if the result depends on it. nil for no.
+    package var readsDayFirst: Bool?
 
     package init(text: String, table: String, columns: [String: String]) {
         (self.text, self.table, self.columns) = (text, table, columns)
     }
 
     package var isTrue: Bool { text.lowercased() == "true" }
+
+    /// The text, followed by the settings that its meaning depends on.
+    fileprivate var textWithSettings: String {
+        text + (zone.map { " in \($0)" } ?? "") + (readsDayFirst == true ? " day first" : "")
+    }
 }
 
 /// The part of a relation that a client may use, if it may not use all of it.
@@ -51,7 +60,7 @@ package struct Restriction: Hashable, Sendable {
     /// Its conditions, and at least those facts of the session that they use.
     package var meaning: [String] {
         let groups: [[RowCondition]] = [rows?.any ?? [], rows?.all ?? []]
-        let texts: [String] = groups.map { "\($0.map(\.text).sorted())" }
+        let texts: [String] = groups.map { "\($0.map(\.textWithSettings).sorted())" }
         let words: String = texts.joined().lowercased()
         let named: [String] = (settings ?? [:]).filter { words.contains($0.key) }.map { "\($0)=\($1)" }
         return texts + named.sorted() + (words.contains("user") || words.contains("role") ? [user, login] : [])

@@ -19,6 +19,7 @@ private struct StoredRelation: Codable {
     let bindings: [String: RelationID]?
     let zone: String?
     let readsDayFirst: Bool?
+    let passesStyleOn: Bool?
     let statement: String
     let sequence: Int64
     let cut: Relation.Cut?
@@ -74,6 +75,7 @@ extension Relation: Codable {
         bindings = stored.bindings
         zone = stored.zone
         readsDayFirst = stored.readsDayFirst
+        passesStyleOn = stored.passesStyleOn
         cut = stored.cut
         since = stored.since
         dropsDeadLetters = stored.dropsDeadLetters
@@ -107,7 +109,8 @@ extension Relation: Codable {
         try StoredRelation(
             ownID: ownID, name: name, namespace: namespace, formerName: formerName, kind: stored, columns: columns,
             node: node, key: key, isAppendOnly: isAppendOnly, eventTimes: eventTimes, dependencies: dependencies,
-            bindings: bindings, zone: zone, readsDayFirst: readsDayFirst, statement: statement, sequence: sequence,
+            bindings: bindings, zone: zone, readsDayFirst: readsDayFirst, passesStyleOn: passesStyleOn,
+            statement: statement, sequence: sequence,
             cut: cut, since: since, dropsDeadLetters: dropsDeadLetters, memory: memory, freshness: freshness,
             owner: owner, history: history, orders: orders, comment: comment, columnComments: columnComments,
             constraints: constraints, indexes: indexes, standby: standby, function: function,

@@ -42,7 +42,9 @@ package struct RowSecurity: Hashable, Sendable, Codable {
     /// For another version of its relation. A policy on a column that is gone refuses all its readers.
     func renaming(_ names: [String: String]) -> RowSecurity {
         func renamed(_ given: RowCondition) -> RowCondition {
-            RowCondition(text: given.text, table: given.table, columns: given.columns.mapValues { names[$0] ?? $0 })
+            var condition: RowCondition = given
+            condition.columns = given.columns.mapValues { names[$0] ?? $0 }
+            return condition
         }
         var security: RowSecurity = self
         for (place, policy) in policies.enumerated() {
