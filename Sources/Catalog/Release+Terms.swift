@@ -18,6 +18,8 @@ extension Release {
         package var findings: [Finding]?
         /// Whether it only follows the other side of a source. nil means no.
         package var followsSource: Bool?
+        /// For the history. nil if the client has said nothing.
+        package var origin: Origin?
 
         package init() {}
 
@@ -36,6 +38,17 @@ extension Release {
             return accepted.last { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
                 ?? (accepted.contains("drop:\(name)") ? "" : nil)
         }
+    }
+
+    /// Why a release was made, and from which state of its files. The client says so, and the node cannot check it.
+    package struct Origin: Hashable, Sendable, Codable {
+        package var message: String?
+        /// The commit of the files' git repository.
+        package var commit: String?
+        /// Whether the files differ from that commit. nil for no.
+        package var hasUncommittedEdits: Bool?
+
+        package init() {}
     }
 
     /// An effect that comes of another system.

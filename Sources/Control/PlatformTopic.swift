@@ -18,6 +18,8 @@ package enum PlatformTopic {
     package static let commits = TopicPartition(prefix + "commits", 0)
     /// The key that signs the tokens of subscriptions. The first subscriber that needs it creates it.
     package static let tokenKey = TopicPartition(prefix + "key", 0)
+    /// The definitions before and after each change. See ``HistoryRecord``.
+    package static let history = TopicPartition(prefix + "history", 0)
     /// The audit log: changes, and apart from them log-ins and refusals. Its first entry creates it.
     package static let changesAudit = TopicPartition(prefix + "audit", 0)
     package static let entriesAudit = TopicPartition(prefix + "audit", 1)

@@ -301,12 +301,20 @@ package import Logging
     package func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
         async throws(CoordinationError) -> Int64
     {
+        try await change(operations, access: access, history: nil, after: version)
+    }
+
+    /// The same for a change that has a record in the history of definitions.
+    @discardableResult
+    package func change(
+        _ operations: [CatalogOperation], access: [AccessOperation], history: HistoryLink?, after version: Int64
+    ) async throws(CoordinationError) -> Int64 {
         try await deletion.finish(before: operations.deployments)
         let before: Policy? = lastPolicy
         let next: Int64 = try await changes.ask(
             .change(
                 ChangeRequest(
-                    after: version, operations: operations, access: access.isEmpty ? nil : access,
+                    after: version, operations: operations, access: access.isEmpty ? nil : access, history: history,
                     askedOf: seat.own?.incarnation)))
         if !access.isEmpty { try await pauseSinksOnFormerNodes(since: before) }
         return next

@@ -12,6 +12,9 @@ package protocol CatalogService: Sendable {
     @NodeActor var catalogState: (state: CatalogState, version: Int64) { get }
     @NodeActor var servedState: CatalogState { get }
     @NodeActor var findsRows: Bool { get }
+    @NodeActor var keepsHistory: Bool { get }
+    @NodeActor var historyEnd: (link: HistoryLink?, catalog: CatalogState) { get }
+    func historyRecords(endingAt link: HistoryLink) async throws(CoordinationError) -> [HistoryRecord]
     @NodeActor func isBeingBuilt(_ id: RelationID) throws(CoordinationError) -> Bool
     @NodeActor func isSuspended(_ id: RelationID) -> Bool
     @NodeActor func sourceGroup(of table: RelationID) -> SourceGroup?

@@ -92,6 +92,7 @@ package enum AccessOperation: Hashable, Sendable, Codable {
     /// Puts a policy in the place of the one with this name, if there is one. nil drops it.
     case policy(RelationID, name: String, RowPolicy?)
     case rowSecurity(RelationID, isEnabled: Bool)
+    indirect case defaults(RoleDefaults.Operation)
 
     /// Whether nodes before ``WireVersions/finerRights`` cannot judge it.
     var isFiner: Bool {
@@ -141,6 +142,8 @@ package struct Access: Hashable, Sendable, Codable {
     package private(set) var formerOwners: [String: String] = [:]
     /// By the relation's id. nil until the first one has any.
     package private(set) var rowSecurity: [String: RowSecurity]?
+    /// nil until a role has had any.
+    package private(set) var defaults: RoleDefaults?
 
     package init() {}
 
@@ -234,7 +237,31 @@ package struct Access: Hashable, Sendable, Codable {
             guard policy != nil else { return }
             try Self.check(rowSecurity?.values.reduce(0) { $0 + $1.policies.count } ?? 0, Self.policiesMax, "policies")
         case .rowSecurity(let id, let isEnabled): try secure(id, catalog) { $0.isEnabled = isEnabled }
+        case .defaults(let operation):
+            for name in operation.roles { _ = try role(name) }
+            var changed: RoleDefaults = defaults ?? RoleDefaults()
+            try changed.apply(operation, catalog)
+            defaults = changed
         }
+    }
+
+    private mutating func give(_ grants: [RoleDefaults.Given]) {
+        for given in grants {
+            if roles[given.role] == nil { roles[given.role] = self[role: given.role] }
+            roles[given.role]?.grants.insert(given.grant)
+        }
+    }
+
+    /// Ends a change that ``follow(_:_:)`` has begun: its new schemas and connections get their default grants.
+    mutating func finish(_ operations: [CatalogOperation], before: CatalogState, after: CatalogState)
+        throws(AccessError)
+    {
+        guard let given: [RoleDefaults.Given] = defaults?.grants(onNewObjectsOf: operations, before), !given.isEmpty
+        else { return }
+        let existing: Set<String?> = Set(after.namespaces.values.map(\.id) + after.connections.values.map(\.id))
+        give(given.filter { !Right.ofRelations.contains($0.grant.right) && existing.contains($0.grant.object) })
+        try Self.check(
+            roles.values.reduce(0) { $0 + $1.grants.count }, Self.grantsMax, "grants, with those by default privileges,")
     }
 
     private mutating func secure(_ id: RelationID, _ catalog: CatalogState, _ change: (inout RowSecurity) -> Void)
@@ -249,8 +276,11 @@ package struct Access: Hashable, Sendable, Codable {
         rowSecurity = all
     }
 
-    /// The relations that take the place of others get their grants and policies. `catalog` is that before the change.
+    /// New relations get their default grants. Those that take the place of others get their grants and policies.
+    /// `catalog` is that before the change.
     package mutating func follow(_ operations: [CatalogOperation], _ catalog: CatalogState) {
+        let given: [RoleDefaults.Given] = defaults?.grants(onNewObjectsOf: operations, catalog) ?? []
+        give(given.filter { Right.ofRelations.contains($0.grant.right) })
         let created: [Deployment] = operations.deployments
         let heirs: [(from: RelationID, to: RelationID)] = created.compactMap { new in
             new.succeeds.map { ($0, new.relation.id) }
@@ -335,6 +365,7 @@ package struct Access: Hashable, Sendable, Codable {
 
     /// Rights go with their schemas, too.
     mutating func forgetSchemas(besides ids: [String]) {
+        defaults?.forgetSchemas(besides: ids)
         for (name, role) in roles {
             roles[name]?.grants = role.grants.filter { $0.right != .create || $0.object.map(ids.contains) != false }
         }
@@ -406,6 +437,7 @@ package struct Access: Hashable, Sendable, Codable {
         }
         // A later role with this name inherits nothing.
         roles[name] = nil
+        defaults?.forget(role: name)
         for other in roles.keys { roles[other]?.memberOf.remove(name) }
         tokens = tokens.filter { $0.value.user != name }
         for id in tokens.keys { tokens[id]?.scope?.removeAll { $0 == name } }
@@ -509,6 +541,7 @@ extension AccessOperation {
             "\(policy == nil ? "drop" : "set") policy \(name) on \(catalog.name(of: id))"
         case .rowSecurity(let id, let isEnabled):
             "\(isEnabled ? "enable" : "disable") row level security on \(catalog.name(of: id))"
+        case .defaults(let operation): operation.text(catalog.state)
         }
     }
 }

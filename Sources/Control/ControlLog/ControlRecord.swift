@@ -44,6 +44,8 @@ package indirect enum ControlRecord: Hashable, Sendable {
         package var keyChanges: [String: [Int64]]?
         /// Rights that change in the same moment, after the relations. nil for none.
         package var access: [AccessOperation]?
+        /// Its record in the history. nil if it changes no definition.
+        package var history: HistoryLink?
         /// The version of the record. Nodes with a lower version skip it. So it counts only while none of them is a
         /// member.
         package var wire: Int = WireVersions.current.lowest
@@ -52,7 +54,7 @@ package indirect enum ControlRecord: Hashable, Sendable {
         package static let operationsMax: Int = 1 << 16
 
         private enum CodingKeys: String, CodingKey {
-            case after, author, askedOf, operations, start, partitions, files, inherited, access, keyChanges
+            case after, author, askedOf, operations, start, partitions, files, inherited, access, keyChanges, history
         }
 
         package init(
@@ -71,6 +73,9 @@ package indirect enum ControlRecord: Hashable, Sendable {
             if operations.deployments.contains(where: { $0.relation.schema?.computesWithNewFunctions == true }) {
                 wire = WireVersions.safeDefaults
             }
+            for case .job(.release(let release)) in operations where release.terms?.origin != nil {
+                wire = WireVersions.safeDefaults
+            }
             for case (let place, .order(let id, var orders)) in operations.enumerated()
             where orders.resetAt == SinkOrders.withThisChange {
                 orders.resetAt = after
@@ -84,13 +89,18 @@ package indirect enum ControlRecord: Hashable, Sendable {
         package var operations: [AccessOperation]
         /// See ``Change/author``.
         package var author: Incarnation?
+        /// See ``Change/history``.
+        package var history: HistoryLink?
 
-        package init(operations: [AccessOperation], author: Incarnation? = nil) {
+        package init(operations: [AccessOperation], author: Incarnation? = nil, history: HistoryLink? = nil) {
             (self.operations, self.author) = (operations, author)
+            self.history = history
         }
 
         /// See ``Change/wire``.
         var wire: Int {
+            if history != nil { return WireVersions.safeDefaults }
+            for case .defaults in operations { return WireVersions.safeDefaults }
             for case .grant(let grants, _, _) in operations where grants.contains(where: { $0.right == .history }) {
                 return WireVersions.safeDefaults
             }

@@ -26,6 +26,8 @@ package struct ControlState: Sendable {
     package private(set) var nextOffset: Int64 = 0
     @Indirect package private(set) var catalog = CatalogState()
     package private(set) var access: Access = Access()
+    /// The newest record of the history of definitions. nil until a change has one.
+    package private(set) var history: HistoryLink?
     /// All nodes deployed, in order of deployment, which is a topological one.
     package var nodes: [GraphNode] { catalog.nodes }
     /// Topics that tables read, by name.
@@ -121,6 +123,12 @@ package struct ControlState: Sendable {
         return .stale(expected: version)
     }
 
+    /// Why a change does not count whose record in the history was made before another change got one, if so.
+    private func stale(_ link: HistoryLink?) -> Verdict? {
+        guard let link, link.change != (history?.change ?? 0) + 1 else { return nil }
+        return .stale(expected: link.change - 1)
+    }
+
     private mutating func note(_ offset: Int64, _ reason: String) {
         rejections.append(Rejection(offset: offset, reason: reason))
         if rejections.count > Self.rejectionsMax { rejections.removeFirst() }
@@ -213,6 +221,7 @@ package struct ControlState: Sendable {
         snapshots = state.snapshots ?? []
         traps = state.traps ?? [:]
         access = state.access ?? Access()
+        history = state.history
         return .accepted
     }
 
@@ -243,7 +252,7 @@ package struct ControlState: Sendable {
     // MARK: Roles and rights
 
     private mutating func change(access change: ControlRecord.AccessChange, time: Int64) -> Verdict {
-        if let refusal: Verdict = refusal(author: change.author) { return refusal }
+        if let refusal: Verdict = refusal(author: change.author) ?? stale(change.history) { return refusal }
         if let member: NodeID = member(below: WireVersions.access) {
             return .rejected("\(member) runs a build that lets everybody in: upgrade that node first")
         }
@@ -251,7 +260,7 @@ package struct ControlState: Sendable {
             let lack: String =
                 change.wire < WireVersions.roleShares
                 ? "grant options, rights on columns and row policies"
-                : change.wire < WireVersions.safeDefaults ? "this limit" : "the right HISTORY"
+                : change.wire < WireVersions.safeDefaults ? "this limit" : "the right HISTORY, default privileges and roles' settings"
             return .rejected("\(member) runs a build without \(lack): upgrade that node first")
         }
         var next: Access = access
@@ -261,6 +270,7 @@ package struct ControlState: Sendable {
             return .rejected(error.message)
         }
         (access, wire) = (next, max(wire, change.wire))
+        history = change.history ?? history
         return .accepted
     }
 
@@ -273,7 +283,7 @@ package struct ControlState: Sendable {
 
     private mutating func change(_ record: ControlRecord.Change, offset: Int64, appendTime: Int64) -> Verdict {
         var change: ControlRecord.Change = record
-        if let refusal = refusal(author: change.author) ?? stale(change.after) { return refusal }
+        if let refusal = refusal(author: change.author) ?? stale(change.after) ?? stale(change.history) { return refusal }
         if let member = member(below: change.wire) {
             return .rejected("\(member) runs a build that cannot read this statement: upgrade that node first")
         }
@@ -293,6 +303,7 @@ package struct ControlState: Sendable {
         }
         var next = self
         next.wire = max(wire, change.wire)
+        next.history = change.history ?? history
         next.access.follow(change.operations, catalog)
         var absent: Set<RelationID> = []
         for case .job(.release(let release)) in change.operations {
@@ -333,6 +344,7 @@ package struct ControlState: Sendable {
             if let reason { return .rejected(reason) }
         }
         do throws(AccessError) {
+            try next.access.finish(change.operations, before: catalog, after: next.catalog)
             if let steps: [AccessOperation] = change.access {
                 try next.access.apply(steps, next.catalog, time: appendTime)
             }

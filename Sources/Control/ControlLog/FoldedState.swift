@@ -27,6 +27,8 @@ package struct FoldedState: Hashable, Sendable, Codable {
     package var traps: [RelationID: [Trap]]?
     /// nil if nothing was ever granted or created.
     package var access: Access?
+    /// See ``ControlState/history``.
+    package var history: HistoryLink?
 
     /// A ``ControlState/Topic`` without the parts that follow from its tables' options.
     package struct Topic: Hashable, Sendable, Codable {
@@ -97,6 +99,6 @@ extension ControlState {
             topics: orderedTopics.map(FoldedState.Topic.init), cluster: cluster,
             suspended: suspended.isEmpty ? nil : suspended, wire: wire == 1 ? nil : wire,
             snapshots: snapshots.isEmpty ? nil : snapshots, traps: traps.isEmpty ? nil : traps,
-            access: access == Access() ? nil : access)
+            access: access == Access() ? nil : access, history: history)
     }
 }

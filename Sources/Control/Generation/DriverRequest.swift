@@ -8,13 +8,17 @@ package struct ChangeRequest: Sendable, Hashable {
     package var operations: [CatalogOperation]
     /// See ``ControlRecord/Change/access``.
     package var access: [AccessOperation]?
+    /// See ``ControlRecord/Change/history``.
+    package var history: HistoryLink?
     /// The node that the client asked, as its life. nil without a cluster.
     package var askedOf: Incarnation?
 
     package init(
-        after: Int64, operations: [CatalogOperation], access: [AccessOperation]? = nil, askedOf: Incarnation? = nil
+        after: Int64, operations: [CatalogOperation], access: [AccessOperation]? = nil, history: HistoryLink? = nil,
+        askedOf: Incarnation? = nil
     ) {
         self.access = access
+        self.history = history
         (self.after, self.operations, self.askedOf) = (after, operations, askedOf)
     }
 }
@@ -30,7 +34,7 @@ package enum DriverRequest: Sendable, Hashable {
 }
 
 extension DriverRequest: Codable {
-    /// The message has had these fields since wire version 4. Only `operations` and `access` are newer.
+    /// The message has had these fields since wire version 4. Only `operations`, `access` and `history` are newer.
     private struct Message: Codable {
         var after: Int64 = -1
         var deployments: [Deployment] = []
@@ -42,6 +46,7 @@ extension DriverRequest: Codable {
         /// nil if `deployments` and `drops` say the same.
         var operations: [CatalogOperation]?
         var access: [AccessOperation]?
+        var history: HistoryLink?
 
         var list: [CatalogOperation] {
             operations ?? deployments.map(CatalogOperation.create) + (drops.isEmpty ? [] : [.drop(drops)])
@@ -59,7 +64,7 @@ extension DriverRequest: Codable {
         } else {
             self = .change(
                 ChangeRequest(
-                    after: message.after, operations: message.list, access: message.access, askedOf: message.askedOf))
+                    after: message.after, operations: message.list, access: message.access, history: message.history, askedOf: message.askedOf))
         }
     }
 
@@ -69,6 +74,7 @@ extension DriverRequest: Codable {
         case .change(let change):
             (message.after, message.askedOf) = (change.after, change.askedOf)
             message.access = change.access
+            message.history = change.history
             (message.deployments, message.drops) = (change.operations.deployments, change.operations.dropped)
             if !change.operations.onlyDrop, message.list != change.operations {
                 (message.deployments, message.drops, message.operations) = ([], [], change.operations)

@@ -68,8 +68,8 @@ internal import Synchronization
     }
 
     /// Appends the operations as one record, and reads it back.
-    func change(_ operations: [AccessOperation]) async throws(CoordinationError) {
-        let record: ControlRecord = .access(.init(operations: operations, author: seat.own?.incarnation))
+    func change(_ operations: [AccessOperation], history: HistoryLink?) async throws(CoordinationError) {
+        let record: ControlRecord = .access(.init(operations: operations, author: seat.own?.incarnation, history: history))
         try control.trial(record, at: WallClock.microseconds)
         _ = try await control.decide(record)
     }
@@ -95,9 +95,11 @@ extension Coordinator {
     }
 
     /// Changes roles and rights, all or none. It is valid on this node when it returns, and on the others soon.
-    package func change(access operations: [AccessOperation]) async throws(CoordinationError) {
+    package func change(access operations: [AccessOperation], history: HistoryLink? = nil)
+        async throws(CoordinationError)
+    {
         let before: Policy? = lastPolicy
-        try await access.change(operations)
+        try await access.change(operations, history: history)
         try await pauseSinksOnFormerNodes(since: before)
     }
 

@@ -44,7 +44,7 @@ internal import Logging
     /// Creates Dataprism's own topics, opens this node's writer and folds the log. Call it once.
     func open(as name: String = "control") async throws(CoordinationError) {
         guard writer == nil else { return }
-        for partition in [PlatformTopic.control, PlatformTopic.epochs] {
+        for partition in [PlatformTopic.control, PlatformTopic.epochs, PlatformTopic.history] {
             try await context.createTopic(partition.topic)
         }
         let id = PlatformTopic.prefix + name + context.writerSuffix

@@ -222,7 +222,8 @@ internal import Log
             after: request.after, operations: request.operations, author: seat.own?.incarnation,
             askedOf: other(request.askedOf))
         change.access = request.access
-        if request.operations.needUnambiguousRules { change.wire = max(change.wire, WireVersions.safeDefaults) }
+        change.history = request.history
+        if request.operations.needUnambiguousRules || request.history != nil { change.wire = max(change.wire, WireVersions.safeDefaults) }
         change.addReviews(state)
         for case .connection(let name, let new?) in request.operations
         where new.options != state.catalog.connections[name]?.options
