@@ -86,6 +86,8 @@ package struct Release: Hashable, Sendable, Codable {
     package struct Act: Hashable, Sendable, Codable {
         package var user: String
         package var time: Int64
+        /// Who had logged in, if `user` is a role that the session had taken. nil otherwise.
+        package var login: String?
 
         package init(user: String, time: Int64) { (self.user, self.time) = (user, time) }
     }

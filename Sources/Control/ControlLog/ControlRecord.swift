@@ -73,7 +73,10 @@ package indirect enum ControlRecord: Hashable, Sendable {
             if operations.deployments.contains(where: { $0.relation.schema?.computesWithNewFunctions == true }) {
                 wire = WireVersions.safeDefaults
             }
-            for case .job(.release(let release)) in operations where release.terms?.origin != nil {
+            for case .job(let job) in operations
+            where job.release?.terms?.origin != nil
+                || [job.head.begun, job.head.done, job.release?.rolledBack].contains(where: { $0?.login != nil })
+            {
                 wire = WireVersions.safeDefaults
             }
             for case (let place, .order(let id, var orders)) in operations.enumerated()

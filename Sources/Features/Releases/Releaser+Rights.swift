@@ -79,7 +79,7 @@ extension Releaser {
 
     /// Only the client knows the roles of an identity provider's user. The driver takes the one that owns the release.
     private func isGuessing(for release: Release) -> Bool {
-        platform.caller.client.identity == .node && release.staged.user.contains(":")
+        platform.caller.client.identity == .node && (release.staged.login ?? release.staged.user).contains(":")
     }
 
     /// The driver switches with the rights of the user who has staged the release. nil if no rule holds.
@@ -91,11 +91,16 @@ extension Releaser {
         let policy: Policy
         do throws(CoordinationError) { policy = try await services.policy() } catch { throw SessionError(error) }
         let owner: String? = release.members.first { $0.change != .follows }.flatMap { ($0.new ?? $0.old)?.owner }
-        let identity: Identity = isGuessing(for: release) ? .owner(owner ?? Access.everybody) : .user(user)
-        guard let rights: Rights = policy.rights(of: identity, now: WallClock.microseconds) else {
+        let login: String = release.staged.login ?? user
+        let identity: Identity = isGuessing(for: release) ? .owner(owner ?? Access.everybody) : .user(login)
+        var client: Client = Client(identity, address: "", admittedBy: policy)
+        // The user had taken a role, and must still be its member.
+        if login != user { client.session.role = user }
+        guard let rights: Rights = policy.rights(ofClient: client, now: WallClock.microseconds) else {
             throw SessionError(
                 .statement, .insufficientPrivilege,
-                "permission denied: \"\(user)\" has staged release \(release.number), and can no longer log in")
+                "permission denied: \"\(login)\" has staged release \(release.number), and can no longer log in"
+                    + (login == user ? "" : " as \"\(user)\""))
         }
         return rights
     }

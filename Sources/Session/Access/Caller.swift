@@ -44,7 +44,12 @@ package struct Caller: Sendable {
     }
 
     package func act() async throws(SessionError) -> Release.Act {
-        Release.Act(user: try await rights()?.user ?? Access.admin, time: WallClock.microseconds)
+        let rights: Rights? = try await rights()
+        var act: Release.Act = Release.Act(user: rights?.user ?? Access.admin, time: WallClock.microseconds)
+        if let rights, rights.login.user != rights.user, await coordinator.keepsHistory {
+            act.login = rights.login.user
+        }
+        return act
     }
 
     /// Whether ``rights()`` would give these again. It does not wait.
