@@ -173,7 +173,7 @@ extension SQLSession {
         switch words.first {
         // It changes nothing, and its columns may depend on what it finds.
         case "show": return try await execute([statement]).first?.rows?.columns
-        case "explain": return Self.explanation([]).rows?.columns
+        case "explain" where statement.own == nil: return Self.explanation([]).rows?.columns
         default:
             guard let own = statement.own as? any RowStatement else { return nil }
             if let columns: [ColumnSchema] = type(of: own).resultColumns { return columns }

@@ -6,7 +6,7 @@ internal import SQL
 package import Session
 
 /// Says what makes a view or a sink late or large.
-struct ExplainWhy: OwnStatement {
+struct ExplainWhy: RowStatement {
     static let form: String = "EXPLAIN WHY name"
     private let name: NameSyntax
 
@@ -26,7 +26,7 @@ struct ExplainWhy: OwnStatement {
 }
 
 /// Says what happens if a source, a view, a sink's target, a node or the log stops.
-struct ExplainStop: OwnStatement {
+struct ExplainStop: RowStatement {
     static let form: String = "EXPLAIN STOP [SOURCE | VIEW | SINK] name | NODE 'name' | LOG [FOR '1 hour']"
     private let subject: Subject
     /// In seconds.
