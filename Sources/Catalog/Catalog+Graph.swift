@@ -54,9 +54,13 @@ extension GraphNode: Listed {
     package enum Trait: Comparable, Sendable {
         case reads(OperatorID)
         case owner(RelationID)
+        /// It is a view or a sink with a ``FailureHold``.
+        case failureHold
     }
 
-    package var traits: [Trait] { inputs.map(Trait.reads) + [.owner(owner)] }
+    package var traits: [Trait] {
+        inputs.map(Trait.reads) + [.owner(owner)] + (kind.failureHold == nil ? [] : [.failureHold])
+    }
 }
 
 /// Who reads what. Each answer costs what it visits, however large the catalog is. Lists are in order of creation.
@@ -77,6 +81,8 @@ extension CatalogState {
     }
 
     package func node(_ id: OperatorID?) -> GraphNode? { id.flatMap { graph[$0] } }
+
+    package func nodes(with trait: GraphNode.Trait) -> [GraphNode] { graph.all(with: trait) }
 
     package func nodes(among ids: Set<OperatorID>) -> [GraphNode] { graph.all(of: ids) }
 

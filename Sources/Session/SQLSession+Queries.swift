@@ -76,10 +76,7 @@ extension SQLSession {
         }
         if let failure = read.failure { throw SessionError(failure) }
         var notice: String?
-        if let check, !isLookUp {
-            notice = try await checkFailedRows(
-                of: plan, relations.filter { own[$0] == nil }, read, for: check.use, in: check.catalog)
-        }
+        if let check, !isLookUp { notice = try checkFailedRows(of: plan, read, for: check.use, in: check.catalog) }
         do throws(QueryError) {
             for (table, own) in changes {
                 read.rows[table] = try OwnRows.adding(own, to: read.rows[table] ?? [], read.fragments[table])

@@ -618,6 +618,12 @@ final class Lane {
             shards.views[id]?.assumeIsolated { $0.size.rows > 0 } == true
                 || shards.errors[id]?.assumeIsolated { $0.sizeOfErrors.rows > 0 } == true
         }
+        for id in plan.watchedLetters ?? [] {
+            guard let holds: Set<FailureHold> = shards.errors[id]?.assumeIsolated({ $0.errorCounts.holds }),
+                !holds.isEmpty
+            else { continue }
+            report.holdingLetters = (report.holdingLetters ?? [:]).merging([id: holds]) { $1 }
+        }
         if taps.pausesAt.take() != nil { report.tapped = taps.tableRows }
         if taps.donorsErr { report.donorsErr = true }
         if plan.move != nil { report.moved = move.report }

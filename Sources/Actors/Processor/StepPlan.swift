@@ -69,6 +69,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var copiesErrors: Bool?
     /// The expectations that hold views. nil for none.
     package var watched: Set<RelationID>?
+    /// The relations whose dead letters can hold a view or a sink: see ``FailureRule``. nil for none.
+    package var watchedLetters: Set<RelationID>?
     /// Set if ``bounds`` and ``watermarks`` have only what has changed, with `Int64.min` for a watermark that is gone. The
     /// reports then name only the partitions of ``bounds``, unless there is a ``snapshot``.
     package var isBrief: Bool?
@@ -170,6 +172,8 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var tapped: TappedCount?
     /// Those of ``StepPlan/watched`` that have rows or dead letters on this worker. nil for none.
     package var violated: Set<RelationID>?
+    /// Those of ``StepPlan/watchedLetters`` that have dead letters on this worker. nil for none.
+    package var holdingLetters: HoldingLetters?
 
     /// For each partition that the step has read, its first record. nil for none.
     package var firstRead: [TopicPartition: ReadRecord]?

@@ -98,7 +98,7 @@ package actor ViewShard {
         given?.rows.apply(delta, epoch: .min)
         given?.rows.forget(before: .min)
         firstOffsets = nil
-        waitingRows? += delta.waitingRows
+        countedErrors?.add(delta)
     }
 
     /// The shard's consolidated rows at a finished epoch. nil if that epoch was forgotten.
@@ -162,7 +162,7 @@ package actor ViewShard {
             guard last == nil else { return nil }
             clock.note(self)
             firstOffsets = nil
-            waitingRows = nil
+            countedErrors = nil
         }
         return table.stateTable(name: name, place: place, epoch: epoch?.rawValue)
     }
@@ -189,7 +189,7 @@ package actor ViewShard {
     /// Before the first epoch: what a snapshot has are the rows at the end of this one.
     func resume(at epoch: Epoch) {
         forgotten = epoch
-        waitingRows = nil
+        countedErrors = nil
         forEachFormer { $0.resume(at: epoch) }
     }
 
@@ -377,7 +377,7 @@ package actor ViewShard {
     /// Adds rows as if it had always had them.
     func adopt(_ rows: Delta) {
         table.adopt(rows)
-        waitingRows = nil
+        countedErrors = nil
     }
 
     var hasElders: Bool { !elders.isEmpty }
@@ -509,15 +509,22 @@ package actor ViewShard {
     }
 
     /// Of row errors. nil until it is asked for.
-    private var waitingRows: Int?
+    private var countedErrors: RowErrorCounts?
+
+    /// For a shard of row errors.
+    var errorCounts: RowErrorCounts {
+        if let countedErrors { return countedErrors }
+        var counts = RowErrorCounts()
+        table.forEachPart(asOf: .max) { counts.add($0) }
+        countedErrors = counts
+        return counts
+    }
 
     /// For a shard of row errors. Its `rows` leave out those that wait for an answer.
     var sizeOfErrors: Size {
         var size: Size = backlogSize
         guard size.rows > 0 else { return size }
-        var waiting: Int = waitingRows ?? 0
-        if waitingRows == nil { table.forEachPart(asOf: .max) { waiting += $0.waitingRows } }
-        waitingRows = waiting
+        let waiting: Int = errorCounts.waiting
         if waiting != 0 { (size.rows, size.waiting) = (table.rowCount - waiting, waiting) }
         return size
     }

@@ -8,10 +8,32 @@ extension Delta {
         return kept { row in columns[0].withRaw(row) { $0.elementsEqual(code) } == waiting }
     }
 
-    var waitingRows: Int {
-        let own: Delta = rowErrors(waiting: true)
-        return (0..<own.count).reduce(0) { $0 + Int(own.weight(at: $1)) }
+    fileprivate var totalWeight: Int { (0..<count).reduce(0) { $0 + Int(weight(at: $1)) } }
+}
+
+/// Counts the row errors that are treated apart from the others.
+package struct RowErrorCounts {
+    private(set) var waiting: Int = 0
+    private(set) var dead: Int = 0
+    /// The dead letters that have one of the ``FailureHold/resultMessages``.
+    private var ofResults: Int = 0
+
+    private static let resultMessages: [[UInt8]] = FailureHold.resultMessages.map { Array($0.utf8) }
+
+    package init(_ errors: [Delta] = []) { for delta in errors { add(delta) } }
+
+    mutating func add(_ errors: Delta) {
+        let own: Int = errors.rowErrors(waiting: true).totalWeight
+        waiting += own
+        dead += errors.totalWeight - own
+        ofResults +=
+            errors.kept { row in
+                errors.columns[1].withRaw(row) { message in Self.resultMessages.contains { $0.elementsEqual(message) } }
+            }.totalWeight
     }
+
+    /// The holds that the dead letters set off.
+    package var holds: Set<FailureHold> { FailureHold.setOff(by: dead, ofResults: ofResults) }
 }
 
 /// For a sink of a view's dead letters.

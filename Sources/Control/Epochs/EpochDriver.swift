@@ -267,7 +267,9 @@ package struct EpochDriver: Sendable {
         phase = .running(record, isRecorded: isRecorded, reports: reports)
         guard let reports else { return }
         guard isRecorded else {
-            if pipeline.isSettled, record.holds == nil, pass.fold.move == nil, reports.allSatisfy(\.failures.isEmpty) {
+            if pipeline.isSettled, record.holds == nil, pass.fold.move == nil,
+                reports.allSatisfy({ $0.failures.isEmpty && $0.holdingLetters == nil })
+            {
                 finished = Committed(epoch: record.epoch, frontier: record.frontier, clock: lane.time)
             }
             return

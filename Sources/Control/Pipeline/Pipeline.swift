@@ -21,6 +21,7 @@ struct Pipeline: Sendable {
     private var snapshots: SnapshotClock
     private var holds = ViewHolds()
     private var deadLetters = DeadLetterOrders()
+    private var failureHolds = FailureHolds()
     private var slowViews = SlowViews()
     private var memory = MemoryLimits()
     private var replays = PartialReplays()
@@ -106,6 +107,7 @@ struct Pipeline: Sendable {
     ) {
         moves.open(opening, lane, fold)
         lane.holds = holds.open(opening, fold)
+        failureHolds.read(fold)
         let written: [RelationID: SinkRecord] = sinks.open(opening, fold)
         let absent: Set<RelationID> = changes.open(
             opening, exchanged: sinks.exchanged(written),
@@ -115,7 +117,7 @@ struct Pipeline: Sendable {
     }
 
     /// Whether the recovery must run a step even if it has nothing to replay.
-    var needsReports: Bool { holds.watched != nil || moves.first != nil }
+    var needsReports: Bool { holds.watched != nil || failureHolds.watched != nil || moves.first != nil }
 
     /// Between two steps of the recovery, relations can be dropped. Returns whether the main lane does that.
     mutating func changeWithinReplay(_ lane: inout MainLane, _ pass: inout Pass) -> Bool {
@@ -126,6 +128,7 @@ struct Pipeline: Sendable {
     mutating func review(_ recovery: Recovery, _ reports: [StepReport], _ lane: inout MainLane, _ pass: inout Pass) {
         lane.holds = holds.review(
             reports, after: nil, lane, partial: [], isSwitching: changes.switches.isUnderway, pass.fold)
+        lane.holds += failureHolds.review(reports, lane, isSwitching: changes.switches.isUnderway, pass.fold)
         let misled: Set<RelationID> = recovery.misledSinks(lane, pass.fold)
         if !misled.isEmpty {
             let absent: Set<RelationID> = Set(pass.fold.catalog.relations.keys).filter { !lane.has($0) }
@@ -145,7 +148,8 @@ struct Pipeline: Sendable {
     /// Whether a part needs an epoch even without input.
     mutating func wantsEpoch(_ lane: MainLane, _ fold: ControlState) -> Bool {
         let hasOrders: Bool = deadLetters.read(fold, lane.sources.reports)
-        return holds.isDue(fold) || hasOrders
+        let hasHolds: Bool = failureHolds.isDue(isSwitching: changes.switches.isUnderway, fold)
+        return holds.isDue(fold) || hasHolds || hasOrders
     }
 
     mutating func clockWentBack(_ lane: inout MainLane, _ pass: inout Pass) {
@@ -187,6 +191,8 @@ struct Pipeline: Sendable {
         plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, lane, fold)
         if !sinks.sinks.isEmpty { plan.resumesSinks = true }
         plan.watched = holds.watched
+        failureHolds.read(fold)
+        plan.watchedLetters = failureHolds.watched
         if plan.step == 1, let first: MoveOrder = moves.first { plan.move = first }
     }
 
@@ -209,6 +215,7 @@ struct Pipeline: Sendable {
         let partial: Set<RelationID> = slices.views
         lane.holds = holds.review(
             reports, after: before, lane, partial: partial, isSwitching: changes.switches.isUnderway, pass.fold)
+        lane.holds += failureHolds.review(reports, lane, isSwitching: changes.switches.isUnderway, pass.fold)
         slowViews.committed(lane, pass)
         snapshots.save(lane, &pass) { unfit }
         // A snapshot may have waited for the move's step.

@@ -2,27 +2,40 @@ internal import Actors
 package import Dataflow
 package import Log
 
-/// A violated expectation, and the last epoch without a violation.
+/// A violated expectation, and the last epoch without a violation. Or else dead letters that hold a whole view: see ``FailureHolds``.
 ///
-/// The views behind it are still computed, so they go on at once. But queries, subscribers and sinks get that epoch.
+/// The views behind it are still computed, so they go on at once. But queries, subscribers and sinks get that epoch of an
+/// expectation, and no rows at all while dead letters hold a view.
 package struct ViewHold: Sendable, Codable, Hashable {
-    package var expectation: RelationID
+    /// The expectation, or the relation that has the dead letters.
+    package var cause: RelationID
     package var since: CommitNotice.Stale
     package var behind: Set<RelationID>
     /// Whether the shards still have that epoch.
     package var isKept: Bool
+    /// The view or sink whose ``FailureRule`` has made this hold. nil for the hold of an expectation.
+    package var ruleOwner: RelationID?
+
+    private enum CodingKeys: String, CodingKey {
+        case cause = "expectation"
+        case since, behind, isKept, ruleOwner
+    }
+
+    package var isOfDeadLetters: Bool { ruleOwner != nil }
 
     package var moment: Moment { Moment(epoch: since.epoch, frontier: since.frontier, clock: since.clock) }
 
     package func reason(for id: RelationID, _ catalog: CatalogState) -> String {
-        "expectation \"\(catalog.name(of: expectation))\" holds \"\(catalog.name(of: id))\" at epoch \(since.epoch)"
+        if let ruleOwner { return FailureRule.reason(for: id, behind: ruleOwner, cause: cause, catalog) }
+        return "expectation \"\(catalog.name(of: cause))\" holds \"\(catalog.name(of: id))\" at epoch \(since.epoch)"
     }
 }
 
 extension [ViewHold] {
-    /// The oldest one that holds any of these relations.
+    /// The oldest one that holds any of these relations. A hold of dead letters comes first, because it has no good epoch.
     package func oldest(over ids: [RelationID]) -> ViewHold? {
-        filter { ids.contains(where: $0.behind.contains) }.min { $0.since.epoch < $1.since.epoch }
+        let own: [ViewHold] = filter { ids.contains(where: $0.behind.contains) }
+        return own.first(where: \.isOfDeadLetters) ?? own.min { $0.since.epoch < $1.since.epoch }
     }
 }
 
@@ -54,7 +67,7 @@ struct ViewHolds: Sendable {
         read(fold)
         checked = opening.last?.holds?.checked ?? []
         holds = (opening.last?.holds?.since ?? [:]).map {
-            ViewHold(expectation: $0.key, since: $0.value, behind: [], isKept: false)
+            ViewHold(cause: $0.key, since: $0.value, behind: [], isKept: false)
         }
         if let record: EpochRecord = opening.beforeLast {
             beforeRecovered = EpochDriver.Committed(epoch: record.epoch, frontier: record.frontier, clock: record.clock)
@@ -84,7 +97,7 @@ struct ViewHolds: Sendable {
         for hold in holds where hold.isKept { plan.forgetBefore = min(plan.forgetBefore, hold.since.epoch) }
         guard watched != nil else { return }
         record.holds = RecordedHolds(
-            checked: checked, since: Dictionary(holds.map { ($0.expectation, $0.since) }) { $1 })
+            checked: checked, since: Dictionary(holds.map { ($0.cause, $0.since) }) { $1 })
     }
 
     /// An epoch is committed. Returns the holds from now on.
@@ -102,10 +115,10 @@ struct ViewHolds: Sendable {
         var next: [ViewHold] = []
         for (id, twin, isFormer, behind) in rules {
             let isKnown: Bool = lane.isCommitted(id) && !partial.contains(id)
-            let own: ViewHold? = holds.first { $0.expectation == id }
+            let own: ViewHold? = holds.first { $0.cause == id }
             // A new version goes on with the hold of the old one, since a mending may have left violations.
             let isNew: Bool = !checked.contains(id)
-            let known: ViewHold? = own ?? (next + holds).first { isNew && $0.expectation == twin }
+            let known: ViewHold? = own ?? (next + holds).first { isNew && $0.cause == twin }
             // One that has stopped lets nothing through. In a switch, the former version may have given its state away.
             let isHeld: Bool =
                 isKnown ? violated.contains(id) || isFormer && own != nil && isSwitching : known != nil || !isNew
@@ -114,7 +127,7 @@ struct ViewHolds: Sendable {
             let since: CommitNotice.Stale =
                 known?.since ?? .init(last ?? beforeRecovered)
             var hold = ViewHold(
-                expectation: id, since: since, behind: behind, isKept: known?.isKept ?? (last != nil))
+                cause: id, since: since, behind: behind, isKept: known?.isKept ?? (last != nil))
             if hold.isKept, known != nil {
                 hold.isKept =
                     since.epoch.distance(to: lane.committed.epoch) <= Self.heldEpochsMax
@@ -133,8 +146,8 @@ extension ControlState {
     /// The snapshots from which held rows are computed, each with the expectation that needs it.
     package func heldSnapshots(by holds: [ViewHold]) -> [Epoch: Relation] {
         var found: [Epoch: Relation] = [:]
-        for hold in holds {
-            guard let expectation: Relation = catalog.entry(hold.expectation),
+        for hold in holds where !hold.isOfDeadLetters {
+            guard let expectation: Relation = catalog.entry(hold.cause),
                 let snapshot: SnapshotManifest = snapshots.last(where: { $0.epoch <= hold.since.epoch })
             else { continue }
             found[snapshot.epoch] = expectation

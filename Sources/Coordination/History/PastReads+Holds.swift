@@ -4,7 +4,7 @@ internal import Log
 
 extension Coordinator {
     /// The expectations that hold views now.
-    package var viewHolds: [ViewHold] { served.serving?.holds ?? [] }
+    package var viewHolds: [ViewHold] { served.serving?.holds.filter { !$0.isOfDeadLetters } ?? [] }
 
     /// The hold whose epoch a read of these relations gets instead of `point`. nil if none of them is held there.
     ///
@@ -19,7 +19,7 @@ extension Coordinator {
             expectations.map(\.id), for: nil, at: point, timeout: timeout)
         var holds: [ViewHold] = []
         for expectation in expectations {
-            if let hold: ViewHold = viewHolds.first(where: { $0.expectation == expectation.id }),
+            if let hold: ViewHold = viewHolds.first(where: { $0.cause == expectation.id }),
                 hold.since.epoch == violations.epoch || !hold.since.frontier.covers(violations.frontier)
             {
                 holds.append(hold)
@@ -40,6 +40,7 @@ extension PastReads {
         _ relations: [RelationID], for query: QueryPlan?, heldBy hold: ViewHold, _ catalog: CatalogState,
         timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
+        if hold.isOfDeadLetters { throw hold.refusal(of: relations, catalog) }
         // A statement that writes must never take the old rows of a table for its present ones.
         let views: [RelationID] = relations.filter { query?.inlined?.tables.contains($0) != true }
         if views.contains(where: { catalog[$0]?.isQueryable != true || catalog[$0]?.expectation != nil }) {
@@ -50,6 +51,7 @@ extension PastReads {
         }
         let pinned: PinnedEpoch = PinnedEpoch(hold.moment, time: hold.since.clock ?? WallClock.microseconds)
         var rows: ViewRead = try await read(relations, for: query, at: .pinned(pinned), timeout: timeout)
+        try rows.refuseIfHeld(relations, catalog)
         rows.stoppedTables = Set(rows.stoppedTables + catalog.names(of: views + (query?.inlined?.views ?? []))).sorted()
         rows.hold = hold
         return rows

@@ -14,12 +14,15 @@ extension Coordinator {
     ) async throws(CoordinationError) -> ViewRead {
         let named: [RelationID] = relations + (query?.inlined?.views ?? [])
         // The versions of a release are compared as they are.
-        if named.allSatisfy({ !served.catalog.standsBy($0) }),
-            let hold: ViewHold = try await hold(over: named, at: point, timeout: timeout)
-        {
+        guard named.allSatisfy({ !served.catalog.standsBy($0) }) else {
+            return try await pastReads.read(relations, for: query, at: point, timeout: timeout)
+        }
+        if let hold: ViewHold = try await hold(over: named, at: point, timeout: timeout) {
             return try await pastReads.read(relations, for: query, heldBy: hold, served.catalog, timeout: timeout)
         }
-        return try await pastReads.read(relations, for: query, at: point, timeout: timeout)
+        let rows: ViewRead = try await pastReads.read(relations, for: query, at: point, timeout: timeout)
+        try rows.refuseIfHeld(relations, served.catalog)
+        return rows
     }
 
     /// Waits for an epoch that covers `after`, and keeps it readable.

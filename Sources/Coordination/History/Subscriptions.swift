@@ -400,6 +400,7 @@ extension Coordinator {
             throw CoordinationError(.notReady, "\"\(name)\" is being built", progress: served.buildProgress(view))
         }
         guard let hold: ViewHold = serving.holds.oldest(over: [view]) else { return serving }
+        if hold.isOfDeadLetters { throw CoordinationError(.notWritable, hold.reason(for: view, state.catalog)) }
         guard hold.isKept, serving.hasSeen(hold.since.epoch, of: view) else {
             throw CoordinationError(.notWritable, "an expectation holds \"\(name)\"; subscribe again once it is met")
         }

@@ -45,7 +45,7 @@ package struct Measures: Sendable, Hashable, Codable {
         package var failure: String?
         /// Whether it catches up beside the others. nil for no.
         package var isAside: Bool?
-        /// The violated expectation that holds it at an earlier epoch.
+        /// The violated expectation that holds it at an earlier epoch, or the relation whose dead letters hold it.
         package var heldBy: RelationID?
         /// The number of a view's dead letters. nil for none.
         package var failedRows: Int?

@@ -194,7 +194,7 @@ extension Reports {
         for hold in (serving?.holds ?? []).sorted(by: { $0.since.epoch > $1.since.epoch }) {
             for id in hold.behind where state.catalog[id]?.schema == nil && state.catalog[id]?.isInlined != true {
                 if serving?.stale[id] == nil { places[id] = lacking(id, hold.moment.frontier) }
-                found.flows[id, default: Measures.Flow()].heldBy = hold.expectation
+                found.flows[id, default: Measures.Flow()].heldBy = hold.cause
             }
         }
         for (id, reach) in reaches { places[id] = reach.frontier.map { lacking(id, $0) } ?? places[id] }

@@ -24,6 +24,11 @@ package struct ViewRead: Sendable {
     package var scans: [RelationID: TableScan] = [:]
     /// Set if the rows are those of the epoch at which an expectation holds them.
     package var hold: ViewHold?
+    /// The views that lacked failed rows at this epoch, each with the nearest view that had dead letters. It names only those
+    /// that the query aggregates or searches for missing partners, or in which it has found nothing.
+    package var incomplete: [RelationID: RelationID] = [:]
+    /// For a read of an earlier epoch: the dead letters of that epoch that can hold the relations.
+    var holdingLetters: HoldingLetters = [:]
 }
 
 /// Answers queries with the rows of one committed epoch.
@@ -100,7 +105,7 @@ package struct ViewRead: Sendable {
                     epoch: serving.epoch, frontier: serving.frontier, rows: [:], stoppedTables: [], hold: hold)
             }
             do throws(CoordinationError) {
-                return try await read(relations, tables, query, at: serving)
+                return try await read(relations, tables, query, at: serving, watching: [])
             } catch {
                 // This epoch is no longer readable, but a newer one may be.
                 guard error.code == .superseded else { throw error }
@@ -128,6 +133,9 @@ package struct ViewRead: Sendable {
         while let serving = served.serving, let name = relations.first(where: { serving.stale[$0] != nil }),
             let last = serving.stale[name]
         {
+            if let hold: ViewHold = serving.holds.oldest(over: relations), hold.isOfDeadLetters {
+                throw hold.refusal(of: relations, catalog)
+            }
             let reason = state.suspension(of: name) ?? "\"\(catalog.name(of: name))\" is being built again"
             guard relations.allSatisfy({ serving.stale[$0] == last }) else {
                 throw CoordinationError(
@@ -172,16 +180,33 @@ package struct ViewRead: Sendable {
     func read(_ relations: [RelationID], for query: QueryPlan?, at serving: Serving) async throws(CoordinationError)
         -> ViewRead
     {
-        try await read(relations.filter { !isTable($0) }, relations.filter { isTable($0) }, query, at: serving)
+        try await read(
+            relations.filter { !isTable($0) }, relations.filter { isTable($0) }, query, at: serving,
+            watching: Set(state.catalog.failureRules(over: relations).flatMap(\.sources)))
     }
 
+    /// Reads the rows, and at the same epoch the dead letters that matter to the query and those of `watched`.
     private func read(
-        _ relations: [RelationID], _ tables: [RelationID], _ query: QueryPlan?, at serving: Serving
+        _ relations: [RelationID], _ tables: [RelationID], _ query: QueryPlan?, at serving: Serving,
+        watching watched: Set<RelationID>
     ) async throws(CoordinationError) -> ViewRead {
         for table in relations + tables { try checkIsRead(table, serving.frontier) }
-        // The ordinary way may still need the epoch after the steps.
+        // The epoch must stay readable from one step to the next.
         served.pin(serving.epoch)
         defer { served.release(serving.epoch) }
+        var read: ViewRead = try await readRows(relations, tables, query, at: serving)
+        guard read.failure == nil else { return read }
+        let sources: [RelationID: [RelationID]] = state.catalog.sourcesOfMissingRows(in: relations, query, read)
+        for source in watched.union(sources.values.joined()).sorted() {
+            read.holdingLetters[source] = try await serving.holds(setOffBy: source)
+        }
+        read.incomplete = sources.compactMapValues { $0.first { read.holdingLetters[$0]?.isEmpty == false } }
+        return read
+    }
+
+    private func readRows(
+        _ relations: [RelationID], _ tables: [RelationID], _ query: QueryPlan?, at serving: Serving
+    ) async throws(CoordinationError) -> ViewRead {
         if tables.isEmpty, let query,
             let rest: StepwiseQuery.Rest = try await readInSteps(relations, query, at: serving)
         {

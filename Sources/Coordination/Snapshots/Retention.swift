@@ -113,8 +113,8 @@ internal import Logging
         }
         let epochs = generation.progress
         // Without a snapshot from before a hold, its rows are computed from all records.
-        for hold in epochs.holds where state.heldSnapshots(by: [hold]).isEmpty {
-            guard let rule: Relation = state.catalog.entry(hold.expectation) else { continue }
+        for hold in epochs.holds where !hold.isOfDeadLetters && state.heldSnapshots(by: [hold]).isEmpty {
+            guard let rule: Relation = state.catalog.entry(hold.cause) else { continue }
             if relations(of: topic).contains(where: { hold.behind.contains($0.id) }) { return Self.need(of: rule) }
         }
         for relation in relations(of: topic) {

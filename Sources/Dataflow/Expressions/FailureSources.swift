@@ -16,6 +16,9 @@ extension CatalogState {
             var sources: Set<RelationID> = node.inputs.reduce([]) { $0.union(holding[$1] ?? []) }
             for port in node.kind.inputsThatChangeOtherRows { sources.formUnion(inputs[port]) }
             if case .join(let join) = node.kind, join.kind != .inner, join.kind != .semi { sources.formUnion(own) }
+            if case .process(let process) = node.kind, process.stopsFailedKeys == true {
+                sources.formUnion(inputs[0].union([owners[node.id] ?? node.owner]))
+            }
             // Version 0.6.0 computed the failing arguments of window functions, and values beside row numbers, behind that step.
             if !own.isEmpty, followsNumbers(node) { sources.formUnion(own) }
             holding[node.id] = sources
@@ -23,7 +26,31 @@ extension CatalogState {
         return holding[last] ?? []
     }
 
-    /// Whether rows can fail on their way into a materialized view.
+    /// Whether a plan may go on without a row that a processor, a recursion, an aggregate or a window call has failed.
+    func mayPassOverFailures(_ relation: Relation) -> Bool {
+        // The operators whose rows may lack such a row.
+        var lacking: Set<OperatorID> = []
+        for node in nodes(upTo: Set([relation.node].compactMap(\.self))) {
+            if case .process = node.kind { return true }
+            if node.kind.inputsThatChangeOtherRows.contains(where: { lacking.contains(node.inputs[$0]) }) {
+                return true
+            }
+            if node.inputs.contains(where: lacking.contains) || untracedFailures(in: node) != nil {
+                lacking.insert(node.id)
+            }
+        }
+        return false
+    }
+
+    /// Whether a materialized view, or one that it reads, can have dead letters.
+    package func mayHaveDeadLetters(_ view: Relation) -> Bool {
+        view.kind == .materializedView
+            && nodes(upTo: Set([view.node].compactMap(\.self))).contains {
+                $0.kind.failsRows || untracedFailures(in: $0) != nil
+            }
+    }
+
+    /// Whether an expression can fail rows on their way into a materialized view.
     package func mayFailRows(of view: Relation) -> Bool {
         view.kind == .materializedView
             && nodes(upTo: Set([view.node].compactMap(\.self))).contains(where: \.kind.failsRows)
@@ -51,7 +78,7 @@ extension CatalogState {
 }
 
 extension OperatorKind {
-    fileprivate var failsRows: Bool {
+    var failsRows: Bool {
         switch self {
         case .expand(let expand): expand.failsRows
         case .aggregate(let aggregate): aggregate.calls.failGroups

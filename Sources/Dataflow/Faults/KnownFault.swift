@@ -62,7 +62,10 @@ package enum KnownFault: CaseIterable, Sendable {
         case .castWithMonthFirst: plan.castsTextToDate && plan.definitions.contains { $0.readsDayFirst == true }
         case .lookupByPartOfKey: plan.looksUpByCast
         case .rowsOrAddressesAsTexts: plan.hasRowValues || plan.searchesArraysOfAddresses
-        case .failedRowAsAbsent: plan.relation.isMaintained && !plan.catalog.failureSources(of: plan.relation).isEmpty
+        case .failedRowAsAbsent:
+            plan.relation.isMaintained
+                && (!plan.catalog.failureSources(of: plan.relation).isEmpty
+                    || plan.catalog.mayPassOverFailures(plan.relation))
         case .unescapedKeys: plan.mayHaveMergedKeys
         case .undecodedDebezium: plan.relation.hasMisreadDebezium
         }

@@ -31,9 +31,12 @@ package struct ProcessorAnswer {
         /// Among all rows of the call. nil for a timer.
         package var row: Int?
         package var reason: RowFailure
+        /// The earliest time of a result that could be different without the failure. nil if it changes no other result.
+        package var firstEffect: Int64?
 
         package init(key: Int, time: Int64, row: Int?, reason: RowFailure) {
             (self.key, self.time, self.row, self.reason) = (key, time, row, reason)
+            firstEffect = time
         }
     }
 

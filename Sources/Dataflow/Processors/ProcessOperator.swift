@@ -11,6 +11,10 @@ final class ProcessOperator: Operator {
     /// With ``cold``, only those of one batch.
     private var states: KeyStates
     private var cold: ColdKeyStates?
+    /// nil if keys go on after a failure.
+    private let stopped: StoppedKeys?
+    /// Results that a failure of the same time may still hold back, because their key has further rows or timers to take.
+    private var undecided: [Delta] = []
     /// All rows of a query, some of which may be taken back before its end.
     private var unsettled: (rows: [Delta], bytes: Int) = ([], 0)
     private var tally: WatermarkTally = WatermarkTally()
@@ -38,16 +42,28 @@ final class ProcessOperator: Operator {
         (self.spec, self.types, self.processor) = (spec, types, processor)
         waiting = WaitingRows(types: types, time: spec.time)
         states = KeyStates(keyTypes: spec.partitionBy.map { types[$0] })
+        stopped = spec.stopsFailedKeys == true ? StoppedKeys(spec, types: types) : nil
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         guard port == 0 else { return tally.add(delta) }
-        guard spec.delay == nil else { return keep(delta) }
+        guard spec.delay == nil else { return keep(withoutFailedRows(delta)) }
         unsettled.rows.append(delta)
         unsettled.bytes += delta.byteCount
     }
 
+    /// Stops the keys of the rows that have failed in an earlier step, and returns the other rows.
+    private func withoutFailedRows(_ delta: Delta) -> Delta {
+        guard let mark: Int = spec.failedMark else { return delta }
+        return delta.columns[mark].withValues(as: UInt8.self) { marks in
+            guard marks.contains(where: { $0 != 0 }) else { return delta }
+            stopped?.stop(delta.kept { marks[$0] != 0 })
+            return delta.kept { marks[$0] == 0 }
+        }
+    }
+
     private func keep(_ delta: Delta) {
+        guard delta.count > 0 else { return }
         let doubtful = required.filter { delta.columns[$0.column].validity != nil }
         guard delta.weights != nil || !doubtful.isEmpty else { return waiting.add(delta) }
         var (copies, refused): ([Int32], [RowError]) = ([], [])
@@ -70,6 +86,9 @@ final class ProcessOperator: Operator {
             }
         }
         if !copies.isEmpty { pass() }
+        if let stopped, !refused.isEmpty {
+            refused.map { Int32($0.row) }.withUnsafeBufferPointer { stopped.stop(delta.gather($0)) }
+        }
         let shown: [Column] = (spec.partitionBy + [spec.time] + spec.arguments).map { delta.columns[$0] }
         report(refused, of: Delta(columns: shown, weights: delta.weights, count: delta.count))
     }
@@ -141,13 +160,15 @@ final class ProcessOperator: Operator {
             }
             if open.allSatisfy({ rows.groups[$0].next == rows.groups[$0].end }) { lastCalls += 1 }
             call(open, &rows, until: until, isEndless: until == .max && lastCalls > Self.lastCallsMax, emit)
-            open.removeAll { place in
-                let (group, wake): (KeyedRows.Group, Int64) = (
-                    rows.groups[place], states.wake(of: rows.groups[place].slot)
-                )
-                return group.next == group.end && (wake > until || wake == .max)
-            }
+            open.removeAll { isDone(rows.groups[$0], until: until) }
+            if open.isEmpty { for results in exchange(&undecided, with: []) { passKnown(results, emit) } }
         }
+    }
+
+    /// Whether a key has taken all its rows, and its timers up to this time.
+    private func isDone(_ group: KeyedRows.Group, until: Int64) -> Bool {
+        let wake: Int64 = states.wake(of: group.slot)
+        return group.next == group.end && (wake > until || wake == .max)
     }
 
     /// One call for some groups. A key with too many rows is alone in it, and gets the first of them.
@@ -188,7 +209,14 @@ final class ProcessOperator: Operator {
         slots.withUnsafeBufferPointer { states.set(answer.states, wakes: answer.wakes, of: $0) }
         for (key, place) in open.enumerated() { rows.groups[place].next += answer.taken[key] }
         report(answer.failures, of: call, slots)
-        pass(answer, open, &rows, emit)
+        stopKeys(of: answer.failures, slots)
+        pass(answer, open, &rows, until: until, emit)
+    }
+
+    private func stopKeys(of failures: [ProcessorAnswer.Failure], _ slots: [Int32]) {
+        guard let stopped, case let own = failures.filter({ $0.firstEffect != nil }), !own.isEmpty else { return }
+        let keys: [Column] = own.map { slots[$0.key] }.withUnsafeBufferPointer { states.keys.decode($0) }
+        stopped.stop(spec.rows(keys: keys, times: own.compactMap(\.firstEffect), types: types))
     }
 
     /// All rows of a call fail. So does a timer that is due, and it ends the other timers of its key.
@@ -225,7 +253,9 @@ final class ProcessOperator: Operator {
         }
     }
 
-    private func pass(_ answer: ProcessorAnswer, _ open: [Int], _ rows: inout KeyedRows, _ emit: (Delta) -> Void) {
+    private func pass(
+        _ answer: ProcessorAnswer, _ open: [Int], _ rows: inout KeyedRows, until: Int64, _ emit: (Delta) -> Void
+    ) {
         guard !answer.keys.isEmpty else { return }
         var slots: [Int32] = Array(repeating: 0, count: answer.keys.count)
         var numbers: [Int64] = Array(repeating: 0, count: answer.keys.count)
@@ -238,7 +268,23 @@ final class ProcessOperator: Operator {
         }
         var columns: [Column] = slots.withUnsafeBufferPointer { keyColumns($0) }
         columns[spec.time] = times(answer.times)
-        Delta(columns: columns + [Column.bigints(numbers)] + answer.columns, count: slots.count).forEachBatch(emit)
+        let results = Delta(columns: columns + [Column.bigints(numbers)] + answer.columns, count: slots.count)
+        guard stopped != nil, open.contains(where: { !isDone(rows.groups[$0], until: until) }) else {
+            return passKnown(results, emit)
+        }
+        // Where a call ends depends on the epochs, and must not decide which results of a failure's own time are shown.
+        let groups: [KeyedRows.Group] = open.map { rows.groups[$0] }
+        func isUndecided(_ row: Int) -> Bool {
+            let group: KeyedRows.Group = groups[Int(answer.keys[row])]
+            return answer.times[row] == group.lastTime && !isDone(group, until: until)
+        }
+        undecided.append(results.kept(isUndecided))
+        passKnown(results.kept { !isUndecided($0) }, emit)
+    }
+
+    private func passKnown(_ results: Delta, _ emit: (Delta) -> Void) {
+        let known: Delta = stopped?.known(results) ?? results
+        if known.count > 0 { known.forEachBatch(emit) }
     }
 
     /// Columns like the input's, in which only the key has values.
@@ -257,13 +303,14 @@ final class ProcessOperator: Operator {
 
     // MARK: state
 
-    /// The rows that wait, and each key with its state and its next timer. Both begin with the input's columns.
+    /// The rows that wait, each key with its state and its next timer, and the stopped keys. All begin with the input's columns.
     override var tables: [StateTable] {
         let hot: [StateTable] = hotTables
-        guard let cold else { return hot }
+        let failed: [StateTable] = stopped.map { [$0.table] } ?? []
+        guard let cold else { return hot + failed }
         var stored = StateTable(cold.store, key: hot[1].key, types: hot[1].types)
         stored.willChangeCold = { cold.note($0, weight: $0.weight(at: 0)) }
-        return [hot[0], stored]
+        return [hot[0], stored] + failed
     }
 
     private var hotTables: [StateTable] {
@@ -297,9 +344,12 @@ final class ProcessOperator: Operator {
         return [rows, keys]
     }
 
-    override var stateEntries: Int { waiting.count + (cold?.store.rowCount ?? states.keys.count) }
+    override var stateEntries: Int {
+        waiting.count + (cold?.store.rowCount ?? states.keys.count) + (stopped?.count ?? 0)
+    }
     override var stateBytes: Int {
-        waiting.byteCount + states.byteCount + unsettled.bytes + places.capacity * 4 + (cold?.store.memoryBytes ?? 0)
+        let own: Int = waiting.byteCount + states.byteCount + unsettled.bytes + places.capacity * 4
+        return own + (cold?.store.memoryBytes ?? 0) + (stopped?.byteCount ?? 0)
     }
     override var diskBytes: Int? { cold?.store.diskBytes }
 }

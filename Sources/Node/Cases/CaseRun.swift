@@ -72,6 +72,16 @@ struct CaseRun {
     private static func refuseHeldRows(of expectation: CasePlan.Expectation, _ plan: CasePlan, _ workers: CaseWorkers)
         async throws
     {
+        for rule in plan.catalog.state.failureRules(over: expectation.relations) {
+            var letters: HoldingLetters = [:]
+            for source in rule.sources {
+                letters[source] = RowErrorCounts(await workers.rows(of: source.deadLetters)).holds
+            }
+            guard let cause: RelationID = rule.cause(letters) else { continue }
+            let reason: String = FailureRule.reason(
+                for: rule.relation, behind: rule.relation, cause: cause, plan.catalog.state)
+            throw CommandFailure("line \(expectation.line): \(reason)")
+        }
         for holder in expectation.holders(in: plan.catalog) {
             let failed: [Delta] = await workers.rows(of: holder.id.deadLetters).map { $0.rowErrors(waiting: false) }
             guard await (workers.rows(of: holder.id) + failed).contains(where: { $0.count > 0 }) else { continue }

@@ -196,10 +196,12 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
         package var id: RelationID
         /// Columns that identify a row (a unique key that the planner has proved); empty if none is known.
         package var key: [Int]
+        /// nil if no dead letter holds the view as a whole.
+        package var failureHold: FailureHold?
 
         private enum CodingKeys: String, CodingKey {
             case id = "name"
-            case key
+            case key, failureHold
         }
 
         package init(id: RelationID, key: [Int]) {
@@ -218,6 +220,8 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
         package var shapes: [SinkShape]?
         /// true if its rows end with ``SinkShape/places``, and leave in that order. Otherwise nil.
         package var isOrdered: Bool?
+        /// nil if no dead letter holds the sink as a whole.
+        package var failureHold: FailureHold?
 
         /// Whether each node writes its own rows. An exchange before the sink then brings those of one key together.
         package var hasTasks: Bool { deadLetters == nil && Int(options["tasks"] ?? "") ?? 1 > 1 }
@@ -231,7 +235,7 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
 
         private enum CodingKeys: String, CodingKey {
             case id = "name"
-            case connector, options, deadLetters, shapes, isOrdered
+            case connector, options, deadLetters, shapes, isOrdered, failureHold
         }
 
         package init(id: RelationID, connector: String, options: [String: String]) {

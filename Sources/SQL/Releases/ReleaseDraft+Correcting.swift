@@ -24,7 +24,8 @@ extension OutdatedRelation {
             ReleaseDraft(correcting: self), catalog, connectors, by: Release.Act(user: "", time: 0))
         guard let new: Deployment = plan.versions.first(where: { $0.old?.id == relation.id })?.new,
             let own: GraphNode = new.graph.nodes.first(where: { $0.id == new.relation.node }),
-            let stored: GraphNode = catalog.state.node(relation.node), own.inputs.count == stored.inputs.count
+            let stored: GraphNode = catalog.state.node(relation.node), own.inputs.count == stored.inputs.count,
+            own.kind.failureHold == stored.kind.failureHold
         else { return false }
         return zip(own.inputs, stored.inputs).allSatisfy { ViewTwins($0, $1, added: new.graph.nodes, catalog) != nil }
     }

@@ -76,6 +76,7 @@ struct CreateSink: OwnStatement {
         }
         var sink = OperatorKind.Sink(id: id, connector: connector, options: options)
         sink.deadLetters = source.deadLetters
+        sink.failureHold = source.failureHold
         var types: [DataType] = source.columns.map(\.type)
         let writesEvents: Bool =
             source.deadLetters == nil && source.key.isEmpty
@@ -107,12 +108,13 @@ struct CreateSink: OwnStatement {
         let read: SinkPolicies.Input = try SinkPolicies.input(input, lowering.catalog)
         let columns: [Scope.Column] = read.columns
         let visible = columns.indices.filter { !columns[$0].isHidden || columns[$0].isKey }
-        func lower(_ plan: Plan, by lowering: Lowering) throws(Failure) -> Lowered {
+        func lower(_ plan: Plan, by lowering: Lowering) throws(Failure) -> (rows: Lowered, hold: FailureHold?) {
             let optimised: Plan = try Optimiser.optimise(
                 ArrivalOrder(mode: .maintained).apply(.selecting(plan, visible)), for: .maintained)
-            return try UnknownRows(lowering).lowerKnownRows(of: optimised)
+            let unknown = UnknownRows(lowering)
+            return (try unknown.lowerKnownRows(of: optimised), unknown.failureHold(of: optimised))
         }
-        let result: Lowered = try lower(read.plan, by: lowering)
+        let (result, hold): (Lowered, FailureHold?) = try lower(read.plan, by: lowering)
         if lowering.usesClock {
             let subject: String = read.whole == nil ? "a sink of a view" : "a sink under a policy"
             throw .unsupported("\(subject) with this use of now()", at: nil, hint: TemporalFilters.hint)
@@ -120,7 +122,7 @@ struct CreateSink: OwnStatement {
         // Policies only leave rows out, so the sink has the same key with and without them.
         var key: [Int]? = result.bestKey
         if let whole: Plan = read.whole {
-            key = try lower(whole, by: Lowering(mode: .maintained, owner: "", catalog: lowering.catalog)).bestKey
+            key = try lower(whole, by: Lowering(mode: .maintained, owner: "", catalog: lowering.catalog)).rows.bestKey
         }
         let schema = visible.map {
             ColumnSchema(
@@ -129,7 +131,7 @@ struct CreateSink: OwnStatement {
         }
         return SinkSource(
             inputs: [result.id], columns: schema, key: key ?? [], isAppendOnly: result.isAppendOnly,
-            dependencies: read.dependencies, binding: read.binding)
+            dependencies: read.dependencies, binding: read.binding, failureHold: hold)
     }
 
     /// Refuses columns that leave no name for the mark of a removed row.

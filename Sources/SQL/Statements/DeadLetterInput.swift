@@ -84,4 +84,5 @@ struct SinkSource {
     var deadLetters: OperatorKind.Sink.DeadLetters?
     /// See ``SinkPolicies/Input/binding``.
     var binding: [String: RelationID]?
+    var failureHold: FailureHold?
 }

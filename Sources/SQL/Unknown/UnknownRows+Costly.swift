@@ -30,10 +30,11 @@ extension UnknownRows {
     }
 
     /// Whether a step holds back results for the failed rows of one of its inputs.
-    private func holdsBack(in plan: Plan, forInput input: Int) -> Bool {
+    func holdsBack(in plan: Plan, forInput input: Int) -> Bool {
         switch plan {
         case .aggregate(_, _, let calls): !isPartial && !calls.isEmpty
         case .join(_, _, let join): join.kind == .full || input == 1 && (join.kind == .left || join.kind == .anti)
+        case .analytic(_, .process): !isPartial
         default: !isPartial && OrderedStep(plan) != nil && input == plan.inputs.count - 1
         }
     }

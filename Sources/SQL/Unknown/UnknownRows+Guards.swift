@@ -41,9 +41,8 @@ extension UnknownRows {
             return without(try doubts(of: right), in: read.right, without(try doubts(of: left), in: read.left, rows))
         case .aggregate(let input, let groupBy, let calls) where !calls.isEmpty:
             return try groups(result, of: input, groupBy, calls, shown: shown ?? Set(plan.types.indices), test: test)
-        case .analytic(let input, .process) where input.mayFail && !isPartial && !isForeign:
-            if try parts(of: input).contains(where: \.hasFailed) { findings.passesOverFailures = true }
-            return result
+        case .analytic(let input, .process(let process)) where process.stopsFailedKeys == true:
+            return try markedProcessor(result, of: input, process)
         default:
             guard !isPartial, let order = OrderedStep(plan) else { return result }
             return try ordered(result, order)

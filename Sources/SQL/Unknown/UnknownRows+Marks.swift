@@ -11,6 +11,15 @@ extension UnknownRows {
         return try standIn(.unionAll([adding(false, to: rows)] + parts.map { adding(true, to: $0.rows) }))
     }
 
+    /// The same for a step that needs rows which are final at the time in a column. nil if there are no parts, or if the rows
+    /// would no longer be final with them.
+    func marked(_ rows: Plan, with parts: [Part], keepingTime time: Int) throws(Failure) -> Plan? {
+        guard !parts.isEmpty, let all: Plan = try keepingPromises(of: rows, try marked(rows, with: parts)) else {
+            return nil
+        }
+        return try lowering.lower(all).eventTime(time) == nil ? nil : all
+    }
+
     /// `guarded`, which has a subset of the rows. nil if it would not close the same windows as they do, or not stay append-only.
     func keepingPromises(of rows: Plan, _ guarded: Plan) throws(Failure) -> Plan? {
         let before: Lowered = try lowering.lower(rows)
@@ -21,7 +30,8 @@ extension UnknownRows {
         return isKept && (after.isAppendOnly || !before.isAppendOnly) ? guarded : nil
     }
 
-    /// The rows without a partner in the part. If that would break a promise of the rows, it gives all of them.
+    /// The rows without a partner in the part. If that would break a promise of the rows, it gives all of them, and the
+    /// view needs a hold.
     func without(_ part: Part, on join: Plan.Join, _ rows: Plan) throws(Failure) -> Plan {
         guard part.hasFailed else { return rows.joined(.anti, part.rows, join) }
         var own: Plan.Join = join
@@ -114,6 +124,7 @@ extension UnknownRows {
     ///
     /// - Parameter result: the step over its guarded input.
     func markedNeighbours(_ result: Plan, _ parts: [Part]) throws(Failure) -> (rows: Plan, held: Plan)? {
+        if case .asOf(let left, let right, let join) = result { return try markedVersions(left, right, join, parts) }
         guard case .analytic(let input, let analytic) = result, let known: Set<Int> = parts.merged?.known else {
             return nil
         }
@@ -139,6 +150,25 @@ extension UnknownRows {
             return (good.joined(.anti, failed, join), good.joined(.semi, failed, join))
         default: return nil
         }
+    }
+
+    /// The same for `FOR SYSTEM_TIME AS OF`: a failed row is a version too, and holds back the rows whose partner it is.
+    private func markedVersions(_ left: Plan, _ right: Plan, _ join: OperatorKind.AsOf, _ parts: [Part])
+        throws(Failure) -> (rows: Plan, held: Plan)?
+    {
+        guard join.waits, parts.allSatisfy({ $0.known.contains(join.rightTime) }),
+            let versions: Plan = try marked(right, with: parts, keepingTime: join.rightTime)
+        else { return nil }
+        var own: OperatorKind.AsOf = join
+        // Of versions with the same time, the failed one may be the last.
+        own.tieBy = [SortKey(column: right.types.count, descending: false, nullsFirst: false)] + join.tieBy
+        let all: Plan = .asOf(left, versions, own)
+        let mark: Int = all.types.count - 1
+        let isGood: Expression = try .formula("a IS NOT TRUE", all.columns[mark])
+        return (
+            .selecting(.filter(all, isGood), Array(0..<mark)),
+            .selecting(.filter(all, all.columns[mark]), Array(0..<mark))
+        )
     }
 }
 

@@ -11,7 +11,8 @@ struct UnknownRows {
         var guarded: [Bool: [Plan: Plan]] = [:]
         /// Whether results of aggregates or ranks are held back while rows wait.
         var holdsResults: Bool = false
-        /// Whether some step goes on without a failed row, because it could otherwise not close its windows or stay append-only.
+        /// Whether some step cannot hold back single results for a failed row, because it could then not close its windows or
+        /// stay append-only. The whole view is held instead: see ``UnknownRows/failureHold(of:)``.
         var passesOverFailures: Bool = false
     }
 
@@ -43,7 +44,7 @@ struct UnknownRows {
 
     /// The plan without the results that an unknown row could change. It is the same plan if there can be none.
     func knownRows(of plan: Plan) throws(Failure) -> Plan {
-        try guarded(computingCostlyValuesOnce(try failingEarly(plan)))
+        try guarded(computingCostlyValuesOnce(try failingEarly(isPartial ? plan : stoppingFailedKeys(plan))))
     }
 
     func lowerKnownRows(of plan: Plan) throws(Failure) -> Lowered { try lower(try knownRows(of: plan), of: plan) }
@@ -90,8 +91,8 @@ struct UnknownRows {
         own.statistics = nil
         own.replaced = view.id
         let rows: Plan = try QueryBinder(catalog: own, mode: .maintained).inlined(view, at: -1).plan
-        findings.definitions[view.id] = try failingEarly(
-            try Planning(.maintained, own).optimise(ArrivalOrder(mode: .maintained).apply(rows)))
+        let optimised: Plan = try Planning(.maintained, own).optimise(ArrivalOrder(mode: .maintained).apply(rows))
+        findings.definitions[view.id] = try failingEarly(stoppingFailedKeys(optimised))
         return findings.definitions[view.id]
     }
 

@@ -22,7 +22,7 @@ extension OwnState {
             guard let own: Expectation = relation.expectation else { continue }
             let (found, failure): ([[Datum]]?, String?) = try await context.rows(
                 of: relation, relation.countOfViolations, session)
-            let hold: ViewHold? = await context.coordinator.viewHolds.first { $0.expectation == relation.id }
+            let hold: ViewHold? = await context.coordinator.viewHolds.first { $0.cause == relation.id }
             let (count, isShown): (Datum?, Bool) = (found?.first?.first, context.showsState(of: relation))
             var state: String = count == nil ? "building" : count == Datum.bigint(0) ? "met" : "violated"
             if failure != nil { state = "failed" } else if hold != nil { state = "holding" }

@@ -153,9 +153,9 @@ WORDS = """
 CREATE TABLE words (k int, ts timestamp, word text, n bigint) WITH (event_time = 'ts', lateness = '10 seconds', partitions = 1);
 CREATE TABLE keyed (k int PRIMARY KEY, ts timestamp, word text) WITH (event_time = 'ts', lateness = '0 seconds');
 CREATE TABLE timeless (k int, ts timestamp, word text);
-CREATE MATERIALIZED VIEW trails AS SELECT * FROM trail(words PARTITION BY k, ts, word);
-CREATE MATERIALIZED VIEW beating AS SELECT k, count(*) AS beats, max(ts) AS last FROM beats((SELECT * FROM words WHERE n IS NOT NULL) PARTITION BY k, ts, n) GROUP BY k;
-CREATE MATERIALIZED VIEW chained AS SELECT * FROM trail((SELECT * FROM trail((SELECT * FROM words WHERE k < 3) PARTITION BY k, ts, word) WHERE trail < 'c'), ts, trail);
+CREATE MATERIALIZED VIEW trails WITH (partial = true) AS SELECT * FROM trail(words PARTITION BY k, ts, word);
+CREATE MATERIALIZED VIEW beating WITH (partial = true) AS SELECT k, count(*) AS beats, max(ts) AS last FROM beats((SELECT * FROM words WHERE n IS NOT NULL) PARTITION BY k, ts, n) GROUP BY k;
+CREATE MATERIALIZED VIEW chained WITH (partial = true) AS SELECT * FROM trail((SELECT * FROM trail((SELECT * FROM words WHERE k < 3) PARTITION BY k, ts, word) WHERE trail < 'c'), ts, trail);
 CREATE MATERIALIZED VIEW hours AS SELECT window_start, sum(count) AS total
 FROM tumble((SELECT * FROM hourly_count(words PARTITION BY k, word, ts)), ts, INTERVAL '1 hour') GROUP BY window_start EMIT ON WINDOW CLOSE;
 """
@@ -208,7 +208,7 @@ def test_large_states_are_kept_and_a_key_fails_alone(node: Single, folder: Path)
     load(node, folder, "Machines").workers = 1
     node.deploy("""
         CREATE TABLE sizes (k int, ts timestamp, n bigint) WITH (event_time = 'ts', lateness = '0 seconds', partitions = 1);
-        CREATE MATERIALIZED VIEW kept AS SELECT * FROM hoard(sizes PARTITION BY k, ts, n);""")
+        CREATE MATERIALIZED VIEW kept WITH (partial = true) AS SELECT * FROM hoard(sizes PARTITION BY k, ts, n);""")
     sizes = {1: 3 << 20, 2: 13, 3: 17 << 20, 4: 5}
 
     def send(second: int, counts: dict[int, int]) -> list[tuple[int, int]]:

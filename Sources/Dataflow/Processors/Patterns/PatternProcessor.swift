@@ -130,8 +130,11 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
         var matches: [(key: Int32, time: Int64)] = rows.matches
         for error in errors {
             let match: (key: Int32, time: Int64) = matches[error.row]
-            rows.failures.append(
-                .init(key: Int(match.key), time: match.time, row: nil, reason: RowFailure(error.code, error.message)))
+            var failure = ProcessorAnswer.Failure(
+                key: Int(match.key), time: match.time, row: nil, reason: RowFailure(error.code, error.message))
+            // Only a measure has failed, so the search goes on as it would have.
+            failure.firstEffect = nil
+            rows.failures.append(failure)
         }
         if case let failed = Set(errors.map(\.row)), !failed.isEmpty {
             made = made.kept { !failed.contains($0) }

@@ -186,7 +186,10 @@ final class PatternSearch {
     }
 
     private func fail(_ reason: RowFailure, goingOnAt row: Int, _ rows: PatternRows) {
-        rows.failures.append(.init(key: key, time: rows.times[start], row: nil, reason: reason))
+        var failure = ProcessorAnswer.Failure(key: key, time: rows.times[start], row: nil, reason: reason)
+        // Matches of earlier attempts may have been decided after this attempt's first row.
+        failure.firstEffect = clock
+        rows.failures.append(failure)
         goOn(at: row, rows)
     }
 

@@ -60,7 +60,7 @@ package struct Diagnosis {
     package mutating func causes(of relation: Relation) -> [Cause] {
         let (flow, limit): (Measures.Flow, Int64) = (survey.flow(relation.id), Self.limit(of: relation))
         var found: [Cause] = standstill(of: relation)
-        if let id: RelationID = flow.heldBy {
+        if let id: RelationID = flow.heldBy, survey.catalog[id]?.expectation != nil {
             found.append(
                 Cause(
                     kind: .expectation, subject: survey.name(id),

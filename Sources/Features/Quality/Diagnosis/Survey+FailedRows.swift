@@ -6,12 +6,18 @@ extension Survey {
     /// One cause for each relation whose failed rows hold back results of `relation`.
     func failedRows(holdingBack relation: Relation) -> [Cause] {
         guard measures.flows.values.contains(where: { $0.failedRows != nil }) else { return [] }
-        return catalog.state.failureSources(of: relation).sorted().compactMap { id in
+        let holder: RelationID? = flow(relation.id).heldBy.flatMap { catalog[$0]?.expectation == nil ? $0 : nil }
+        let sources: Set<RelationID> = catalog.state.failureSources(of: relation).union([holder].compactMap(\.self))
+        return sources.sorted().compactMap { id in
             guard let count: Int = flow(id).failedRows else { return nil }
             let rows: String = count == 1 ? "1 row has" : "\(count) rows have"
+            let effect: String =
+                id == holder
+                ? "Nothing tells which results failed rows could change, so all results are held back."
+                : "The results that failed rows could change are held back."
             return Cause(
                 kind: .failedRows, subject: name(id),
-                finding: "\(rows) failed in \(quoted(id)). The results that failed rows could change are held back.",
+                finding: "\(rows) failed in \(quoted(id)). \(effect)",
                 advice: allows(.see(id))
                     ? "Query \(name(id))\(RelationID.deadSuffix), and correct or delete these rows."
                     : "Ask the owner of that relation to correct or delete these rows.")

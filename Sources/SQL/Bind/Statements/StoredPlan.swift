@@ -71,6 +71,12 @@ struct StoredPlan {
         }
         new.graph = Graph(nodes: lowering.nodes)
         new.relation.node = root
+        if let place: Int = new.graph.nodes.firstIndex(where: { $0.id == root }),
+            case .view(var view) = new.graph.nodes[place].kind
+        {
+            view.failureHold = planned.graph.nodes.first { $0.id == planned.relation.node }?.kind.failureHold
+            new.graph.nodes[place].kind = .view(view)
+        }
         // What is known of the rows goes with the operators.
         new.relation.key = old.key
         new.relation.isAppendOnly = old.isAppendOnly

@@ -62,8 +62,10 @@ enum ViewBinder {
         if !key.isEmpty { result = lowering.placed(result, by: key) }
         result = try options.windows(of: result, lowering)
         let shown = key.map { columns[$0].name }.joined(separator: ", ")
+        var view = OperatorKind.View(id: id, key: key)
+        view.failureHold = options.failureHold
         let node = lowering.node(
-            .view(OperatorKind.View(id: id, key: key)), [result.id], result.types,
+            .view(view), [result.id], result.types,
             "View \(name) (\(columns.map(\.name).joined(separator: ", ")))\(key.isEmpty ? "" : ", key (\(shown))")")
         lowering.finish(node)
         var relation = Relation(
@@ -84,10 +86,6 @@ enum ViewBinder {
             + (options.holdsResults
                 ? [
                     "\"\(name)\" hides a result while a row that could change it lacks its answer. WITH (partial = true) shows it without such rows"
-                ] : [])
-            + (options.passesOverFailures
-                ? [
-                    "a step of \"\(name)\" goes on without a row that fails, because nothing tells which of its final results the row could change. Use CASE to give such rows a value"
                 ] : [])
         deployment.notice = notices.isEmpty ? nil : notices.joined(separator: "; ")
         if options.isBackground { deployment.isBackground = true }

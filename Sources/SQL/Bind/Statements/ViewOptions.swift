@@ -9,8 +9,8 @@ struct ViewOptions {
     private var isPartial: Bool = false
     /// Whether results of aggregates or ranks wait for answers.
     private(set) var holdsResults: Bool = false
-    /// See ``UnknownRows/Findings/passesOverFailures``.
-    private(set) var passesOverFailures: Bool = false
+    /// The dead letters that hold the whole view. nil if none do.
+    private(set) var failureHold: FailureHold?
     /// For how many microseconds a closed window stays.
     private var keep: (length: Int64, location: Int)?
     private let emitsOnClose: Int?
@@ -68,7 +68,7 @@ struct ViewOptions {
         unknown.holdsWholeWindows = emitsOnClose != nil
         let rows: Plan = try unknown.knownRows(of: plan)
         holdsResults = unknown.findings.holdsResults
-        passesOverFailures = unknown.findings.passesOverFailures
+        failureHold = unknown.failureHold(of: plan)
         return try unknown.lower(plan.mayWait ? try completeWindows(rows, of: plan, unknown) : rows, of: plan)
     }
 

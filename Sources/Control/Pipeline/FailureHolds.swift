@@ -1,0 +1,61 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+/// Holds the views and sinks whose plans cannot tell which results a failed row could change. See ``FailureRule``.
+///
+/// Workers tell with each step which of the watched relations have dead letters, so no epoch with such a row is ever shown. A hold
+/// follows from the dead letters alone. So nothing is recorded, and a new generation finds the same holds.
+struct FailureHolds: Sendable {
+    private(set) var holds: [ViewHold] = []
+    /// The relations whose dead letters the workers must report. nil if there are none.
+    private(set) var watched: Set<RelationID>?
+    private var rules: [FailureRule] = []
+    private var catalogVersion: Int64?
+    /// Whether the catalog has changed since the last review.
+    private var isOutdated: Bool = false
+    /// Whether a hold has lost its dead letters, and lasts only until names have switched.
+    private var awaitsSwitch: Bool = false
+
+    mutating func read(_ fold: ControlState) {
+        guard exchange(&catalogVersion, with: fold.catalogVersion) != fold.catalogVersion else { return }
+        rules = fold.catalog.failureRules
+        watched = rules.isEmpty ? nil : Set(rules.flatMap(\.sources))
+        isOutdated = !holds.isEmpty
+    }
+
+    /// Whether the holds need an epoch, to be reviewed.
+    mutating func isDue(isSwitching: Bool, _ fold: ControlState) -> Bool {
+        read(fold)
+        return isOutdated || awaitsSwitch && !isSwitching
+    }
+
+    /// An epoch is committed. Returns the holds from now on.
+    mutating func review(_ reports: [StepReport], _ lane: MainLane, isSwitching: Bool, _ fold: ControlState)
+        -> [ViewHold]
+    {
+        read(fold)
+        let letters: HoldingLetters = reports.reduce(into: [:]) { all, report in
+            all.merge(report.holdingLetters ?? [:]) { $0.union($1) }
+        }
+        guard !letters.isEmpty || !holds.isEmpty else { return [] }
+        var next: [ViewHold] = []
+        for rule in rules {
+            let known: ViewHold? = holds.first { $0.ruleOwner == rule.relation }
+            // A view that was set aside reports nothing, but its last rows can still be read.
+            guard let cause: RelationID = rule.cause(letters) ?? (lane.isCommitted(rule.relation) ? nil : known?.cause)
+            else { continue }
+            let behind: Set<RelationID> = (isOutdated ? nil : known?.behind) ?? fold.catalog.relations(heldBy: rule)
+            next.append(
+                ViewHold(
+                    cause: cause, since: known?.since ?? .init(lane.committed),
+                    behind: behind, isKept: false, ruleOwner: rule.relation))
+        }
+        // Until the names have switched, readers and sinks still have the rows of the former versions.
+        let former: [ViewHold] = isSwitching ? holds.filter { !next.contains($0) } : []
+        holds = next + former
+        awaitsSwitch = !former.isEmpty
+        isOutdated = false
+        return holds
+    }
+}

@@ -1,0 +1,94 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+
+extension CatalogState {
+    /// For each view whose missing rows could mislead the reader of a query, the views in which they may have failed, the
+    /// nearest first. Other queries are spared the read of the dead letters.
+    func sourcesOfMissingRows(in relations: [RelationID], _ query: QueryPlan?, _ read: ViewRead)
+        -> [RelationID: [RelationID]]
+    {
+        let views: [Relation] = relations.compactMap { self[$0] }.filter { $0.kind == .materializedView }
+        guard let query, query.isSample != true, !views.isEmpty else { return [:] }
+        let effects = MissingRowEffects(of: query)
+        var sources: [RelationID: [RelationID]] = [:]
+        for view in views {
+            let isEmpty: Bool = read.rows[view.id]?.allSatisfy { $0.count == 0 } == true
+            guard isEmpty || effects.negated.contains(view.id) || effects.counted.contains(view.id),
+                let node: OperatorID = view.node
+            else { continue }
+            sources[view.id] = materializedViews(upTo: node).filter { self[$0].map(mayHaveDeadLetters) == true }
+        }
+        return sources
+    }
+}
+
+extension Serving {
+    /// The holds that the dead letters of a relation set off at this epoch. It is empty if the relation has none.
+    func holds(setOffBy relation: RelationID) async throws(CoordinationError) -> Set<FailureHold> {
+        let answer: FragmentRows = try await group.rows(
+            .errors, of: relation, asOf: epoch, through: .kindsOfDeadLetters)
+        switch answer {
+        case .failure(let error):
+            throw CoordinationError(
+                .tooLarge, "the dead letters of \"\(relation.label)\" cannot be read: \(error.message)")
+        case .success(let rows):
+            let kinds: [Datum] = rows.flatMap { part in (0..<part.count).map { part.columns[0].datum(at: $0) } }
+            return FailureHold.setOff(by: kinds.count, ofResults: kinds.count { $0 == .boolean(true) })
+        }
+    }
+}
+
+extension QueryFragment {
+    /// Gives `true` if some row errors have one of the ``FailureHold/resultMessages``, and `false` if there are other dead
+    /// letters. Rows that wait for a recorded function do not count.
+    fileprivate static let kindsOfDeadLetters: QueryFragment = {
+        func compare(_ column: Int, _ symbol: String, _ text: String) -> Expression {
+            .call(
+                "\(symbol)(text,text)", [.column(column, type: .text), .literal(.text(text), type: .text)],
+                type: .boolean)
+        }
+        let types: [DataType] = TableSchema.rowErrorColumns.map(\.type)
+        let steps: [(kind: OperatorKind, types: [DataType])] = [
+            (.scan(relation: ""), types),
+            (.filter(compare(0, "<>", RecordedFunction.waiting.text)), types),
+            (.project([.or(FailureHold.resultMessages.map { compare(1, "=", $0) })]), [.boolean]),
+            (.aggregate(.init(groupBy: [0], calls: [], inputIsAppendOnly: true)), [.boolean]),
+        ]
+        let nodes: [GraphNode] = steps.enumerated().map { index, step in
+            GraphNode(
+                id: OperatorID(index + 1), kind: step.kind, inputs: index == 0 ? [] : [OperatorID(index)],
+                types: step.types, owner: "")
+        }
+        let plan = QueryPlan(
+            graph: Graph(nodes: nodes), output: OperatorID(nodes.count),
+            columns: [ColumnSchema(name: "is_of_result", type: .boolean)])
+        guard let fragment: QueryFragment = plan.split({ _ in true }).fragments[""] else {
+            preconditionFailure("a shard can filter and group its own rows")
+        }
+        return fragment
+    }()
+}
+
+extension ViewHold {
+    /// For a hold of dead letters: the error that a read of these relations gets.
+    func refusal(of relations: [RelationID], _ catalog: CatalogState) -> CoordinationError {
+        CoordinationError(.refused, reason(for: relations.first(where: behind.contains) ?? cause, catalog))
+    }
+}
+
+extension ViewRead {
+    /// For a read of an earlier epoch.
+    ///
+    /// - Throws: `refused` if dead letters held one of the relations at that epoch.
+    func refuseIfHeld(_ relations: [RelationID], _ catalog: CatalogState) throws(CoordinationError) {
+        guard holdingLetters.values.contains(where: { !$0.isEmpty }) else { return }
+        for rule in catalog.failureRules(over: relations) {
+            guard let cause: RelationID = rule.cause(holdingLetters) else { continue }
+            throw CoordinationError(
+                .refused,
+                "\"\(catalog.name(of: rule.relation))\" was held back at that time, because \(catalog.name(of: cause))\(RelationID.deadSuffix) had rows that could change its results; choose a time before they failed, or after their correction"
+            )
+        }
+    }
+}

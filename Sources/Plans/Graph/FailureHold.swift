@@ -1,0 +1,25 @@
+/// Names the dead letters that hold a whole view or sink, because its plan cannot tell which results they could change.
+///
+/// They are those of the relation itself, and of the materialized views that it reads. See `docs/decisions/0117-failed-rows.md`.
+package enum FailureHold: String, Hashable, Sendable, Codable {
+    /// Only the dead letters of aggregates that overflow, and of window calls.
+    case results
+    /// All dead letters.
+    case all
+}
+
+extension [FailureHold?] {
+    /// The hold that covers the dead letters of all of these. nil if there is none.
+    package var widest: FailureHold? { contains(.all) ? .all : contains(.results) ? .results : nil }
+}
+
+extension OperatorKind {
+    /// Of a view or a sink. nil if no dead letter holds it as a whole.
+    package var failureHold: FailureHold? {
+        switch self {
+        case .view(let view): view.failureHold
+        case .sink(let sink): sink.failureHold
+        default: nil
+        }
+    }
+}
