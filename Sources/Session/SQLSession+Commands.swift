@@ -26,7 +26,7 @@ extension SQLSession {
             let role: String? = settings.facts.role
             if let name { try set(name, to: nil, isLocal: false) } else { resetSettings() }
             // As in PostgreSQL, ALL leaves the role.
-            if name == nil, let role { try set("role", to: role, isLocal: false) }
+            if name == nil { try set("role", to: role ?? "none", isLocal: false) }
             return StatementResult(.session("RESET"))
         case .discardAll:
             guard !isInTransaction else {

@@ -52,6 +52,7 @@ extension SQLSession {
             then.temporary = temporary
             // CREATE TABLE AS has seen the materialized views of this transaction as inlined ones.
             if !others.isEmpty || own.isEmpty {
+                holdDefaultGrants(onNewObjectsOf: others, open.work.catalog ?? newest, in: open)
                 open.work.add(operations, of: statement, then, open.work.catalog ?? newest, version)
             }
             change(temporary: own, catalog, in: open)

@@ -27,7 +27,7 @@ extension StoredJob {
 extension Action.Context {
     /// Stores the job, and waits for its end. `source` names it in SHOW RELEASES. Only one job runs for each source.
     package func run<Job: StoredJob>(_ job: Job, source: String) async throws {
-        let act = Release.Act(user: rights?.user ?? Access.admin, time: WallClock.microseconds)
+        let act: Release.Act = try await caller.act()
         var head = JobRecord.Head(number: 0, source: source, begun: act)
         head.note = job.activity
         try await coordinator.store { releases in

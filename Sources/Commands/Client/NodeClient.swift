@@ -13,6 +13,11 @@ package struct NodeClient: Sendable {
     /// The value of that header.
     var authorization: String?
     private let tls: TLSConfiguration?
+    /// Whether a person has written the SQL. The commands' own SQL relies on the standard search path and time zone.
+    var usesSettingsOfRole: Bool = false
+
+    /// With the value `standard`, a request to `/sql` begins without the settings of its role.
+    package static let settingsHeader: String = "Dataprism-Settings"
 
     package var url: String { address.text }
 
@@ -84,6 +89,7 @@ package struct NodeClient: Sendable {
         request.method = HTTPMethod(rawValue: method)
         request.body = body
         for (name, value) in headers { request.headers.add(name: name, value: value) }
+        if !usesSettingsOfRole { request.headers.add(name: Self.settingsHeader, value: "standard") }
         request.tlsConfiguration = tls
         if let authorization { request.headers.add(name: "Authorization", value: authorization) }
         do {

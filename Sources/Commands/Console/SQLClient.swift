@@ -123,7 +123,9 @@ package final class SQLClient {
 
     /// nil if Ctrl-C was typed before the answer came.
     private func request(_ path: String, _ text: String) async throws -> NodeClient.Answer? {
-        let node = node
+        var own: NodeClient = node
+        own.usesSettingsOfRole = true
+        let node: NodeClient = own
         guard isInteractive else { return try await node.request("POST", path, body: text) }
         return try await withThrowingTaskGroup(of: NodeClient.Answer?.self) { group in
             group.addTask { try await node.request("POST", path, body: text) }

@@ -249,7 +249,7 @@ package struct RoleDefaults: Hashable, Sendable, Codable {
             && (entry.schema == nil || entry.schema == schema)
         {
             for right in entry.rights {
-                let grant: Grant = Grant(right, on: object)
+                let grant = Grant(right, on: object)
                 given.append(Given(grant: entry.isOption ? grant.option : grant, role: entry.grantee))
             }
         }
@@ -282,7 +282,7 @@ extension Policy {
         }
         return ordered.filter { setting in
             guard setting.name == "role", setting.value != "none" else { return true }
-            var facts: SessionFacts = SessionFacts()
+            var facts = SessionFacts()
             facts.role = setting.value
             return rights.with(facts) != nil
         }

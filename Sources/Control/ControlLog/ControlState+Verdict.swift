@@ -1,3 +1,4 @@
+internal import Cluster
 package import Log
 
 extension ControlState {
@@ -18,5 +19,24 @@ extension ControlState {
         /// What the record expects is out of date.
         case stale(expected: Int64)
         case rejected(String)
+    }
+
+    /// Why a change of the catalog by `author` does not count. nil if it does. In logs that no node has joined, records
+    /// have no authors.
+    func refusal(author: Incarnation?) -> Verdict? {
+        guard gap == nil else {
+            return .rejected("an earlier change is of a later release than this node's build: upgrade this node")
+        }
+        guard let author else {
+            if cluster.lives.isEmpty && cluster.past.isEmpty { return nil }
+            return .rejected("a cluster has used this log, so only its nodes change it: run `dataprism node --listen`")
+        }
+        return cluster.life(author) == nil ? .rejected("its author, incarnation \(author), is not current") : nil
+    }
+
+    /// Why a change does not count whose record in the history was made before another change got one, if so.
+    func stale(_ link: HistoryLink?) -> Verdict? {
+        guard let link, link.change != (history?.change ?? 0) + 1 else { return nil }
+        return .stale(expected: link.change - 1)
     }
 }

@@ -123,12 +123,6 @@ package struct ControlState: Sendable {
         return .stale(expected: version)
     }
 
-    /// Why a change does not count whose record in the history was made before another change got one, if so.
-    private func stale(_ link: HistoryLink?) -> Verdict? {
-        guard let link, link.change != (history?.change ?? 0) + 1 else { return nil }
-        return .stale(expected: link.change - 1)
-    }
-
     private mutating func note(_ offset: Int64, _ reason: String) {
         rejections.append(Rejection(offset: offset, reason: reason))
         if rejections.count > Self.rejectionsMax { rejections.removeFirst() }
@@ -179,19 +173,6 @@ package struct ControlState: Sendable {
         case .change, .suspend, .resume, .state: neededPlugins = calledPlugins
         default: break
         }
-    }
-
-    /// Why a change of the catalog by `author` does not count. nil if it does. In logs that no node has joined, records
-    /// have no authors.
-    private func refusal(author: Incarnation?) -> Verdict? {
-        guard gap == nil else {
-            return .rejected("an earlier change is of a later release than this node's build: upgrade this node")
-        }
-        guard let author else {
-            if cluster.lives.isEmpty && cluster.past.isEmpty { return nil }
-            return .rejected("a cluster has used this log, so only its nodes change it: run `dataprism node --listen`")
-        }
-        return cluster.life(author) == nil ? .rejected("its author, incarnation \(author), is not current") : nil
     }
 
     // MARK: Folded states

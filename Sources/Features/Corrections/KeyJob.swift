@@ -95,7 +95,14 @@ struct KeyJob: StoredJob {
             next.stage = .copying(spoilt: spoilt + [copy.name])
             return next
         }
-        try await session.execute(try copy.create(old, catalog))
+        // The node owns the copy. Its default privileges must not open the rows to anybody.
+        let defaults: Set<DefaultGrant> = try await context.services.policy().access.defaults?.grants ?? []
+        let revoking: [String] = Set(defaults.filter { $0.owner == Access.admin }.map(\.grantee)).map {
+            "REVOKE ALL ON TABLE \(copy.name) FROM \(SQLText.identifier($0))"
+        }
+        let creating: String = try copy.create(old, catalog)
+        try await session.execute(
+            revoking.isEmpty ? creating : (["BEGIN", creating] + revoking + ["COMMIT"]).joined(separator: "; "))
         try await noteOrigin(context.services)
         let own: String = SQLText.typed(old)
         let written: [StatementResult]

@@ -93,7 +93,7 @@ extension Releaser {
         let owner: String? = release.members.first { $0.change != .follows }.flatMap { ($0.new ?? $0.old)?.owner }
         let login: String = release.staged.login ?? user
         let identity: Identity = isGuessing(for: release) ? .owner(owner ?? Access.everybody) : .user(login)
-        var client: Client = Client(identity, address: "", admittedBy: policy)
+        var client = Client(identity, address: "", admittedBy: policy)
         // The user had taken a role, and must still be its member.
         if login != user { client.session.role = user }
         guard let rights: Rights = policy.rights(ofClient: client, now: WallClock.microseconds) else {

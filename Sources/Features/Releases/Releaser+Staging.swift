@@ -18,6 +18,12 @@ extension Releaser {
         let user: String = try await platform.caller.act().user
         return try await retrying { catalog, version async throws(SessionError) in
             var draft: ReleaseDraft = try await completed(given, catalog)
+            // New relations must not have their default grants before the file's own rights and policies hold.
+            if services.lastPolicy?.access.defaults?.grants.isEmpty == false,
+                !draft.rights.isEmpty || draft.terms?.hasAllRights == true
+            {
+                draft.addsAtOnce = false
+            }
             if !isAutomatic {
                 draft.addsAtOnce = false
                 draft = try await comparedWithOtherSides(draft, catalog)

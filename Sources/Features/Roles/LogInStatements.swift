@@ -42,7 +42,8 @@ struct CreateToken: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        .access("CREATE TOKEN") { context in
+        .access("CREATE TOKEN") { given in
+            let context: Action.Context = given.withoutStoredRole
             if user == nil, case .guest = context.caller.client.identity {
                 throw SessionError(
                     .statement, .insufficientPrivilege,
@@ -74,7 +75,8 @@ struct DropToken: OwnStatement {
     init(_ parser: inout StatementParser) throws(Failure) { id = try parser.string() }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        .access("DROP TOKEN") { context in
+        .access("DROP TOKEN") { given in
+            let context: Action.Context = given.withoutStoredRole
             await context.services.readAccessNews()
             // Whoever finds a token can end it.
             let isSecret: Bool = id.hasPrefix(Token.prefix)

@@ -6,7 +6,8 @@ package import Session
 /// The statements about roles, rights, policies and log-ins. `Session` checks the rights.
 package struct RoleFeature: Feature {
     package let statements: [any OwnStatement.Type] = [
-        SetRowSecurity.self, CreateRole.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self,
+        SetRowSecurity.self, CreateRole.self, AlterRoleSetting.self, AlterDatabaseSetting.self,
+        AlterDefaultPrivileges.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self,
         GrantStatement.self, RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
         DropIdentityProvider.self, ShowAccess.self, CreatePolicy.self, AlterPolicy.self, DropPolicy.self,
     ]

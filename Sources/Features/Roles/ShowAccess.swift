@@ -29,7 +29,7 @@ struct ShowAccess: OwnStatement {
         if !meansList, binder.catalog.names.contains(list.rawValue) { return try binder.show(list.rawValue) }
         let need: Demand = list == .audit || list == .providers ? .right(.admin) : .logIn
         return .action("SHOW \(list.rawValue.uppercased())", needs: [need], isReadOnly: true) { context in
-            StatementResult(try await rows(context, try context.policy))
+            StatementResult(try await rows(list == .tokens ? context.withoutStoredRole : context, try context.policy))
         }
     }
 
@@ -107,6 +107,13 @@ extension Policy {
             .compactMap { name in access[role: name].map { (name, $0) } }
     }
 
+    /// Those that the client's roles give or get.
+    package func defaultGrants(shownTo rights: Rights?) -> [DefaultGrant] {
+        (access.defaults?.grants ?? []).filter { grant in
+            rights.map { $0.mayDoAll || $0.roles.contains(grant.owner) || $0.roles.contains(grant.grantee) } ?? true
+        }
+    }
+
     /// Pairs of a role and a right: what the client's roles have, and who has what on the client's relations and schemas.
     package func grants(shownTo rights: Rights?) -> [[String]] {
         let catalog = Catalog(self.catalog).limited(to: rights)
@@ -123,6 +130,7 @@ extension Policy {
                 }
             }
         }
+        rows += defaultGrants(shownTo: rights).map { [$0.grantee, $0.text(self.catalog)] }
         return rows.sorted { $0.lexicographicallyPrecedes($1) }
     }
 }

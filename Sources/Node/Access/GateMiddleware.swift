@@ -1,6 +1,7 @@
 internal import Coordination
 internal import HTTPTypes
 internal import Hummingbird
+internal import Log
 internal import NIOCore
 internal import Session
 
@@ -19,7 +20,7 @@ struct GateMiddleware: RouterMiddleware {
             throw Failure(.internalError, "the route \(path ?? "") has no rule for who may use it")
         }
         var context: NodeRequestContext = context
-        context.admission = try await admit(request, context, rule)
+        context.admission = try await admit(request, context, rule).map(withStoredFacts)
         guard let admission: Admission = context.admission else { return try await next(request, context) }
         let caller: Caller = Caller(admission.client, coordinator)
         func action() -> String { "\(request.method.rawValue) \(request.uri.path)" }
@@ -36,6 +37,19 @@ struct GateMiddleware: RouterMiddleware {
             await caller.record(act, admission.rights, failure: (error as? Failure)?.message ?? "\(error)")
             throw error
         }
+    }
+
+    /// Each request is a new session, so it begins with the role and the application's settings that its user has stored.
+    private func withStoredFacts(_ admission: Admission) -> Admission {
+        guard let policy: Policy = admission.rights?.policy ?? coordinator.lastPolicy,
+            let client: Client = admission.client.withStoredFacts(admission.rights, policy)
+        else { return admission }
+        var changed: Admission = admission
+        changed.client = client
+        if let rights: Rights = admission.rights {
+            changed.rights = policy.rights(ofClient: client, now: WallClock.microseconds) ?? rights
+        }
+        return changed
     }
 
     /// nil if the client has not logged in, and need not.

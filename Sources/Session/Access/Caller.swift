@@ -45,7 +45,7 @@ package struct Caller: Sendable {
 
     package func act() async throws(SessionError) -> Release.Act {
         let rights: Rights? = try await rights()
-        var act: Release.Act = Release.Act(user: rights?.user ?? Access.admin, time: WallClock.microseconds)
+        var act = Release.Act(user: rights?.user ?? Access.admin, time: WallClock.microseconds)
         if let rights, rights.login.user != rights.user, await coordinator.keepsHistory {
             act.login = rights.login.user
         }

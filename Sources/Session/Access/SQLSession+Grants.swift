@@ -85,12 +85,24 @@ extension TransactionWork {
             if let schema: Namespace = catalog?.namespaces.values.first(where: { $0.id == object }) {
                 return committed?.namespaces[schema.name]?.id
             }
+            if let connection: Connection = catalog?.connections.values.first(where: { $0.id == object }) {
+                return committed?.connections[connection.name]?.id
+            }
             var id: RelationID = heirs[RelationID(object)] ?? RelationID(object)
             if dropped.contains(id) { return nil }
             if created[id] != nil, let name: String = catalog?[id]?.name { id = committed?[named: name]?.id ?? id }
             return newest.serving(for: id).rawValue
         }
         return grants.map { operation in
+            if case .defaults(.grant(let given, let isGranted)) = operation {
+                let own: [DefaultGrant] = given.compactMap { grant in
+                    guard let schema: String = grant.schema, let catalog else { return grant }
+                    var moved: DefaultGrant = grant
+                    moved.schema = catalog.namespaces.values.contains { $0.id == schema } ? present(schema) : nil
+                    return moved.schema == nil ? nil : moved
+                }
+                return .defaults(.grant(own, isGranted: isGranted))
+            }
             guard case .grant(let given, let role, let isGranted) = operation else { return operation }
             let own: [Grant] = given.compactMap { grant in
                 var moved: Grant = grant

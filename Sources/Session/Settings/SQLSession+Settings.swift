@@ -22,11 +22,10 @@ extension SQLSession {
     private static let settingBytesMax: Int = 1 << 20
     private static let settingsMax: Int = 1000
 
-    /// Applies the settings that a client sends when it connects. RESET goes back to them.
+    /// Applies the settings of the client's role, and then those that it sends when it connects. RESET goes back to them.
     package func start(with parameters: [(name: String, value: String)]) async throws(SessionError) {
-        if let rights: Rights = try await platform.caller.rights() {
-            (settings.user, settings.isSuperuser) = (rights.user, rights.mayDoAll)
-        }
+        let rights: Rights? = try await platform.caller.rights()
+        settings.begin(for: platform.caller.client, rights, platform.lastPolicy)
         for (name, value) in parameters { try set(name, to: value, isLocal: false) }
         history.initial = settings
     }

@@ -153,6 +153,7 @@ extension SQLSession {
         _ context: Action.Context
     ) async throws(SessionError) -> [String?] {
         let refreshed: Set<RelationID> = work.refreshed
+        let first: TransactionWork = work
         var attempt: Int = 0
         var isChecked: Bool = false
         while true {
@@ -176,7 +177,7 @@ extension SQLSession {
                     isChecked = true
                 }
                 let troubles: [String] = try await platform.change(
-                    operations + (commit.map { [.commit($0)] } ?? []),
+                    operations + (commit.map { [.commit($0)] } ?? []), access: grantsOfSameMoment(first, work.catalog),
                     after: work.catalog == nil ? version : work.version)
                 return notices + troubles
             } catch {

@@ -1,6 +1,7 @@
 internal import Actors
 internal import Coordination
 internal import Dataflow
+internal import Roles
 internal import SQL
 internal import Session
 internal import Synchronization
@@ -36,6 +37,7 @@ struct Catalogue: Sendable {
             let shown: [Relation] = catalog.shown
             hidden = catalog.ids.subtracting(shown.map(\.id))
             names = rights.roles.union(shown.compactMap(\.owner)).union(objects.schemas.compactMap(\.owner))
+            names.formUnion(policy.defaultGrants(shownTo: rights).map(\.owner))
         } else {
             hidden = []
         }

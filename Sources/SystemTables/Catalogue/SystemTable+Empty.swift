@@ -37,10 +37,6 @@ extension SystemTable {
             "pg_cursors",
             "name text, statement text, is_holdable bool, is_binary bool, is_scrollable bool, creation_time timestamptz"
         ),
-        catalogued("pg_db_role_setting", oid: 2964, "setdatabase oid, setrole oid, setconfig text[]"),
-        catalogued(
-            "pg_default_acl", oid: 826,
-            "oid oid, defaclrole oid, defaclnamespace oid, defaclobjtype char, defaclacl text[]"),
         catalogued(
             "pg_event_trigger", oid: 3466,
             "oid oid, evtname, evtevent, evtowner oid, evtfoid oid, evtenabled char, evttags text[]"),

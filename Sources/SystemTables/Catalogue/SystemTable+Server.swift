@@ -108,9 +108,11 @@ extension SystemTable {
             """
             rolname, rolsuper bool, rolinherit bool=t, rolcreaterole bool, rolcreatedb bool=f, rolcanlogin bool,
             rolreplication bool=f, rolconnlimit int4, rolpassword text=********, rolvaliduntil timestamptz=,
-            rolbypassrls bool=f, rolconfig text[]=, oid oid
+            rolbypassrls bool=f, rolconfig text[], oid oid
             """
-        ) { $0.described.map { [$0.title, $0.isAdmin, $0.isAdmin, $0.canLogIn, $0.connections, $0.oid] } },
+        ) {
+            $0.described.map { [$0.title, $0.isAdmin, $0.isAdmin, $0.canLogIn, $0.connections, $0.settings, $0.oid] }
+        },
         catalogued(
             "pg_authid", oid: 1260,
             """
@@ -122,9 +124,9 @@ extension SystemTable {
             "pg_user",
             """
             usename, usesysid oid, usecreatedb bool=f, usesuper bool, userepl bool=f, usebypassrls bool=f,
-            passwd text=********, valuntil timestamptz=, useconfig text[]=
+            passwd text=********, valuntil timestamptz=, useconfig text[]
             """
-        ) { $0.described.filter(\.canLogIn).map { [$0.title, $0.oid, $0.isAdmin] } },
+        ) { $0.described.filter(\.canLogIn).map { [$0.title, $0.oid, $0.isAdmin, $0.settings] } },
         catalogued("pg_auth_members", oid: 1261, "roleid oid, member oid, grantor oid=10, admin_option bool=f") {
             seen in
             seen.described.flatMap { role in role.groups.map { group -> [any Cell] in [group, role.oid] } }
@@ -297,7 +299,7 @@ extension SystemContext {
 extension Catalogue {
     /// Of a role that is only an owner, a client learns no more than the name.
     fileprivate var described:
-        [(oid: Int, title: String, isAdmin: Bool, canLogIn: Bool, connections: Int, groups: [Int])]
+        [(oid: Int, title: String, isAdmin: Bool, canLogIn: Bool, connections: Int, groups: [Int], settings: [String]?)]
     {
         roles.map { oid, name in
             let isKnown: Bool =
@@ -307,7 +309,7 @@ extension Catalogue {
             let groups: [Int] = role?.memberOf.map(Self.oid) ?? []
             return (
                 oid, title(ofRole: name), isAdmin, role?.canLogIn ?? (name == context.rights?.user),
-                role?.limits[.connections] ?? -1, groups
+                role?.limits[.connections] ?? -1, groups, settings(of: name)
             )
         }
     }

@@ -17,6 +17,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var transactionResolutionUnknown: SQLState { "08007" }
     package static var protocolViolation: SQLState { "08P01" }
     package static var featureNotSupported: SQLState { "0A000" }
+    package static var invalidGrantOperation: SQLState { "0LP01" }
     package static var cardinalityViolation: SQLState { "21000" }
     package static var dataException: SQLState { "22000" }
     package static var stringDataRightTruncation: SQLState { "22001" }

@@ -156,6 +156,8 @@ STATEMENTS = {
     "CREATE TYPE {n} AS ENUM ()": "deployer", "SELECT 'low'::level": EVERYBODY, "ALTER TYPE level ADD VALUE '{n}'": "",
     "DROP TYPE IF EXISTS nothing": EVERYBODY, "BEGIN; DROP TYPE level; ROLLBACK": "", "BEGIN; GRANT SELECT ON teams TO bob; ROLLBACK": "",
     "CREATE ROLE {n}": "", "ALTER USER bob PASSWORD 'x'": "", "ALTER ROLE bob SET (queries = 9)": "", "DROP ROLE IF EXISTS x": "",
+    "ALTER ROLE bob SET jit = off": "", "ALTER ROLE CURRENT_USER SET jit = off": EVERYBODY, "ALTER DATABASE dataprism RESET ALL": "",
+    "ALTER DEFAULT PRIVILEGES REVOKE ALL ON TABLES FROM bob": EVERYBODY, "ALTER DEFAULT PRIVILEGES FOR ROLE bob GRANT ALL ON TABLES TO ada": "",
     "GRANT SELECT ON teams TO bob": "", "REVOKE ALL ON teams FROM bob": "", "GRANT admin TO bob": "", "GRANT USAGE ON FILES TO bob": "",
     "GRANT CREATE ON SCHEMA public TO bob": "", "REASSIGN OWNED BY a_admin TO admin": "nobody writer monitor deployer",
     "CREATE POLICY {n} ON teams USING (n > 0)": "", "ALTER POLICY nothing ON teams USING (true)": "", "DROP POLICY IF EXISTS nothing ON teams": "",

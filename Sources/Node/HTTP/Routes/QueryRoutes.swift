@@ -1,6 +1,7 @@
 internal import Commands
 internal import Coordination
 internal import Dataflow
+internal import HTTPTypes
 internal import Hummingbird
 internal import Log
 internal import SQL
@@ -29,12 +30,14 @@ struct QueryRoutes {
         guard let text = String(validating: body, as: UTF8.self) else {
             throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
         }
-        if let lookUp = LookUpText.read(Array(text.utf8), arguments: parameters.getAll("arg")),
+        let first: SessionSettings = firstSettings(of: request, context)
+        if first.readsAsStandard(coordinator.lastPolicy?.catalog),
+            let lookUp = LookUpText.read(Array(text.utf8), arguments: parameters.getAll("arg")),
             let response = try await answer(lookUp, request, parameters, context)
         {
             return response
         }
-        return try await answer(request, parameters, context) { session, answer in
+        return try await answer(request, parameters, context, first) { session, answer in
             var results = try await session.statements(text, parameters.getAll("arg"))
             guard !results.isEmpty else {
                 throw Failure(.statement(SQLState.syntaxError.text, 400), "the text has no statement")
@@ -54,6 +57,15 @@ struct QueryRoutes {
                     hint: "Each request is its own session. Send BEGIN, the statements and COMMIT as one text.")
             }
         }
+    }
+
+    /// What the session of a request to `/sql` begins with.
+    private func firstSettings(of request: Request, _ context: NodeRequestContext) -> SessionSettings {
+        var settings = SessionSettings()
+        if HTTPField.Name(NodeClient.settingsHeader).flatMap({ request.headers[$0] }) != "standard" {
+            settings.begin(for: context.client, context.rights, coordinator.lastPolicy)
+        }
+        return settings
     }
 
     private func view(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
@@ -85,7 +97,12 @@ struct QueryRoutes {
         let key = relation.map { relation in relation.key.map { relation.columns[$0].type } } ?? []
         let isLookUp =
             !query.values.isEmpty && query.condition == nil && !key.contains(where: \.hasSeveralEncodings)
-        return try await answer(request, parameters, context, isLookUp: isLookUp) { [query] session, answer in
+        // This route takes full names and prints in UTC, so of a role's settings only the time limits matter.
+        let stored: [StoredSetting] =
+            coordinator.lastPolicy?.storedSettings(for: context.client, now: WallClock.microseconds) ?? []
+        var first = SessionSettings()
+        first.take(stored.filter { $0.name.hasSuffix("_timeout") })
+        return try await answer(request, parameters, context, first, isLookUp: isLookUp) { [query] session, answer in
             answer.add(try await session.execute(query).result)
         }
     }
@@ -146,10 +163,11 @@ struct QueryRoutes {
 
     /// Runs `body` in a new session. It ends if the client goes away.
     private func answer(
-        _ request: Request, _ parameters: QueryParameters, _ context: NodeRequestContext, isLookUp: Bool = false,
+        _ request: Request, _ parameters: QueryParameters, _ context: NodeRequestContext, _ first: SessionSettings,
+        isLookUp: Bool = false,
         _ body: @escaping @Sendable (SQLSession, inout RowsAnswer) async throws -> Void
     ) async throws -> Response {
-        let settings = try Self.settings(parameters)
+        let settings = try Self.settings(parameters, over: first)
         let session = sessions.open(settings, for: context.client)
         let run = { @Sendable () async throws -> RowsAnswer in
             var answer = RowsAnswer()
@@ -164,8 +182,10 @@ struct QueryRoutes {
     }
 
     /// Reads the parameters `after`, `as_of`, `timeout` and `query_timeout`.
-    static func settings(_ parameters: QueryParameters) throws(Failure) -> SessionSettings {
-        var settings = SessionSettings()
+    static func settings(_ parameters: QueryParameters, over first: SessionSettings = SessionSettings())
+        throws(Failure) -> SessionSettings
+    {
+        var settings: SessionSettings = first
         for token in parameters.getAll("after") {
             guard let frontier = Frontier(clientToken: token) else {
                 throw Failure(

@@ -49,12 +49,15 @@ export const postForText = async (path, options) => (await request('POST', path,
 /** @param {string} path @param {Options} options @returns {Promise<Row>} */
 export const post = async (path, options = {}) => JSON.parse(await postForText(path, options));
 
+/** The console's own SQL relies on the standard search path and time zone, whatever the user's role has set. */
+const standard = {'Dataprism-Settings': 'standard'};
+
 /**
  * Runs the console's own SQL.
  * @param {string} text @param {Options} options @returns {Promise<Row[]>}
  */
 export async function sql(text, options = {}) {
-  const lines = await postForText('sql', {...options, body: text});
+  const lines = await postForText('sql', {...options, body: text, headers: {...standard, ...options.headers}});
   return lines.split('\n').filter(Boolean).map(line => JSON.parse(line));
 }
 
@@ -62,12 +65,12 @@ export async function sql(text, options = {}) {
 export const rowsMax = 1000;
 
 /**
- * Runs a user's SQL.
+ * Runs a query for the user. Only SQL that the user has typed gets the settings of the user's role.
  * @param {string} text @param {AbortSignal} signal @returns {Promise<Answer>}
  */
-export async function query(text, signal, most = rowsMax) {
+export async function query(text, signal, {most = rowsMax, isTyped = false} = {}) {
   const began = performance.now();
-  const response = await request('POST', 'sql', {body: text, signal});
+  const response = await request('POST', 'sql', {body: text, signal, headers: isTyped ? {} : standard});
   const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
   /** @type {string[]} */
   let lines = [];

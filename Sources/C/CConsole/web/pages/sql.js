@@ -64,7 +64,7 @@ export async function page(root, signal) {
       repeat();
       show();
     }), ran && ran.answer.hasRows && csvButton('answer', signal, () => (ran.answer.isCut ? readOnly(ran.text) : ran.answer),
-      ran.answer.isCut && !isSingle(ran.text) && 'To save more rows than are shown, run the query alone.'));
+      ran.answer.isCut && !isSingle(ran.text) && 'To save more rows than are shown, run the query alone.', true));
     patch(state, last && [isLive && last.answer.hasRows && h('i', 'dot live'), last.answer.hasRows && summary(last.answer)]);
     if (!last) return;
     const display = last.answer.hasRows ? displays[shown] : displays.Table;
@@ -81,7 +81,7 @@ export async function page(root, signal) {
       return;
     }
     poll(life, 1, async () => {
-      ran.answer = await query(readOnly(ran.text), life);
+      ran.answer = await query(readOnly(ran.text), life, {isTyped: true});
       patch(trouble);
       show();
     }, error => {
@@ -112,7 +112,7 @@ export async function page(root, signal) {
     show();
     if (!secret.test(text)) keep('statements', JSON.stringify([text, ...earlier().filter(other => other !== text)].slice(0, historyMax)));
     try {
-      last = {text, answer: await query(text, life)};
+      last = {text, answer: await query(text, life, {isTyped: true})};
       if (!last.answer.hasRows) refresh();
       show();
       repeat();

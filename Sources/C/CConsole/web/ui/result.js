@@ -55,9 +55,9 @@ export function tableDisplay(action) {
  * @param {string} name @param {AbortSignal} signal @param {() => Answer | string} source the whole answer, or its query
  * @param {string | false} [refusal]
  */
-export const csvButton = (name, signal, source, refusal) => button('CSV', async () => {
+export const csvButton = (name, signal, source, refusal, isTyped = false) => button('CSV', async () => {
   const given = source();
-  const answer = typeof given === 'string' ? await query(given, signal, savedRowsMax) : given;
+  const answer = typeof given === 'string' ? await query(given, signal, {most: savedRowsMax, isTyped}) : given;
   if (answer.isCut) {
     throw new Refusal(413, {message: `There are more than ${count(savedRowsMax)} rows.`, hint: 'Add a LIMIT, or use dataprism sql --csv.'});
   }

@@ -50,7 +50,7 @@ export function openTrace(relation, condition) {
   async function run() {
     const life = next();
     put(body, loading());
-    const shown = await query(statement(), life, 20000).then(report, problem);
+    const shown = await query(statement(), life, {most: 20000}).then(report, problem);
     if (!life.aborted) put(body, shown);
   }
   input.onkeydown = event => {

@@ -1,0 +1,10 @@
+internal import CPgQuery
+internal import Dataflow
+
+extension StatementParser {
+    /// Reads the rest of the statement as a SET or a RESET of the session, which must come next. nil for other commands.
+    package mutating func settingCommand() throws(Failure) -> SessionCommand? {
+        guard sees("SET") || sees("RESET") else { throw unexpected() }
+        return try postgres(rest.count) { reader, node throws(Failure) in try reader.sessionCommand(node) }
+    }
+}
