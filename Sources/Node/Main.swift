@@ -28,7 +28,7 @@ struct Dataprism: AsyncParsableCommand {
                 subcommands: [
                     Subcommand.new, DevCommand.self, TestCommand.self, Subcommand.push, Subcommand.tail,
                     SQLCommand.self, Subcommand.status,
-                    Subcommand.trace, ReleaseCommand.self,
+                    Subcommand.trace, ReleaseCommand.self, HistoryCommand.self,
                 ]),
             CommandGroup(
                 name: "Data",

@@ -25,10 +25,13 @@ package struct Platform: Sendable {
     package func catalogForQueries() async -> Catalog { Catalog(await coordinator.currentCatalog()) }
 
     /// Returns why some of its new relations do not run.
+    ///
+    /// - Parameter release: for the history, if the change belongs to a release whose record it does not store.
     @discardableResult
-    package func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
-        async throws(SessionError) -> [String]
-    {
+    package func change(
+        _ operations: [CatalogOperation], access: [AccessOperation] = [], of release: Release? = nil,
+        after version: Int64
+    ) async throws(SessionError) -> [String] {
         let (before, current): (Catalog, Int64) = await catalog()
         // The coordinator refuses a change of any other version.
         let access: [AccessOperation] =
@@ -43,9 +46,11 @@ package struct Platform: Sendable {
             return ([given.text(before)] + access.map { $0.text(after) }).joined(separator: ", ")
         }
         try await caller.audited(text, always: !access.isEmpty) { () async throws(SessionError) in
-            try await watching(operations) { () async throws(SessionError) in
+            let history: HistoryLink? =
+                current == version ? try await appendHistory(of: operations, access, before, release: release) : nil
+            return try await watching(operations) { () async throws(SessionError) in
                 do throws(CoordinationError) {
-                    try await coordinator.change(operations, access: access, after: version)
+                    try await coordinator.change(operations, access: access, history: history, after: version)
                 } catch { throw SessionError(error) }
             }
         }

@@ -24,7 +24,8 @@ GOAL = 1.5
 ARCHIVE_FILES_MAX = 160
 OWN = "_dataprism."
 # So many records of these topics are kept on purpose. A new cluster has not had as many.
-HISTORY = {"_dataprism.archive": 600, "_dataprism.audit": 400_000, "_dataprism.control": 4_000, "_dataprism.epochs": 10_000}
+HISTORY = {"_dataprism.archive": 600, "_dataprism.audit": 400_000, "_dataprism.control": 4_000, "_dataprism.epochs": 10_000,
+           "_dataprism.history": float("inf")}
 
 
 def snapshot(team: Team) -> int:

@@ -105,6 +105,9 @@ static const struct {
     {"pages/dead.js", (const unsigned char[]){
 #embed "web/pages/dead.js" suffix(,)
     0}},
+    {"pages/history.js", (const unsigned char[]){
+#embed "web/pages/history.js" suffix(,)
+    0}},
     {"pages/nodes.js", (const unsigned char[]){
 #embed "web/pages/nodes.js" suffix(,)
     0}},

@@ -26,6 +26,8 @@ package struct ReleaseOptions: Sendable {
     package var wait: Bool = true
     package var measure: Bool = true
     package var samples: Int = ReleaseDiff.standardSamples
+    var origin = Release.Origin()
+    var former = FormerDefinitions()
 
     /// Those of all steps that take a text.
     package static let ofText: [String] = ["file", "consent", "accept", "accept_once", "all_grants", "schema"]
@@ -44,6 +46,8 @@ package struct ReleaseOptions: Sendable {
                 return invalid + "true or false"
             }
             self[keyPath: path] = flag
+        } else if Self.ofHistory.contains(name) {
+            return set(ofHistory: name, to: value).map { invalid + $0 }
         } else if name == "keep" {
             guard let length: Int64 = value == "0" ? 0 : OptionType.microseconds(value), (0..<1 << 55).contains(length)
             else {
@@ -84,6 +88,7 @@ package struct ReleaseOptions: Sendable {
         draft.acceptedOnce = acceptedOnce
         draft.terms?.hasAllRights = allGrants
         draft.copySchema = schema
+        draft.terms?.origin = origin == Release.Origin() ? nil : origin
     }
 }
 
@@ -182,11 +187,12 @@ struct PlanRelease: RowStatement {
 }
 
 struct StageRelease: RowStatement {
-    static let form: String = "STAGE RELEASE 'statements' [WITH (file = 'name', keep = '1 hour')]"
+    static let form: String = "STAGE RELEASE 'statements' [WITH (file = 'name', keep = '1 hour', message = '…')]"
     private let call: ReleaseCall
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        call = try ReleaseCall(&parser, takesText: true, ReleaseOptions.ofText + ["keep", "replace", "wait"])
+        call = try ReleaseCall(
+            &parser, takesText: true, ReleaseOptions.ofText + ["keep", "replace", "wait", "message", "commit"])
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -199,11 +205,12 @@ struct StageRelease: RowStatement {
 }
 
 struct ApplyRelease: RowStatement {
-    static let form: String = "APPLY RELEASE 'statements' [WITH (file = 'name', keep = '1 hour')]"
+    static let form: String = "APPLY RELEASE 'statements' [WITH (file = 'name', keep = '1 hour', message = '…')]"
     private let call: ReleaseCall
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        call = try ReleaseCall(&parser, takesText: true, ReleaseOptions.ofText + ["keep", "replace", "force", "gate"])
+        call = try ReleaseCall(
+            &parser, takesText: true, ReleaseOptions.ofText + ["keep", "replace", "force", "gate", "message", "commit"])
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {

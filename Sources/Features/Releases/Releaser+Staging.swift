@@ -18,6 +18,9 @@ extension Releaser {
         let user: String = try await platform.caller.act().user
         return try await retrying { catalog, version async throws(SessionError) in
             var draft: ReleaseDraft = try await completed(given, catalog)
+            if await !services.keepsHistory, draft.terms?.origin.take()?.message != nil {
+                draft.notes.append("the message is not kept, because the history begins when all nodes are upgraded")
+            }
             // New relations must not have their default grants before the file's own rights and policies hold.
             if services.lastPolicy?.access.defaults?.grants.isEmpty == false,
                 !draft.rights.isEmpty || draft.terms?.hasAllRights == true
@@ -124,7 +127,9 @@ extension Releaser {
         async throws(SessionError)
     {
         do throws(SessionError) {
-            try await change(prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count), after: version)
+            try await change(
+                prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count), of: plan.release,
+                after: version)
         } catch {
             guard [.node(.indefinite), .node(.stopped)].contains(error.origin) else { throw error }
             let failure: SessionError = error
@@ -147,7 +152,7 @@ extension Releaser {
         }
         var version: Int64 = version
         for step in steps + [plan.additions] where !step.isEmpty {
-            try await change(step, after: version)
+            try await change(step, of: plan.release, after: version)
             version = await platform.catalog().version
         }
         // Sinks have got other ids than in the plan's switch.
@@ -179,7 +184,7 @@ extension Releaser {
         }
         // With terms, no older node takes it without its rights.
         release.terms = access.isEmpty && plan.release.isOfStatement ? nil : Release.Terms()
-        try await change([.release(release)], access: access, after: version)
+        try await change([.release(release)], access: access, of: plan.release, after: version)
     }
 
     /// A table that was added and rolled back may have rows whose records are gone. Added again, it would lack them.

@@ -58,11 +58,12 @@ package struct Releaser: Sendable {
     }
 
     /// Returns once this node has the change.
-    func change(_ operations: [CatalogOperation], access: [AccessOperation] = [], after version: Int64)
-        async throws(SessionError)
-    {
+    func change(
+        _ operations: [CatalogOperation], access: [AccessOperation] = [], of release: Release? = nil,
+        after version: Int64
+    ) async throws(SessionError) {
         guard !operations.isEmpty else { return }
-        try await platform.change(operations, access: access, after: version)
+        try await platform.change(operations, access: access, of: release, after: version)
         let news: News = services.news(of: .catalog)
         while await platform.catalog().version == version { try await news.wait() }
     }

@@ -22,6 +22,9 @@ struct ReleaseClient: Sendable {
     /// It has ``PipelineName/folder``. Nodes of earlier releases would refuse a parameter.
     static let folderHeader: String = "Dataprism-Folder"
 
+    /// It has the option `commit`, for the same reason.
+    static let commitHeader: String = "Dataprism-Commit"
+
     /// It has ``Releaser/project``.
     static let projectHeader: String = "Dataprism-Project"
 
@@ -34,6 +37,7 @@ struct ReleaseClient: Sendable {
         }
         let headers: [String: String?] = [
             Self.folderHeader: text?.name.folder,
+            Self.commitHeader: text?.commit,
             Self.projectHeader: project.map(NodeClient.escaped),
         ]
         let answer: NodeClient.Answer = try await node.exchange(

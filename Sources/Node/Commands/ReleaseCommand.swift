@@ -67,6 +67,7 @@ struct ReleaseCommand: AsyncParsableCommand {
             var text: PipelineText = try PipelineText(source)
             if let name { text.name = PipelineName(name) }
             text.options.schema = schema
+            text.commit = try source.gitCommit
             return Request(client: client, text: text)
         }
     }
@@ -92,7 +93,11 @@ struct ReleaseCommand: AsyncParsableCommand {
         @Flag(help: "Discard your staged releases, and those of the same relations. A blocked one needs no flag.")
         var replace: Bool = false
 
-        var options: [String: String?] { ["keep": keep, "replace": "\(replace)"] }
+        @Option(
+            name: .shortAndLong, help: ArgumentHelp("Why you release it. The history keeps this.", valueName: "text"))
+        var message: String?
+
+        var options: [String: String?] { ["keep": keep, "replace": "\(replace)", "message": message] }
     }
 
     struct Target: ParsableArguments {
@@ -128,7 +133,12 @@ struct ReleaseCommand: AsyncParsableCommand {
         for line in lines { print(line) }
     }
 
-    private static func show(_ answer: (value: ReleaseOutcome, json: String), _ flags: ClientFlags) throws {
+    static func show(plan answer: (value: ReleaseForecast, json: String), _ flags: ClientFlags) throws {
+        show(answer.value.lines, or: answer.json, flags)
+        if answer.value.effects?.blockedIDs != nil { throw blocked }
+    }
+
+    static func show(_ answer: (value: ReleaseOutcome, json: String), _ flags: ClientFlags) throws {
         show(answer.value.lines, or: answer.json, flags)
         if answer.value.isBlocked, answer.value.diff != nil { throw blocked }
     }
@@ -139,10 +149,7 @@ struct ReleaseCommand: AsyncParsableCommand {
         @OptionGroup var file: File
 
         func run() async throws {
-            let request: Request = try file.read()
-            let answer: (value: ReleaseForecast, json: String) = try await request.post("plan", [:])
-            show(answer.value.lines, or: answer.json, file.flags)
-            if answer.value.effects?.blockedIDs != nil { throw blocked }
+            try show(plan: try await file.read().post("plan", [:]), file.flags)
         }
     }
 
@@ -235,7 +242,7 @@ struct ReleaseCommand: AsyncParsableCommand {
     struct Apply: AsyncParsableCommand {
         static let configuration: CommandConfiguration = describe(
             "apply", "Stages a change, asks the gate, and switches.", "apply shop.sql",
-            "apply shop.sql --json > release.json")
+            "apply shop.sql --message 'Leave refunds out of revenue'", "apply shop.sql --json > release.json")
         @OptionGroup var file: File
         @OptionGroup var staging: Staging
         @Flag(help: "Switch even if a GATE rule is broken. It accepts no effect.") var force: Bool = false

@@ -67,6 +67,8 @@ struct PipelineText: Sendable {
     private(set) var text: String = ""
     /// What its project and the flags agree to.
     var options = ReleaseOptions()
+    /// See ``PipelineSource/gitCommit``.
+    var commit: String?
     /// The statements about rights. They end the text, except in tests.
     private(set) var rights: [Statement] = []
     /// A project's statements, and where each begins in the text.

@@ -38,9 +38,7 @@ extension Action.Context {
         }
         if after != before.access {
             try await caller.audited(text, always: true) { () async throws(SessionError) in
-                do throws(CoordinationError) {
-                    try await coordinator.change(access: operations)
-                } catch { throw SessionError(error) }
+                try await decide(operations)
             }
         }
         var result: StatementResult = StatementResult(.session(tag))
@@ -51,6 +49,24 @@ extension Action.Context {
                 : "no user is left: nodes on loopback or with --insecure let everybody in again, unless they have an --admin-token-file"
         }
         return result
+    }
+
+    /// Policies are definitions, so a change of them gets its record in the history first.
+    private func decide(_ operations: [AccessOperation]) async throws(SessionError) {
+        let changesPolicies: Bool = operations.contains { $0.securedRelation != nil }
+        var conflicts: Int = 0
+        while true {
+            let history: HistoryLink? =
+                changesPolicies ? try await platform.appendHistory(of: [], operations, await platform.catalog().0) : nil
+            do throws(CoordinationError) {
+                return try await coordinator.change(access: operations, history: history)
+            } catch {
+                conflicts += 1
+                guard error.code == .conflict, history != nil, conflicts < SQLSession.conflictsMax else {
+                    throw SessionError(error)
+                }
+            }
+        }
     }
 }
 

@@ -14,6 +14,10 @@ extension OwnState {
         }
     }
 
+    static let changes: SystemTable = table("changes", of: HistoryLine.self, HistoryLine.fields) {
+        context async throws(CoordinationError) in try await History(context.platform.sessions, context.rights).lines()
+    }
+
     static let amendments: SystemTable = table(
         "amendments", of: Of<Amendment>.self,
         Of.names + [

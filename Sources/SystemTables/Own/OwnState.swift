@@ -8,7 +8,7 @@ internal import Session
 /// The schema `dataprism`: what the node knows about itself. docs/system.md lists its relations.
 enum OwnState {
     static let tables: [SystemTable] =
-        ofCatalog + [releases, jobs] + ofPipeline + ofMeasures + ofConnectors + ofNodes + ofAccess + ofQuality
+        ofCatalog + [releases, changes, jobs] + ofPipeline + ofMeasures + ofConnectors + ofNodes + ofAccess + ofQuality
         + ofOperating
 
     /// A table with a row for each item. A client that lacks what it `needs` is refused.

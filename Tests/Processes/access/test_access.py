@@ -162,7 +162,7 @@ STATEMENTS = {
     "GRANT CREATE ON SCHEMA public TO bob": "", "REASSIGN OWNED BY a_admin TO admin": "nobody writer monitor deployer",
     "CREATE POLICY {n} ON teams USING (n > 0)": "", "ALTER POLICY nothing ON teams USING (true)": "", "DROP POLICY IF EXISTS nothing ON teams": "",
     "ALTER MATERIALIZED VIEW teams DISABLE ROW LEVEL SECURITY": "",
-    "CREATE TOKEN": EVERYBODY, "CREATE TOKEN FOR bob": "", "DROP TOKEN 'none'": EVERYBODY,
+    "SHOW CHANGES; TABLE dataprism.changes": EVERYBODY, "CREATE TOKEN": EVERYBODY, "CREATE TOKEN FOR bob": "", "DROP TOKEN 'none'": EVERYBODY,
     "CREATE IDENTITY PROVIDER {n} WITH (issuer = 'https://{n}.invalid', audience = 'a')": "", "DROP IDENTITY PROVIDER x": "",
     "SHOW ACCESS; SHOW ROLES; SHOW USERS; SHOW GRANTS; SHOW TOKENS": EVERYBODY, "SHOW AUDIT": "", "SHOW PROVIDERS": "",
 }

@@ -16,6 +16,7 @@ const pages = [
   {path: 'sql', title: 'SQL editor', icon: 'sql', key: 'e', group: 'Build', load: () => import('./pages/sql.js')},
   {path: 'new', title: 'New source', icon: 'plus', key: 'a', group: 'Build', load: () => import('./pages/source.js')},
   {path: 'releases', title: 'Releases', icon: 'release', key: 'l', group: 'Build', load: () => import('./pages/releases.js')},
+  {path: 'history', title: 'History', icon: 'list', key: 'h', group: 'Build', load: () => import('./pages/history.js')},
   {path: 'quality', title: 'Quality and alerts', icon: 'expectation', key: 'q', group: 'Watch', load: () => import('./pages/quality.js')},
   {path: 'dead', title: 'Dead letters', icon: 'letter', key: 'd', group: 'Watch', load: () => import('./pages/dead.js')},
   {path: 'connectors', title: 'Connectors', icon: 'plug', key: 'c', group: 'Operate', load: () => import('./pages/connectors.js')},

@@ -21,32 +21,34 @@ extension AdminRoutes {
         },
         step(
             "plan", "Says what the pipeline file in the body would change, and what that takes.",
-            ReleaseOptions.ofText + ["measure"],
+            ReleaseOptions.ofText + ReleaseOptions.ofHistory + ["measure"],
             answer: "A line for each relation that changes."
         ) { releaser, call in
             try Response(
                 encoding: try await releaser.plan(
-                    try call.options.draft(call.text, for: releaser), measuring: call.options.measure))
+                    try await call.options.draftOfRequest(call.text, for: releaser), measuring: call.options.measure))
         },
         step(
             "stage", "Builds the changes of the file in the body beside what serves.",
-            ReleaseOptions.ofText + ["keep", "replace", "wait"]
+            ReleaseOptions.ofText + ReleaseOptions.ofHistory + ["keep", "replace", "wait"]
         ) {
             releaser, call in
             let options: ReleaseOptions = call.options
             return try Response(
                 encoding: try await releaser.stage(
-                    try options.draft(call.text, for: releaser), replacing: options.replace, waits: options.wait))
+                    try await options.draftOfRequest(call.text, for: releaser), replacing: options.replace,
+                    waits: options.wait))
         },
         step(
             "apply", "Stages the file in the body, asks the gate, and switches.",
-            ReleaseOptions.ofText + ["keep", "replace", "force", "gate"]
+            ReleaseOptions.ofText + ReleaseOptions.ofHistory + ["keep", "replace", "force", "gate"]
         ) {
             releaser, call in
             let options: ReleaseOptions = call.options
             return try verdict(
                 try await releaser.apply(
-                    try options.draft(call.text, for: releaser), replacing: options.replace, asksGate: options.gate))
+                    try await options.draftOfRequest(call.text, for: releaser), replacing: options.replace,
+                    asksGate: options.gate))
         },
         step(
             "diff", "Compares the two versions at one epoch, and asks the gate.", ["release", "samples"],
@@ -96,6 +98,11 @@ extension AdminRoutes {
         "gate": ("boolean", "With false, the rules do not count, and it switches even if the client goes away."),
         "wait": ("boolean", "With false, answer while it is still being built."),
         "measure": ("boolean", "With false, read no records and estimate nothing."),
+        "message": ("string", "Why the release is made. The history keeps it."),
+        "commit": ("string", "The git commit of the file, with -dirty behind it if the file has uncommitted edits."),
+        "change": ("integer", "Release the definitions of this change in the history again. The body must be empty."),
+        "side": ("string", "With change: before, or after. By default, they are the definitions after the change."),
+        "relation": ("string", "With change: only the definition of the relation with this name."),
         "samples": ("integer", "The most rows that are shown of each relation; 10 by default."),
     ]
 
@@ -128,6 +135,11 @@ extension AdminRoutes {
                     .map { String(decoding: $0.utf8.prefix(64), as: UTF8.self) }
             }
             call.options.folder = digest(ReleaseClient.folderHeader)
+            if let commit: String = HTTPField.Name(ReleaseClient.commitHeader).flatMap({ request.headers[$0] }),
+                let problem: String = call.options.set("commit", to: commit)
+            {
+                throw Failure(.badRequest("commit"), problem)
+            }
 
             var releaser = Releaser(routes.sessions, for: context.client).agreeing(to: call.options)
             releaser.project = HTTPField.Name(ReleaseClient.projectHeader).flatMap {

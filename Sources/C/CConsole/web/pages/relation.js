@@ -16,6 +16,7 @@ import {badge, card, empty, facts, heading, loading, muted, notice, problem, rel
 import {csvButton, summary, tableDisplay} from '../ui/result.js';
 import {chartDisplay} from '../ui/result-chart.js';
 import {openTrace, traceRow} from '../ui/trace.js';
+import {changesPanel} from './history.js';
 import {plan} from './relation-plan.js';
 
 /** @typedef {(relation: Relation, signal: AbortSignal) => Child | Promise<Child>} Tab */
@@ -123,7 +124,7 @@ function history(relation, signal) {
     return made;
   });
   const name = literal(` ${fullName(relation)}`);
-  return [relation.kind !== 'view' && h('div', 'columns small-charts', charts), panel(signal, {
+  return [relation.kind !== 'view' && h('div', 'columns small-charts', charts), changesPanel(signal, sqlName(relation)), panel(signal, {
     title: 'Releases and amendments', seconds: 15,
     sql: `SELECT staged_at AS time, 'Release ' || number || ': ' || change AS what, state, staged_by AS who
 FROM dataprism.releases, unnest(changes) AS change WHERE right(change, length(${name})) = ${name}

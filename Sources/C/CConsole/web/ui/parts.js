@@ -8,7 +8,7 @@ import {icon} from './icons.js';
 
 /** @type {Record<string, string[]>} */
 const states = {
-  good: ['ready', 'running', 'alive', 'met', 'ok', 'switched', 'holds', 'fits', 'goes on', 'added', 'whole', 'passes'],
+  good: ['ready', 'running', 'alive', 'met', 'ok', 'switched', 'holds', 'fits', 'goes on', 'added', 'created', 'whole', 'passes'],
   busy: ['building', 'starting', 'staged', 'changed', 'renamed', 'coordinator', 'takes'],
   warn: ['late', 'stale', 'waiting', 'paused', 'pending', 'suspect', 'draining', 'violated', 'partly', 'pauses', 'large', 'silent',
     'refusals', 'nulls', 'skewed', 'malformed'],

@@ -1,0 +1,162 @@
+package import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+package import Session
+
+/// What one change has done to one object.
+package struct HistoryLine: Sendable {
+    /// Without its definitions.
+    let record: HistoryRecord
+    let definition: DefinitionChange
+    /// The name that the object has now. nil if it was dropped.
+    let presentName: String?
+
+    var name: String { (definition.after ?? definition.before)?.name ?? "" }
+
+    private var formerName: String? { definition.before.flatMap { $0.name == name ? nil : $0.name } }
+
+    private var action: String {
+        if definition.before == nil { return "created" }
+        if definition.after == nil { return "dropped" }
+        return formerName == nil ? "changed" : "renamed"
+    }
+
+    /// The SQL of one side. It names the owner only if the change has given the object another one.
+    private func sql(_ state: DefinitionChange.State?) -> String? {
+        guard let state, let old = definition.before, let new = definition.after, old.owner != new.owner else {
+            return state?.sql
+        }
+        return state.sql + "\n-- The owner is \(SQLText.literal(state.owner))."
+    }
+
+    package static let fields: [Field<HistoryLine>] = [
+        .number("change") { $0.record.change }, .time("time") { $0.record.act.time },
+        .text("user_name") { $0.record.act.login ?? $0.record.act.user }, .text("cause") { $0.record.cause.rawValue },
+        .text("action") { $0.action }, .text("kind") { ($0.definition.after ?? $0.definition.before)?.kind },
+        .text("name") { $0.name }, .text("former_name") { $0.formerName }, .text("present_name") { $0.presentName },
+        .text("sql_before") { $0.sql($0.definition.before) }, .text("sql_after") { $0.sql($0.definition.after) },
+        .count("release") { $0.record.release }, .text("source") { $0.record.source },
+        .text("message") { $0.record.origin?.message }, .text("git_commit") { $0.record.origin?.commit },
+        .flag("uncommitted_edits") { line in
+            line.record.origin?.commit == nil ? nil : line.record.origin?.hasUncommittedEdits == true
+        },
+    ]
+}
+
+/// Reads the history of definitions, as far as one client may see it.
+///
+/// Whoever may see a relation's definition now may see all its former ones, under whichever name. Those of a dropped
+/// relation are for its last owner. So the reader goes from the newest change to the oldest, and follows each name back.
+package struct History: Sendable {
+    /// The most lines that one reading gives.
+    package static let linesMax: Int = 100_000
+
+    private struct Name: Hashable {
+        let subject: DefinitionChange.Subject
+        let text: String
+
+        init(_ subject: DefinitionChange.Subject, _ text: String) {
+            self.subject = subject == .policies ? .relation : subject
+            self.text = text
+        }
+    }
+
+    /// What has become of an object.
+    private struct Fate {
+        let isVisible: Bool
+        let presentName: String?
+    }
+
+    private let services: ReleaseServices
+    /// nil if no rule holds for the client.
+    private let rights: Rights?
+
+    package init(_ sessions: Sessions, _ rights: Rights?) {
+        services = sessions.services
+        self.rights = rights
+    }
+
+    /// The newest lines first.
+    ///
+    /// - Parameters:
+    ///   - name: only the lines of objects that have or had this name.
+    ///   - change: only the lines of the change with this number.
+    package func lines(of name: String? = nil, at change: Int64? = nil, atMost count: Int = linesMax)
+        async throws(CoordinationError) -> [HistoryLine]
+    {
+        let (end, catalog): (HistoryLink?, CatalogState) = await services.historyEnd
+        var next: HistoryLink? = end
+        var fates: [Name: Fate] = [:]
+        var lines: [HistoryLine] = []
+        // The records of one change, which must be judged together.
+        var parts: [HistoryRecord] = []
+        func finishChange() {
+            lines += self.lines(of: parts, catalog, &fates).filter { line in
+                (change == nil || line.record.change == change)
+                    && (name == nil || [line.name, line.definition.before?.name, line.presentName].contains(name))
+            }
+            parts = []
+        }
+        while let link: HistoryLink = next, link.change >= change ?? 0, lines.count < count {
+            guard !Task.isCancelled else { throw CoordinationError(.stopped, "reading the history was cancelled") }
+            let records: [HistoryRecord] = try await services.historyRecords(endingAt: link)
+            for record in records {
+                parts.append(record)
+                if record.previous?.change != record.change { finishChange() }
+            }
+            next = records.last?.previous
+        }
+        return Array(lines.prefix(count))
+    }
+
+    /// The visible lines of one change. `fates` is by the names after the change, and becomes that by the names before it.
+    private func lines(of parts: [HistoryRecord], _ catalog: CatalogState, _ fates: inout [Name: Fate]) -> [HistoryLine]
+    {
+        guard var record: HistoryRecord = parts.first else { return [] }
+        record.definitions = []
+        let judged: [(definition: DefinitionChange, fate: Fate)] = parts.reversed().flatMap(\.definitions).map { own in
+            guard let name: Name = own.after.map({ Name(own.subject, $0.name) }) else {
+                return (own, fate(ofDropped: own))
+            }
+            return (own, fates[name] ?? fate(ofPresent: name, catalog))
+        }
+        let named: [(definition: DefinitionChange, fate: Fate)] = judged.filter { $0.definition.subject != .policies }
+        // A change may give one object's name to another.
+        for (own, _) in named {
+            if let new = own.after { fates[Name(own.subject, new.name)] = Fate(isVisible: seesAll, presentName: nil) }
+        }
+        for (own, fate) in named {
+            if let old = own.before { fates[Name(own.subject, old.name)] = fate }
+        }
+        return judged.filter(\.fate.isVisible).map {
+            HistoryLine(record: record, definition: $0.definition, presentName: $0.fate.presentName)
+        }
+    }
+
+    private var seesAll: Bool { rights?.mayDoAll != false }
+
+    private func allows(_ demand: Demand, _ catalog: CatalogState? = nil) -> Bool {
+        rights?.allows(demand, in: catalog) != false
+    }
+
+    private func fate(ofPresent name: Name, _ catalog: CatalogState) -> Fate {
+        // nil if the object is gone.
+        let isVisible: Bool? =
+            switch name.subject {
+            case .relation, .policies: catalog[named: name.text].map { allows(.steer($0.id), catalog) }
+            case .schema: catalog.namespaces[name.text].map { _ in true }
+            case .connection: catalog.connections[name.text].map { _ in allows(.ownConnection(name.text), catalog) }
+            }
+        return Fate(isVisible: isVisible ?? seesAll, presentName: isVisible == nil ? nil : name.text)
+    }
+
+    private func fate(ofDropped definition: DefinitionChange) -> Fate {
+        let wasOwn: Bool =
+            definition.before.map { last in
+                allows(.ownAs(last.owner)) && rights?.policy.access[role: last.owner]?.created == last.ownerCreated
+            } == true
+        let isOpen: Bool = definition.subject == .schema || definition.subject == .relation && allows(.right(.operate))
+        return Fate(isVisible: seesAll || wasOwn || isOpen, presentName: nil)
+    }
+}

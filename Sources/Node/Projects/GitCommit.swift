@@ -1,0 +1,44 @@
+internal import Commands
+internal import Foundation
+internal import Releases
+
+extension PipelineSource {
+    /// The commit of the git repository that the files are in, as the option `commit` of a release takes it. nil if they are
+    /// in none, or if git is not installed.
+    var gitCommit: String? {
+        get throws {
+            let place = URL(fileURLWithPath: path).resolvingSymlinksInPath()
+            let folder: String = (isProject ? place : place.deletingLastPathComponent()).path
+            guard let hash: String = Self.git(["rev-parse", "--verify", "HEAD"], in: folder) else { return nil }
+            var paths: [String] = [path]
+            if let project: Project = try project {
+                let files: Project.Files = try project.files()
+                paths = files.sql + files.seeds + [project.path(Project.fileName)]
+            }
+            let read: [String] = paths.map { ":(literal)" + URL(fileURLWithPath: $0).resolvingSymlinksInPath().path }
+            // The patterns also find the files that were deleted from a project.
+            let watched: [String] = read + (isProject ? ["*.sql", "seeds"] : [])
+            let isCommitted: Bool =
+                Self.git(["ls-files", "--error-unmatch", "--"] + read, in: folder) != nil
+                && Self.git(["status", "--porcelain", "--untracked-files=no", "--"] + watched, in: folder) == ""
+            return isCommitted ? hash : hash + ReleaseOptions.editedSuffix
+        }
+    }
+
+    /// What git prints. nil if it fails.
+    private static func git(_ arguments: [String], in folder: String) -> String? {
+        let process = Process()
+        let output = Pipe()
+        process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
+        // It must neither write to the repository nor start the file monitor that its settings may name.
+        process.arguments = ["git", "--no-optional-locks", "-c", "core.fsmonitor=false", "-C", folder] + arguments
+        process.standardInput = FileHandle.nullDevice
+        process.standardOutput = output
+        process.standardError = FileHandle.nullDevice
+        do { try process.run() } catch { return nil }
+        let printed: Data = output.fileHandleForReading.readDataToEndOfFile()
+        process.waitUntilExit()
+        guard process.terminationStatus == 0 else { return nil }
+        return String(decoding: printed, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
+    }
+}
