@@ -18,7 +18,7 @@ from testbed.node import log_of
 from testbed.stand_ins import Server
 from testbed.support import Bare, until
 
-PAGES = ["pipeline", "relations", "sql", "new", "new/connection", "releases", "quality", "dead", "connectors", "nodes", "snapshots", "access"]
+PAGES = ["pipeline", "relations", "sql", "new", "new/connection", "releases", "history", "quality", "dead", "connectors", "nodes", "snapshots", "access"]
 
 
 @pytest.fixture
@@ -465,3 +465,26 @@ def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
     expect(tab.card("Moves and decisions")).to_contain_text("128 vnodes from b to a")
     assert tab.page.locator(".vnodes i").count() == 256
     tab.check()
+
+
+def test_the_console_says_how_to_give_consent_there(bare, browser):
+    bare.start().sql("""CREATE TABLE people (at timestamp, email text) WITH (partitions = 1);
+        INSERT INTO people VALUES ('2020-01-02', 'a'), ('2020-01-01', 'b')""")
+    tab = tab_of(browser, bare).open("sql")
+    tab.write("ALTER TABLE people SET (event_time = 'at', lateness = '0 seconds')")
+    tab.keys.press("Control+Enter")
+    expect(tab.page.locator(".notice").filter(has_text="run both together").locator("pre")).to_have_text("SET accept = 'rows:people';")
+
+    tab.open("releases").write("CREATE TABLE people (at timestamp, country text) WITH (partitions = 1)")
+    tab.button("Stage").click()
+    tab.button("Switch").click()
+    expect(tab.page.get_by_role("dialog")).to_contain_text("stage it again with drop:people.email under “Effects to accept”")
+    tab.button("Cancel").click()
+    bare.sql("DISCARD RELEASE")
+    tab.page.get_by_label("Effects to accept").fill("drop:people.email")
+    tab.page.get_by_label("Message", exact=True).fill("No more addresses")
+    tab.button("Stage").click()
+    until("the second release", lambda: bare.sql("SELECT 1 FROM dataprism.releases WHERE state = 'staged'"))
+    bare.sql("SWITCH RELEASE")
+    assert bare.sql("SELECT DISTINCT country FROM people") == [{"country": None}]
+    assert bare.sql("SHOW CHANGES LIMIT 1")[0]["message"] == "No more addresses"

@@ -33,7 +33,8 @@ function openRelease(release, report) {
     /** @type {Row[]} */
     const all = ['switch', 'rollback'].includes(step) ? (await ask('effects')).effects : [];
     const harmful = all.filter(one => one.verdict !== 'harmless');
-    const text = [effect, ...harmful.map(one => `${capital(one.text)}.`)].join(' ');
+    const text = [effect, ...harmful.map(one => `${capital(one.text)}.`)].join(' ')
+      .replace(/apply with --accept (\S+) instead/g, 'discard this release, and stage it again with $1 under “Effects to accept”');
     if (!await confirm(`${label}: release ${number}?`, text, label, Boolean(more) || harmful.length > 0 || ['discard', 'finish'].includes(step))) return;
     try {
       const outcome = await ask(step, more + (harmful.length ? `&accept=${encodeURIComponent(harmful.map(one => one.id).join())}` : ''));
@@ -68,6 +69,9 @@ async function draft(signal, differences) {
   const report = h('div', 'stack');
   const name = h('input', {placeholder: 'File name, if any', 'aria-label': 'File name',
     title: 'With a name, relations that this file had before and now lacks are dropped.'});
+  const accept = h('input', {placeholder: 'Effects to accept, if any', 'aria-label': 'Effects to accept',
+    title: 'The ids that the plan names, such as drop:orders.email, with commas between them.'});
+  const message = h('input', {placeholder: 'Message, if any', 'aria-label': 'Message', title: 'Why you release it. The history keeps this.'});
   const plan = button('Plan', () => step('plan', '', found => put(report, planCard(found))));
   const {element, editor, markError} = await makeEditor(signal, {
     label: 'The statements of the release', onRun: () => plan.click(),
@@ -78,7 +82,8 @@ async function draft(signal, differences) {
     if (!editor.getValue().trim()) return put(report, notice('warn', 'Write the statements first, or open a file.'));
     put(report, loading());
     try {
-      const parameters = [more, name.value.trim() && `file=${encodeURIComponent(name.value.trim())}`].filter(Boolean).join('&');
+      const given = Object.entries({file: name, accept, message}).filter(([, input]) => input.value.trim());
+      const parameters = [more, ...given.map(([key, input]) => `${key}=${encodeURIComponent(input.value.trim())}`)].filter(Boolean).join('&');
       return then(await post(`admin/v1/releases/${path}?${parameters}`, {body: editor.getValue(), signal}));
     } catch (error) {
       markError(error);
@@ -109,7 +114,7 @@ async function draft(signal, differences) {
     window.scrollTo(0, 0);
   }), {style: 'primary'});
   return [card('New release', [running, button('Open a file', () => chooser.click(), {style: 'small'}), chooser], element,
-    h('footer', 'actions', name, plan, stage)), report];
+    h('footer', 'actions', name, accept, message, plan, stage)), report];
 }
 
 /** @type {Page} */

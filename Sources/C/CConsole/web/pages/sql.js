@@ -31,6 +31,15 @@ function keep(name, text) {
   if (!secret.test(text) && text.length < 1 << 20) sessionStorage.setItem(name, text);
 }
 
+/**
+ * The node advises a SET "in the same session", but each run is a session of its own.
+ * @param {unknown} error
+ */
+function consentAdvice(error) {
+  const found = error instanceof Refusal && /SET accept = '.*'(?= in the same session)/.exec(error.body.hint || '');
+  return found && notice('warn', 'Each run is a session of its own. Put this line before the statement, and run both together:', code(`${found[0]};`));
+}
+
 /** @type {Page} */
 export async function page(root, signal) {
   const given = {...handover};
@@ -119,7 +128,7 @@ export async function page(root, signal) {
     } catch (error) {
       if (life.aborted) return;
       put(body);
-      put(trouble, problem(error));
+      put(trouble, problem(error), consentAdvice(error));
       markError(error, start);
     }
     stop.hidden = true;
