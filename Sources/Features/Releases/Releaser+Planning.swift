@@ -10,6 +10,7 @@ extension Releaser {
     /// Asks the other sides for the tables of its families, and for the columns of the sources that name none.
     func completed(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
         var draft: ReleaseDraft = given
+        try await applyRoleSettings(to: &draft, catalog)
         let spent: Set<String> = catalog.spentIDs(ofFile: given.file).intersection(given.acceptedOnce)
         draft.terms?.accepted += given.acceptedOnce.filter { !spent.contains($0) }
         if !spent.isEmpty {

@@ -84,3 +84,15 @@ extension Action.Context {
             connection: connection)
     }
 }
+
+extension Platform {
+    /// How the client's role reads names and times. nil if no setting is stored for it.
+    package func readingOfRole() async throws(SessionError) -> (schemas: [String], style: TextStyle)? {
+        guard lastPolicy?.storedSettings(for: caller.client, now: WallClock.microseconds).isEmpty == false else {
+            return nil
+        }
+        var settings = SessionSettings()
+        settings.begin(for: caller.client, try await caller.rights(), lastPolicy)
+        return (settings.texts["search_path"] == nil ? [] : settings.schemas, settings.style.forPlans)
+    }
+}

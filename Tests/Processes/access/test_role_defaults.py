@@ -262,6 +262,18 @@ def test_a_team_owns_and_shares_what_its_members_release(admin: User, bare: Bare
     assert bob.sql("TABLE direct") == [{"a": 1}]
 
 
+def test_a_release_reads_with_the_settings_of_its_role_but_moves_and_rebuilds_nothing(admin: User) -> None:
+    admin.sql("""CREATE TABLE sales.orders (at timestamptz); INSERT INTO sales.orders VALUES ('2024-07-01 23:00+00');
+        ALTER ROLE boss SET search_path = sales; ALTER ROLE boss SET timezone = 'Asia/Tokyo'""")
+    boss = admin.token("FOR boss")
+    first = "CREATE MATERIALIZED VIEW of_admin AS SELECT at::date AS day FROM sales.orders;"
+    second = first + "CREATE MATERIALIZED VIEW of_boss AS SELECT at::date AS day FROM orders;"
+    changes = [user.sql(f"APPLY RELEASE '{text}' WITH (file = 'shop')")[0]["changes"] for user, text in [(admin, first), (boss, second)]]
+    assert changes == [["added of_admin"], ["added of_boss"]]
+    admin.sql("ALTER TABLE sales.orders ADD note text")
+    assert admin.sql("TABLE of_admin") + admin.sql("TABLE of_boss") == [{"day": "2024-07-01"}, {"day": "2024-07-02"}]
+
+
 def test_a_revocation_is_part_of_the_change_that_creates_its_relation(admin: User, bare: Bare) -> None:
     admin.sql("ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO eve; ALTER DEFAULT PRIVILEGES GRANT CREATE ON SCHEMAS TO eve")
     admin.sql("BEGIN; CREATE TABLE t (id int); REVOKE SELECT ON t FROM eve; COMMIT; INSERT INTO t VALUES (1)")
