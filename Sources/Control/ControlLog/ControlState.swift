@@ -241,7 +241,8 @@ package struct ControlState: Sendable {
             let lack: String =
                 change.wire < WireVersions.roleShares
                 ? "grant options, rights on columns and row policies"
-                : change.wire < WireVersions.safeDefaults ? "this limit" : "the right HISTORY, default privileges and roles' settings"
+                : change.wire < WireVersions.safeDefaults
+                    ? "this limit" : "the right HISTORY, default privileges and roles' settings"
             return .rejected("\(member) runs a build without \(lack): upgrade that node first")
         }
         var next: Access = access
@@ -264,7 +265,9 @@ package struct ControlState: Sendable {
 
     private mutating func change(_ record: ControlRecord.Change, offset: Int64, appendTime: Int64) -> Verdict {
         var change: ControlRecord.Change = record
-        if let refusal = refusal(author: change.author) ?? stale(change.after) ?? stale(change.history) { return refusal }
+        if let refusal = refusal(author: change.author) ?? stale(change.after) ?? stale(change.history) {
+            return refusal
+        }
         if let member = member(below: change.wire) {
             return .rejected("\(member) runs a build that cannot read this statement: upgrade that node first")
         }
