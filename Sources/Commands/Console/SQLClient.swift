@@ -118,6 +118,9 @@ package final class SQLClient {
                 "notice: stale: \(names.joined(separator: ", ")) has stopped or awaits a correction; dataprism status says why"
             complain("dataprism: \(TableText.printable(notice))")
         }
+        if let notice: String = answer.headers["dataprism-notice"] {
+            complain("dataprism: notice: \(TableText.printable(notice.removingPercentEncoding ?? notice))")
+        }
         return (answer, ContinuousClock.now - started)
     }
 

@@ -20,11 +20,15 @@ struct RowsAnswer: Sendable {
     private var points = Frontier()
     private var token: String?
     private var stoppedTables: Set<String> = []
+    /// The notice of the statement whose rows are sent.
+    private var notice: String?
 
     private static let frontierHeader = HTTPField.Name("Dataprism-Frontier")
     private static let epochHeader = HTTPField.Name("Dataprism-Epoch")
     /// Names stopped tables. The rows show their last known state.
     private static let staleHeader = HTTPField.Name("Dataprism-Stale")
+    /// Has the notice that comes with the rows, such as that a view lacks failed rows.
+    private static let noticeHeader = HTTPField.Name("Dataprism-Notice")
     /// Names the columns, for clients that need them even without rows.
     private static let columnsHeader = HTTPField.Name("Dataprism-Columns")
     /// A longer header is left out, because clients have limits.
@@ -41,7 +45,10 @@ struct RowsAnswer: Sendable {
         case .rows(let rows, let query): lines.append(query == .select ? "SELECT \(rows.count)" : query.rawValue)
         }
         rows = result.rows ?? rows
-        if result.rows != nil { style = result.zone.map { TextStyle(zone: $0) } ?? .standard }
+        if result.rows != nil {
+            style = result.zone.map { TextStyle(zone: $0) } ?? .standard
+            notice = result.notice
+        }
         if let notice = result.notice { lines.append("NOTICE: " + notice) }
         if let epoch = result.epoch {
             self.epoch = epoch
@@ -79,6 +86,7 @@ struct RowsAnswer: Sendable {
         let names = rows.columns.map(\.name)
         let columns = names.map(Self.headerText).joined(separator: ",")
         if columns.utf8.count <= Self.columnsHeaderMax, let name = Self.columnsHeader { headers[name] = columns }
+        if let notice, let name = Self.noticeHeader { headers[name] = Self.headerText(String(notice.prefix(500))) }
         // One write instead of three.
         if rows.count <= 1, deadline == nil, !rows.isStream {
             var buffer = ByteBuffer()

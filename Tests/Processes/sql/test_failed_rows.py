@@ -1,12 +1,14 @@
 """A row that fails in a view is unknown, not absent. `FailedRowOracleTests` checks the same with random views."""
 
 import re
+from urllib.parse import unquote
 
 import psycopg
 import pytest
 from outputs import folded, in_files
 
-from testbed.support import until
+from testbed.node import binary
+from testbed.support import succeed, until
 
 pytestmark = pytest.mark.seconds(10)
 
@@ -182,6 +184,21 @@ def test_a_query_does_not_take_a_failed_row_of_a_view_for_absent(db):
     for statement in statements:
         db.execute(statement)
     assert rows(db, "TABLE saved") == [(3,), (4,)]
+
+
+def test_the_notice_of_failed_rows_comes_over_http_too(bare, db):
+    def notice(query):
+        return unquote(bare.request("POST", "/sql", query.encode())[1].get("dataprism-notice", ""))
+
+    db.execute(TABLES)
+    db.execute("CREATE MATERIALIZED VIEW amounts AS SELECT user_id, n::int AS amount FROM notes")
+    db.execute("CREATE MATERIALIZED VIEW total AS SELECT sum(amount) FROM amounts")
+    db.execute(NOTES)
+    assert rows(db, "TABLE total") == []
+    text = '"{}" lacks rows that have failed or are held back; see amounts.dead'
+    queries = ["TABLE total", "SELECT count(*) FROM amounts", "TABLE total; TABLE users"]
+    assert [notice(query) for query in queries] == [text.format("total"), text.format("amounts"), ""]
+    assert text.format("total") in succeed(binary(), "sql", "--url", bare.url, "-c", "TABLE total")
 
 
 @pytest.mark.parametrize("query", [

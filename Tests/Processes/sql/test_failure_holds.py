@@ -206,6 +206,19 @@ def test_a_view_is_held_while_a_step_has_failed_by_itself(bare, db, postgres):
         assert (differing(), rows(db, "TABLE later")) == ([], [(2,)])
 
 
+def test_all_nodes_of_a_cluster_hold_a_view(cluster):
+    first, second = cluster.start(2)
+    first.sql(f"{ITEMS}; CREATE MATERIALIZED VIEW v AS SELECT count(value) FROM ({UNTRACED['frame']}) s")
+    for node, other in (first, second), (second, first):
+        db = connect(node)
+        db.execute(BAD_ITEM)
+        with pytest.raises(REFUSED, match=r"v\.dead"):
+            db.execute("TABLE v")
+        until("the other node", lambda other=other: "v.dead" in str(other.sql("SELECT error FROM dataprism.views")))
+        db.execute("DELETE FROM items WHERE id = 3")
+        assert rows(db, "TABLE v") == [(2,)]
+
+
 def test_other_dead_letters_do_not_hold_a_view_whose_sums_can_overflow(db):
     db.execute(ITEMS)
     db.execute("""CREATE MATERIALIZED VIEW v AS SELECT id, total FROM generate_series(1, 3) id

@@ -8,7 +8,7 @@ type Child = Node | string | number | null | undefined | false | Child[];
 /** A value of a user's row. A number stays text, so it keeps all its digits. */
 interface Cell { kind: 'null' | 'number' | 'text' | 'other'; text: string }
 
-interface Answer { columns: string[]; rows: Cell[][]; isCut: boolean; hasRows: boolean; stale: string[]; milliseconds: number }
+interface Answer { columns: string[]; rows: Cell[][]; isCut: boolean; hasRows: boolean; stale: string[]; notice: string; milliseconds: number }
 
 interface Named { schema: string; name: string }
 

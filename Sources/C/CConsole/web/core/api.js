@@ -90,6 +90,7 @@ export async function query(text, signal, {most = rowsMax, isTyped = false} = {}
   const columns = rows.length ? rows[0].names : list('Dataprism-Columns');
   return {
     columns, rows: rows.map(row => row.values), isCut, stale: list('Dataprism-Stale'), milliseconds: performance.now() - began,
+    notice: decodeURIComponent(response.headers.get('Dataprism-Notice') || ''),
     hasRows: response.headers.has('Dataprism-Columns') || columns.join() !== 'result',
   };
 }

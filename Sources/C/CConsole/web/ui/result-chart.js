@@ -5,7 +5,7 @@ import {count} from '../core/format.js';
 import {localTime, timeOf} from '../core/times.js';
 import {makeChart} from './chart.js';
 import {empty, field, select} from './parts.js';
-import {isNumeric, staleNotice} from './result.js';
+import {isNumeric, notices} from './result.js';
 
 /** How many answers are remembered, to draw rows over time. */
 const pastMax = 120;
@@ -112,7 +112,7 @@ export function chartDisplay(signal) {
     last = answer;
     const canDraw = numbers().length > 0;
     controls.hidden = chart.element.hidden = rest.hidden = !canDraw;
-    patch(note, staleNotice(answer), !canDraw && empty('chart', 'Nothing to draw', 'A chart needs rows with a column of numbers.'));
+    patch(note, notices(answer), !canDraw && empty('chart', 'Nothing to draw', 'A chart needs rows with a column of numbers.'));
     if (!canDraw) return;
     if (shape !== answer.columns.join()) {
       [shape, past] = [answer.columns.join(), []];

@@ -33,7 +33,10 @@ export const summary = answer =>
   `${answer.isCut ? `The first ${count(rowsMax)} rows` : plural(answer.rows.length, 'row')} · ${seconds(answer.milliseconds / 1000)}`;
 
 /** @param {Answer} answer */
-export const staleNotice = answer => answer.stale.length > 0 && notice('warn', `These rows are stale, because of ${answer.stale.join(', ')}.`);
+export const notices = answer => [
+  answer.stale.length > 0 && notice('warn', `These rows are stale, because of ${answer.stale.join(', ')}.`),
+  answer.notice !== '' && notice('warn', answer.notice),
+];
 
 /** @typedef {{element: HTMLElement, show: (answer: Answer) => void}} Display */
 
@@ -42,7 +45,7 @@ export function tableDisplay(action) {
   const element = h('div');
   return {element, show(answer) {
     const lines = answer.rows.map(row => row[0].text).join('\n');
-    patch(element, staleNotice(answer),
+    patch(element, notices(answer),
       !answer.hasRows ? notice('good', lines || 'Done')
         : answer.columns.join() === 'QUERY PLAN' ? h('pre', 'code plain', lines)
           : [rowsTable(answer.columns, answer.rows, [], action && [{title: 'Actions', style: 'actions', cell: row => action(answer.columns, row)}]),
