@@ -88,7 +88,7 @@ def test_all_kinds_agree_with_sql_after_changes_and_a_kill(bare: Bare) -> None:
 def test_a_processor_has_state_and_timers_and_undoes_a_row_that_fails(bare: Bare) -> None:
     query = "SELECT k, extract(epoch FROM ts)::int AS second, levels FROM bursts(r PARTITION BY k, ts, level)"
     started(bare).sql(f"""CREATE TABLE r (k int, ts timestamptz, level bigint) WITH (event_time = 'ts', lateness = '0 seconds', partitions = 1);
-                          CREATE MATERIALIZED VIEW v AS {query}""")
+                          CREATE MATERIALIZED VIEW v WITH (partial = true) AS {query}; CREATE MATERIALIZED VIEW known AS {query}""")
     dice, bursts = random.Random(2), {key: [] for key in range(8)}
     rows = [(dice.randrange(8), second, dice.randrange(-1, 9)) for second in range(600)]
     for key, second, level in (row for row in rows if row[2] >= 0):
@@ -103,6 +103,9 @@ def test_a_processor_has_state_and_timers_and_undoes_a_row_that_fails(bare: Bare
             bare.start()
     assert not ask(bare, "SELECT * FROM v.dead WHERE message NOT LIKE '%below zero%'", token)
     assert ask(bare, "TABLE v ORDER BY 1, 2") == [burst for own in bursts.values() for burst in own]
+    # Without that option, a key gives nothing from its first failure on.
+    failed = {key: min(second for own, second, level in rows if own == key and level < 0) for key in bursts}
+    assert ask(bare, "TABLE known ORDER BY 1, 2") == [burst for key, own in bursts.items() for burst in own if burst[1] < failed[key]]
     assert ask(bare, "SELECT count(*) FROM v.dead WHERE message LIKE '%below zero%'") == [(sum(row[2] < 0 for row in rows),)]
     assert verified(bare)
 
