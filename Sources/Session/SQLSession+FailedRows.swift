@@ -24,8 +24,13 @@ extension SQLSession {
         let reading = MissingRowEffects(of: plan)
         let isStrict: Bool = use == .written || plan.inlined != nil
         let shown: Catalog = catalog.limited(to: rights)
+        // Two versions of a view are compared by the rows that they show, because a release may be what corrects the failure.
+        let compared: [RelationID] = read.rows.keys.flatMap { id -> [RelationID] in
+            guard let serving: RelationID = catalog[id]?.standby?.serving, read.rows[serving] != nil else { return [] }
+            return [id, serving]
+        }
         var notice: String?
-        for (view, source) in read.incomplete.sorted(by: { $0.key < $1.key }) {
+        for (view, source) in read.incomplete.sorted(by: { $0.key < $1.key }) where !compared.contains(view) {
             let reason: String = "\"\(shown.name(of: view))\" lacks rows that have failed or are held back"
             let letters: String = shown.name(of: source.deadLetters)
             guard reading.negated.contains(view) || isStrict && reading.counted.contains(view) else {

@@ -5,8 +5,9 @@ import pytest
 from outputs import in_files
 
 from testbed.admin import order
+from testbed.node import binary
 from testbed.postgres_client import connect
-from testbed.support import until
+from testbed.support import run, until
 
 pytestmark = pytest.mark.seconds(10)
 
@@ -225,6 +226,33 @@ def test_other_dead_letters_do_not_hold_a_view_whose_sums_can_overflow(db):
         LEFT JOIN (SELECT k, sum(code::float8) AS total FROM items GROUP BY 1) s ON k = id""")
     db.execute("UPDATE items SET code = 'x' WHERE id = 1")
     assert rows(db, "TABLE v") == [(2, 1.0), (3, None)]
+
+
+def test_a_release_that_corrects_a_held_view_can_be_compared(bare, db):
+    view = "CREATE MATERIALIZED VIEW v AS SELECT count(total) FROM (SELECT sum({}) AS total FROM items GROUP BY k) s"
+    db.execute(f"{ITEMS}; {BAD_ITEM}; {view.format('x')}")
+    until("the cause", lambda: "v.dead" in str(bare.sql("EXPLAIN WHY v")))
+    db.execute(f"STAGE RELEASE $${view.format('x / 4')}$$")
+    findings = [finding for _, finding, _, _ in db.execute("DIFF RELEASE")]
+    assert findings and "not compared" not in findings
+    db.execute("SWITCH RELEASE")
+    assert rows(db, "TABLE v") == [(2,)]
+
+
+def test_a_case_cannot_expect_the_rows_of_a_held_view(folder):
+    (folder / "sums.sql").write_text("""CREATE TABLE t (k int, x float8);
+        CREATE MATERIALIZED VIEW v AS SELECT count(total) FROM (SELECT sum(x) AS total FROM t GROUP BY k) s;""")
+    (folder / "sums.test").write_text("""case a sum overflows
+  given t
+    | k | x     |
+    | 1 | 1e308 |
+    | 1 | 1e308 |
+  expect v
+    | count |
+    | 0     |
+""")
+    code, text = run(binary(), "test", folder / "sums.sql")
+    assert code != 0 and '"v" is held back' in text
 
 
 def test_a_sink_of_a_plain_view_waits(db, folder):
