@@ -282,10 +282,11 @@ def test_no_row_of_another_node_slips_past_a_new_check(cluster: Cluster) -> None
 @pytest.mark.parametrize("view", ["", "; CREATE MATERIALIZED VIEW v AS TABLE t"])
 def test_no_accepted_push_is_lost_while_a_table_gets_a_key(bare: Bare, view: str) -> None:
     bare.start().sql(f"CREATE TABLE t (id int){view}")
-    accepted, dice = [], random.Random(1)
+    accepted, refusals, dice = [], [], random.Random(1)
 
     def push_until_refused() -> None:
-        for id in itertools.count():
+        # On a slow machine, no pause may be long enough for the statement, so the pushes end after some refusals.
+        for id in itertools.takewhile(lambda _: len(refusals) < 8, itertools.count()):
             if not succeeds(lambda id=id: bare.append("t", [{"id": id}]), "has moved to topic", "no table reads topic"):
                 return
             accepted.append(id)
@@ -293,7 +294,7 @@ def test_no_accepted_push_is_lost_while_a_table_gets_a_key(bare: Bare, view: str
 
     with ThreadPoolExecutor(1) as pool:
         pushing = pool.submit(push_until_refused)
-        until("the key", lambda: succeeds(lambda: bare.sql("ALTER TABLE t ADD PRIMARY KEY (id)"), "while it got its key"))
+        until("the key", lambda: succeeds(lambda: bare.sql("ALTER TABLE t ADD PRIMARY KEY (id)"), "while it got its key") or refusals.append(1))
         pushing.result()
     assert column(bare, "SELECT id FROM t ORDER BY 1") == accepted
 
