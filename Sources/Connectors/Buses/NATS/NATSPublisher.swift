@@ -21,9 +21,11 @@ final class NATSPublisher: BusPublisher {
     init(_ access: BrokerAccess) throws(ConnectorError) {
         link = try NATSLink(access)
         payloadMax = Int(natsConnection_GetMaxPayload(link.connection))
-        pattern = (access.options.text("subject") ?? "").split(separator: ".").map {
-            $0.contains("{") ? "*" : String($0)
-        }.joined(separator: ".")
+        let template: String = access.options.text("subject") ?? ""
+        let levels: [String] = template.split(separator: ".").map { $0.contains("{") ? "*" : String($0) }
+        // A template that is nothing but one column takes its value as the subject, with any number of levels.
+        let isOneColumn: Bool = template.hasPrefix("{") && template.firstIndex(of: "}") == template.indices.last
+        pattern = isOneColumn ? ">" : levels.joined(separator: ".")
     }
 
     func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal? {
