@@ -96,12 +96,15 @@ extension Conversation {
     func arguments(_ message: FrontendMessage.Bind, _ types: [WireType]) throws(SessionError) -> [Datum] {
         var arguments: [Datum] = []
         arguments.reserveCapacity(types.count)
+        var growth = SeriesGrowth()
         for (index, type) in types.enumerated() {
             let read: Result<Datum, RowFailure>? = message.values[index]?.withUnsafeReadableBytes { bytes in
                 Result { () throws(RowFailure) in try value(bytes, type, isBinary: message.formats.isBinary(index)) }
             }
             do throws(RowFailure) {
-                arguments.append(try read?.get() ?? .null)
+                let argument: Datum = try read?.get() ?? .null
+                try growth.count(inputBytes: message.values[index]?.readableBytes ?? 0, decodedTo: argument)
+                arguments.append(argument)
             } catch {
                 var failure: SessionError = SessionError(error)
                 let portal: String = message.portal.isEmpty ? "unnamed portal" : "portal \"\(message.portal)\""

@@ -37,6 +37,7 @@ package final class CopyReader {
     private var isOver: Bool = false
     private var batch: (rows: Int, bytes: Int) = (0, 0)
     private var finished: [Delta] = []
+    private var growth = SeriesGrowth()
 
     package init(table: String, _ columns: [ColumnSchema], _ options: CopyOptions) throws(SessionError) {
         (self.table, self.columns, self.options) = (table, columns, options)
@@ -305,15 +306,22 @@ package final class CopyReader {
             if let value: Int32 = Self.date(text) { return builder.append(value) }
         case .jsonb:
             do throws(RowFailure) {
-                return try JSONBParser.parse(text).withUnsafeBufferPointer { builder.append(utf8: $0) }
+                let value: [UInt8] = try JSONBParser.parse(text)
+                try growth.count(inputBytes: text.count, decodedBytes: value.count)
+                return value.withUnsafeBufferPointer { builder.append(utf8: $0) }
             } catch { throw failure(error.message, code: error.code, column: index, row: text) }
         default: break
         }
+        let value: Datum
         do throws(RowError) {
-            builder.append(try TextFormat.parse(text, as: builder.type, modifier: columns[index].modifier))
+            value = try TextFormat.parse(text, as: builder.type, modifier: columns[index].modifier)
         } catch {
             throw failure(error.message, code: error.code, column: index, row: text)
         }
+        do throws(RowFailure) { try growth.count(inputBytes: text.count, decodedTo: value) } catch {
+            throw failure(error.message, code: error.code, column: index, row: text)
+        }
+        builder.append(value)
     }
 
     /// Reads ten bytes as `2026-01-31`. nil if the general reader must decide.
@@ -387,7 +395,12 @@ package final class CopyReader {
             }
             do throws(RowFailure) {
                 let value: UnsafeRawBufferPointer = UnsafeRawBufferPointer(rebasing: bytes[place..<place + length])
-                try BinaryFormat.read(value, as: targets[index].type) { builder.append(raw: $0) }
+                var decodedBytes: Int = 0
+                try BinaryFormat.read(value, as: targets[index].type) { raw in
+                    builder.append(raw: raw)
+                    decodedBytes = builder.type == .numeric ? Self.byteCount(ofNumeric: raw) : raw.count
+                }
+                try growth.count(inputBytes: length, decodedBytes: decodedBytes)
             } catch {
                 throw failure(error.message, code: error.code, column: index)
             }
@@ -395,6 +408,12 @@ package final class CopyReader {
         }
         endRow(bytes: end)
         return end
+    }
+
+    /// The bytes of the digits that lie outside of a numeric's own bytes.
+    private static func byteCount(ofNumeric raw: UnsafeRawBufferPointer) -> Int {
+        let number = ValueBytes.load(raw, as: Decimal.self)
+        return number.isWide ? number.block.count : 0
     }
 
     /// An error with its place in the data. `row` is the row's text, or the column's.

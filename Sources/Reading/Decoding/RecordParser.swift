@@ -25,8 +25,8 @@ final class TextRecordParser: RecordParser {
     /// nil unless lines of fields have other columns than the table.
     private var lines: NamedFields?
     private let isLenient: Bool
-    /// The most bytes of a record once it is decoded.
-    private let decodedBytesMax: Int
+    /// Whether a record may grow only in proportion to its size, and only up to the limit of all records.
+    private let limitsGrowth: Bool
     /// nil for the columns that somebody reads.
     private var unread: [UnreadColumn?]
     /// The defaults that depend on the append time, by column.
@@ -42,7 +42,7 @@ final class TextRecordParser: RecordParser {
         unread = schema.columns.map { _ in nil }
         precondition(isLenient || !readsFields, "fields by the first rules have a parser of their own")
         let isUnambiguous: Bool = schema.rules >= ReadingRules.unambiguous
-        decodedBytesMax = isUnambiguous ? SourceDecoder.recordBytesMax : GrowthBudget.storedBytes
+        limitsGrowth = isUnambiguous
         let timeUnit: dp_time_unit = TimeUnit.code(options.timeUnit, rules: schema.rules)
         reader = JSONValueReader(schema.columns, lenient: isLenient ? InputText(options, rules: schema.rules) : nil)
         if readsFields { lines = schema.lineage?.fields.ofLines.map { NamedFields($0, of: schema) } }
@@ -216,9 +216,17 @@ final class TextRecordParser: RecordParser {
     var wasTooLarge: Bool { reader.budget.isExceeded }
 
     func add(_ record: UnsafeRawBufferPointer, readable: Int, isTombstone: Bool) -> String? {
-        reader.budget = GrowthBudget(limit: decodedBytesMax, used: record.count)
+        let decodedBytesMax: Int = limitsGrowth ? SourceDecoder.recordBytesMax : GrowthBudget.storedBytes
+        reader.budget =
+            limitsGrowth
+            ? GrowthBudget(limit: decodedBytesMax, proportionalTo: record.count)
+            : GrowthBudget(limit: decodedBytesMax, used: record.count)
         guard let problem: String = decode(record, readable: readable, isTombstone: isTombstone) else { return nil }
         guard wasTooLarge else { return problem }
+        if reader.budget.isOutOfProportion {
+            return "the record grows to more than \(GrowthBudget.digitsPerByte) times its size once its exponents are "
+                + "written out: write the digits out, or read the numbers into a column of type text or json"
+        }
         return "the record has more than \(decodedBytesMax) bytes once its exponents are written out and its values "
             + "are padded: send smaller values, or read them into a column of type text or json"
     }

@@ -1,4 +1,5 @@
 internal import Dataflow
+internal import Synchronization
 
 /// A bound expression: typed, or a literal whose type is still open.
 struct Bound {
@@ -82,7 +83,13 @@ enum Coercion {
             }
         }
         switch result {
-        case .success(let datum): return datum
+        case .success(let datum):
+            do throws(RowFailure) {
+                try Repeats.current?.literals.withLock { growth throws(RowFailure) in
+                    try growth.count(inputBytes: text.utf8.count, decodedTo: datum)
+                }
+            } catch { throw Failure(error.code, error.message, at: location) }
+            return datum
         case .failure(let error): throw Failure(error.code, error.message, at: location)
         }
     }

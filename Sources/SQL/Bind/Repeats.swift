@@ -2,13 +2,14 @@ internal import Dataflow
 internal import Synchronization
 
 /// The budget of a statement for text that is bound more than once, as in comparisons of rows. Such constructs inside each
-/// other multiply the work.
+/// other multiply the work. It also limits how much the statement's literals grow together.
 final class Repeats: Sendable {
     @TaskLocal static var current: Repeats?
     /// How many expressions may still be bound inside such constructs.
     private let left: Atomic<Int>
     /// How many of them are open.
     private let depth = Atomic<Int>(0)
+    let literals = Mutex(SeriesGrowth())
 
     init(statementBytes: Int) { left = Atomic(20_000 + 4 * statementBytes) }
 

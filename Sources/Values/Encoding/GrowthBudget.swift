@@ -15,8 +15,16 @@ package struct GrowthBudget {
     /// No numeric has more digits before its point.
     private static let digitsMax: Int = 131_072
 
+    /// How many digits exponents may add for each byte of the input. That is enough for a list of any floats, such as
+    /// `5e-324`, and it keeps many short records from filling the memory together.
+    package static let digitsPerByte: Int = 64
+    /// How many digits exponents may add to even the shortest record.
+    private static let freeDigits: Int = 1024
+
     private let limit: Int
     private var used: Int
+    /// How many more digits exponents may add, in proportion to the size of a record.
+    private var digitsLeft: Int = .max
 
     /// - Parameter used: the bytes of the text itself, if they count towards the limit.
     package init(limit: Int = GrowthBudget.standardBytes, used: Int = 0) {
@@ -24,8 +32,17 @@ package struct GrowthBudget {
         self.used = used
     }
 
+    /// The budget of a record that may grow only in proportion to its size.
+    package init(limit: Int, proportionalTo recordBytes: Int) {
+        self.init(limit: limit, used: recordBytes)
+        digitsLeft = max(Self.freeDigits, Self.digitsPerByte * recordBytes)
+    }
+
     /// Whether a request for bytes has failed.
-    package var isExceeded: Bool { used > limit }
+    package var isExceeded: Bool { used > limit || isOutOfProportion }
+
+    /// Whether exponents have added more digits than the size of the record allows.
+    package var isOutOfProportion: Bool { digitsLeft < 0 }
 
     /// Says what is wrong once the budget is exceeded.
     package var failure: RowFailure {
@@ -49,7 +66,9 @@ package struct GrowthBudget {
             exponent = min(exponent * 10 + Int(byte - 0x30), 1 << 32)
         }
         // With a still larger exponent, the number is either zero or refused as out of range.
-        if exponent > Self.smallExponent, exponent <= Self.digitsMax + number.count { try take(exponent) }
+        guard exponent > Self.smallExponent, exponent <= Self.digitsMax + number.count else { return }
+        digitsLeft -= exponent
+        try take(exponent)
     }
 
     /// Whether the input text of a value of this type can have an exponent that is written out.

@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test(arguments: [
-        (ReadingRules.newest, 7, true), (ReadingRules.newest, 8, false), (ReadingRules.signedZeros, 8, true),
+        (ReadingRules.newest, 0, true), (ReadingRules.newest, 1, false), (ReadingRules.signedZeros, 8, true),
         (ReadingRules.signedZeros, 20_000, false), (ReadingRules.first, 20_000, false),
     ])
     func theDecodedSizeHasAHigherLimit(rules: Int, numbers: Int, isAccepted: Bool) throws {

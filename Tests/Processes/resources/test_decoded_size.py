@@ -2,10 +2,12 @@
 
 import json
 import re
+from decimal import Decimal
 from pathlib import Path
 
 import psycopg
 import pytest
+from psycopg.types.json import Jsonb
 
 from testbed.support import Bare, until
 
@@ -43,7 +45,8 @@ def test_a_record_that_grows_too_much_is_a_dead_letter_also_after_a_restart(bare
 
 
 def test_the_columns_of_a_record_share_the_limit(bare: Bare, folder: Path) -> None:
-    five = "[" + ",".join(["1e131071"] * 5) + "]"
+    # The blanks make the records long enough for their exponents.
+    five = "[" + ",".join(["1e131071"] * 5) + " " * 11_000 + "]"
     (folder / "in.csv").write_text(f'id,a,b\n1,"{five}",1\n2,"{five}","{five}"\n')
     bare.start().sql(f"""CREATE TABLE pushed (id int, a jsonb, b jsonb);
         CREATE SOURCE file (id int, a jsonb, b jsonb) WITH (connector = 'file', path = '{folder}/in.csv')""")
@@ -51,6 +54,48 @@ def test_the_columns_of_a_record_share_the_limit(bare: Bare, folder: Path) -> No
     for table in ("pushed", "file"):
         assert until("the dead letter", lambda table=table: bare.sql(f"SELECT reason FROM {table}.dead")) == [{"reason": "too_large"}]
         assert bare.sql(f"SELECT id, length(a ->> 4) FROM {table}") == [{"id": 1, "length": 131_072}]
+
+
+def test_a_record_grows_only_in_proportion_to_its_size(bare: Bare, folder: Path) -> None:
+    floats = [1e308, 5e-324, -1.7976931348623157e308] * 1_000
+    lines = "".join(f'{{"id": {number}, "v": 1e131071}}\n' for number in range(2_000))
+    lines += f'{{"id": -1, "v": {json.dumps(floats, separators=(",", ":")).replace("e+", "e")}}}\n{{"id":-2,"v":1e1000}}\n'
+    (folder / "in.ndjson").write_text(lines)
+    bare.start().sql(f"""CREATE TABLE pushed (id int PRIMARY KEY, v jsonb);
+        CREATE SOURCE file (id int PRIMARY KEY, v jsonb) WITH (connector = 'file', path = '{folder}/in.ndjson')""")
+    answer = push(bare, "pushed", lines)
+    assert answer["accepted"] == 2 and "64 times its size" in answer["errors"][0]["message"]
+    for table in ("pushed", "file"):
+        found = until("the rows", lambda table=table: len(rows := bare.sql(f"SELECT v::text FROM {table} ORDER BY id")) == 2 and rows)
+        assert json.loads(found[0]["v"]) == 10 ** 1000 and json.loads(found[1]["v"], parse_int=float) == floats
+        assert bare.sql(f"SELECT reason, count(*) FROM {table}.dead GROUP BY 1") == [{"reason": "too_large", "count": 2_000}]
+
+
+@pytest.mark.seconds(15)
+@pytest.mark.parametrize("kind", ["jsonb", "numeric"])
+def test_the_values_of_a_statement_share_a_limit(db: psycopg.Connection, kind: str) -> None:
+    def insert_literals(values: list[str]) -> None:
+        db.execute("INSERT INTO t VALUES " + ", ".join(f"('{value}')" for value in values))
+
+    def insert_arguments(values: list[str]) -> None:
+        db.execute("INSERT INTO t VALUES " + ", ".join(["(%t)"] * len(values)), values)
+
+    def copy_text(values: list[str]) -> None:
+        with db.cursor().copy("COPY t FROM STDIN") as copy:
+            copy.write("\n".join(values))
+
+    def copy_binary(values: list[str]) -> None:
+        with db.cursor().copy("COPY t FROM STDIN (FORMAT binary)") as copy:
+            copy.set_types([kind])
+            for value in values:
+                copy.write_row([Decimal(value) if kind == "numeric" else Jsonb(value, dumps=str)])
+
+    db.execute(f"CREATE TABLE t (v {kind})")
+    for write in insert_literals, insert_arguments, copy_text, copy_binary:
+        with pytest.raises(psycopg.errors.ProgramLimitExceeded, match="64 times their size"):
+            write(["1e4000"] * 1_500)
+        write(["1e4000"] + ["1e308", "5e-324"] * 1_750)
+    assert db.execute("SELECT count(*) FROM t").fetchall() == [(4 * 3_501,)]
 
 
 def test_values_that_keep_their_text_are_taken(bare: Bare) -> None:
@@ -74,7 +119,7 @@ def test_sql_refuses_such_values(bare: Bare, db: psycopg.Connection) -> None:
             db.execute(statement)
     for placeholder in ("%t", "%b"):
         with pytest.raises(psycopg.errors.ProgramLimitExceeded):
-            db.execute(f"INSERT INTO t VALUES ({placeholder})", [psycopg.types.json.Jsonb(None, dumps=lambda _: f"[{HUGE}]")])
+            db.execute(f"INSERT INTO t VALUES ({placeholder})", [Jsonb(None, dumps=lambda _: f"[{HUGE}]")])
     with pytest.raises(psycopg.errors.ProgramLimitExceeded), db.cursor().copy("COPY t FROM STDIN") as copy:
         copy.write(f"[{HUGE}]\n")
     assert db.execute("SELECT length('1e131071'::jsonb::text)").fetchall() == [(131_072,)]

@@ -1,0 +1,31 @@
+/// Limits how much a series of values may grow together: the literals or arguments of a statement, or the data of a `COPY`.
+///
+/// Each value has a ``GrowthBudget`` of its own, so it is safe to measure the value after it has been decoded. A value may
+/// grow in proportion to its size. What it grows beyond that comes from a reserve, which the other values fill again.
+package struct SeriesGrowth: Sendable {
+    private var reserve: Int = GrowthBudget.standardBytes
+
+    package init() {}
+
+    package mutating func count(inputBytes: Int, decodedBytes: Int) throws(RowFailure) {
+        reserve = min(GrowthBudget.standardBytes, reserve + GrowthBudget.digitsPerByte * inputBytes - decodedBytes)
+        guard reserve < 0 else { return }
+        throw RowFailure(
+            .programLimitExceeded,
+            "the values grow to more than \(GrowthBudget.digitsPerByte) times their size once their exponents are written "
+                + "out: send fewer of them at once, write their digits out, or keep them as text")
+    }
+
+    package mutating func count(inputBytes: Int, decodedTo value: Datum) throws(RowFailure) {
+        try count(inputBytes: inputBytes, decodedBytes: Self.bytesThatMayHaveGrown(in: value))
+    }
+
+    private static func bytesThatMayHaveGrown(in value: Datum) -> Int {
+        switch value {
+        case .wideNumeric(let block): block.count
+        case .jsonb(let text), .range(let text, _): text.utf8.count
+        case .array(let elements, _, _): elements.reduce(0) { $0 + bytesThatMayHaveGrown(in: $1) }
+        default: 0
+        }
+    }
+}
