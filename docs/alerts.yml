@@ -46,6 +46,20 @@ groups:
         annotations:
           summary: "The settings of a topic in Kafka can lose records of the log. The status of {{ $labels.instance }} says which."
 
+      - alert: DataprismNoBackup
+        expr: time() - max by (job) (dataprism_backup_time_seconds) > 7 * 86400
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "No backup was made in the last seven days. If the log is lost, so is all that came after the last backup."
+
+      - alert: DataprismOpen
+        expr: dataprism_open == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has no users, so every program that reaches it may read and change all data."
+
       - alert: DataprismRecordsExpiring
         expr: dataprism_records_expiring == 1
         for: 5m

@@ -101,7 +101,11 @@ struct NodeAssembly {
     }
 
     /// Runs the coordinator, the HTTP server and `body`, until one of them ends or a signal asks to stop.
-    func run(serving: Bool, _ body: @escaping @Sendable (NodeAssembly) async throws -> Void) async throws {
+    ///
+    /// - Parameter logsChecklist: whether the start writes the open items of the ``Checklist`` to the node's output.
+    func run(
+        serving: Bool, logsChecklist: Bool = false, _ body: @escaping @Sendable (NodeAssembly) async throws -> Void
+    ) async throws {
         let failure = Mutexed<String?>(nil)
         // A node that cannot serve does not join. Otherwise the others would move work to it, and back again.
         let bound = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
@@ -110,12 +114,14 @@ struct NodeAssembly {
             CoordinatorService(coordinator: coordinator, link: link, failure: failure, mayBegin: bound.stream)
         ]
         var gate: Gate?
+        var orders: [JobOrder] = NodeCertificates(settings)?.orders(logger) ?? []
         if serving {
             var api: HTTPAPI = HTTPAPI(
                 sessions: sessions, coordinator: coordinator, settings: settings, link: link, queries: queries,
                 logger: logger)
             api.gate.heldLogIns.with { $0 = held?.logIns }
             gate = api.gate
+            orders.append(api.checklist.order(telling: logsChecklist ? logger : nil))
             let postgres: PostgresService?
             do {
                 postgres = try await PostgresService(sessions, coordinator, api.gate, settings, logger)
@@ -131,7 +137,6 @@ struct NodeAssembly {
             if let postgres { services.append(postgres) }
         }
         let assembly = self
-        var orders: [JobOrder] = NodeCertificates(settings)?.orders(logger) ?? []
         services.append(BodyService { await assembly.sessions.runJobs() })
         if held != nil || settings.log.directory == nil {
             orders.append(

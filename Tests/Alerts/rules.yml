@@ -29,6 +29,8 @@ tests:
       - {series: 'dataprism_memory_limit_bytes{job="dataprism",instance="a",of="views"}', values: '1000x60'}
       - {series: 'dataprism_view_stopped{job="dataprism",instance="a",view="pairs"}', values: '0x60'}
       - {series: 'dataprism_corrections_waiting{job="dataprism",instance="a"}', values: '0x60'}
+      - {series: 'dataprism_backup_time_seconds{job="dataprism",instance="a"}', values: '-500000x60'}
+      - {series: 'dataprism_open{job="dataprism",instance="a"}', values: '0x60'}
       - {series: 'dataprism_snapshot_failing{job="dataprism",instance="a"}', values: '0x26 1x5 0x28'}
       - {series: 'dataprism_freshness_seconds{job="dataprism",instance="a",relation="pairs"}', values: '4x60'}
       - {series: 'dataprism_freshness_seconds{job="dataprism",instance="a",relation="unpromised"}', values: '900x60'}
@@ -40,6 +42,8 @@ tests:
       - {eval_time: 30m, alertname: DataprismSnapshotsFail}
       - {eval_time: 30m, alertname: DataprismViewStopped}
       - {eval_time: 30m, alertname: DataprismCorrectionWaits}
+      - {eval_time: 30m, alertname: DataprismNoBackup}
+      - {eval_time: 30m, alertname: DataprismOpen}
       - {eval_time: 30m, alertname: DataprismDown}
       - {eval_time: 30m, alertname: DataprismNotReady}
       - {eval_time: 30m, alertname: DataprismLogTrouble}
@@ -69,6 +73,8 @@ tests:
     input_series:
       - {series: 'up{job="dataprism",instance="a"}', values: '0x60'}
       - {series: 'dataprism_topics_unsafe{job="dataprism",instance="a"}', values: '1x60'}
+      - {series: 'dataprism_backup_time_seconds{job="dataprism",instance="a"}', values: '-700000x60'}
+      - {series: 'dataprism_open{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_records_expiring{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_archive_failing{job="dataprism",instance="a"}', values: '1x60'}
       - {series: 'dataprism_snapshot_failing{job="dataprism",instance="a"}', values: '1x60'}
@@ -101,6 +107,8 @@ tests:
           - {labels: '{alertname="DataprismTableUnusual"}', value: 1}
           - {labels: '{alertname="DataprismDown"}', value: 1}
           - {labels: '{alertname="DataprismTopicsUnsafe"}', value: 1}
+          - {labels: '{alertname="DataprismNoBackup"}', value: 1}
+          - {labels: '{alertname="DataprismOpen"}', value: 1}
           - {labels: '{alertname="DataprismRecordsExpiring"}', value: 1}
           - {labels: '{alertname="DataprismArchiveFails"}', value: 1}
           - {labels: '{alertname="DataprismSnapshotsFail"}', value: 1}

@@ -93,6 +93,10 @@ struct StatusCommand: AsyncParsableCommand {
         }
         let notes = failures + Self.notes(status).flatMap(\.lines)
         if !notes.isEmpty { print("\n" + notes.joined(separator: "\n")) }
+        let openItems: [String] = (status["checklist"] as? [String] ?? []).map {
+            "before production: \(TableText.printable($0))"
+        }
+        if !openItems.isEmpty { print("\n" + openItems.joined(separator: "\n")) }
     }
 
     private static func behind(_ connector: [String: Any], _ key: String) -> Int64? {

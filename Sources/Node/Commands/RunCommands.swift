@@ -136,7 +136,7 @@ struct NodeCommand: AsyncParsableCommand {
         let level = settings.cluster == nil ? Logger.Level.warning : .info
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json, level: level))
         let json = node.json
-        try await assembly.run(serving: true) { assembly in
+        try await assembly.run(serving: true, logsChecklist: true) { assembly in
             var display = NodeDisplay(json: json, settings: assembly.settings)
             if !assembly.settings.isSafe { try await display.waitUntilReady(assembly.coordinator) }
             assembly.edited.warn()

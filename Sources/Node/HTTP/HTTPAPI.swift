@@ -19,6 +19,7 @@ struct HTTPAPI {
     var connections = ConnectionWatch.Limits()
     let requests: RequestMetrics = RequestMetrics()
     let gate: Gate
+    let checklist: Checklist
     /// Where PostgreSQL's clients connect, as host and port.
     var postgres: String?
 
@@ -29,6 +30,7 @@ struct HTTPAPI {
         (self.sessions, self.coordinator, self.settings) = (sessions, coordinator, settings)
         (self.link, self.queries) = (link, queries)
         gate = Gate(coordinator, sessions.use, settings, logger)
+        checklist = Checklist(coordinator, gate)
     }
 
     func router() -> Router<NodeRequestContext> {
@@ -53,7 +55,8 @@ struct HTTPAPI {
         AdminRoutes(coordinator: coordinator, sessions: sessions).add(to: router)
         StatusRoutes(
             coordinator: coordinator, link: link, logDirectory: settings.log.directory, requests: requests,
-            queries: queries, sessions: sessions, certificates: NodeCertificates(settings), postgres: postgres
+            queries: queries, sessions: sessions, certificates: NodeCertificates(settings), checklist: checklist,
+            postgres: postgres
         ).add(to: router)
         router.get("/openapi.json") { _, _ in Response(json: OpenAPIDocument.text) }
         return router

@@ -18,6 +18,7 @@ struct StatusRoutes {
     let queries: QueryMetrics
     let sessions: Sessions
     let certificates: NodeCertificates?
+    let checklist: Checklist
     let postgres: String?
 
     func add(to router: Router<NodeRequestContext>) {
@@ -35,7 +36,7 @@ struct StatusRoutes {
         var status: PipelineStatus = await coordinator.status().shown(to: rights)
         for warning in certificates?.warnings ?? [] { status.warnings = (status.warnings ?? []) + [warning] }
         status.postgres = postgres
-        let data = try encoder.encode(status)
+        let data = try encoder.encode(StatusAnswer(status: status, checklist: checklist.openItems))
         var headers: HTTPFields = [.contentType: "application/json"]
         let catalog: Catalog = await coordinator.catalog().0
         let schemas: [String] = catalog.namespaces.keys.filter { catalog.isForStandby(schema: $0) }
@@ -97,6 +98,7 @@ struct StatusRoutes {
             "records_expiring", "1 if Kafka will soon delete records of an external table that no snapshot covers.",
             await coordinator.recordsAreExpiring ? 1 : 0)
         certificates?.append(to: &metrics)
+        checklist.append(to: &metrics)
         metrics.gauge("postgres_sessions", "Open sessions of PostgreSQL's clients.", sessions.connected.all.count)
         let subscribers: Int = await coordinator.subscriptionLines().reduce(0) { $0 + $1.subscribers }
         metrics.gauge("subscribers", "Open subscriptions on this node.", subscribers)
@@ -108,6 +110,20 @@ struct StatusRoutes {
         return Response(
             status: .ok, headers: [.contentType: "text/plain; version=0.0.4; charset=utf-8"],
             body: ResponseBody(byteBuffer: ByteBuffer(string: metrics.text)))
+    }
+}
+
+/// The pipeline's status, with the open items of the ``Checklist`` as one more member.
+private struct StatusAnswer: Encodable {
+    let status: PipelineStatus
+    let checklist: [String]
+
+    private enum CodingKeys: CodingKey { case checklist }
+
+    func encode(to encoder: any Encoder) throws {
+        try status.encode(to: encoder)
+        var members = encoder.container(keyedBy: CodingKeys.self)
+        try members.encode(checklist, forKey: .checklist)
     }
 }
 
