@@ -26,18 +26,17 @@ actor BusSink: SinkTarget {
     private static let (rowsMax, bytesMax): (Int, Int) = (2048, 1 << 20)
 
     init(_ sink: SinkDefinition, _ format: RoutedFormat, _ access: BrokerAccess, _ connector: any BusConnector) {
-        retains = sink.options["retain"] == "true"
+        retains = sink.retainsMessages
         var keyed: SinkDefinition = sink
-        // Among several tasks, one could clear a route that another has just filled.
-        if retains, sink.tasks == 1, !format.route.columns.isEmpty { keyed.key = format.route.columns }
+        // Only a batch that an earlier release has begun can be divided among tasks. It is repeated as it was.
+        if retains, sink.task == nil, !format.route.columns.isEmpty { keyed.key = format.route.columns }
         (self.sink, self.format, self.access, self.connector) = (keyed, format, access, connector)
     }
 
     deinit { heart?.cancel() }
 
     func notes() -> [String] {
-        guard retains, !format.route.columns.allSatisfy(sink.key.contains) else { return [] }
-        return ["with several tasks, a row that moves to another topic may stay in its old one: set tasks = 1"]
+        retains && sink.tasks > 1 ? ["the broker retains its messages, so one task writes them in order"] : []
     }
 
     /// Only MQTT retains messages. Other messages replace nothing.
@@ -105,7 +104,7 @@ actor BusSink: SinkTarget {
         begun.slices = max(begun.slices, part?.slice ?? 0)
         if let range: Range<Int> = part?.rows { return try send(begun.slices, range, kept, name: name) }
         let before: Int = begun.slices
-        if before == 0, retains, sink.tasks == 1, sink.removesUnescapedKeys(in: batch) {
+        if before == 0, retains, sink.task == nil, sink.removesUnescapedKeys(in: batch) {
             try clearUnescapedRoutes(of: batch, slices: count)
         }
         while begun.slices < count {
@@ -125,16 +124,29 @@ actor BusSink: SinkTarget {
         var former: RoutedFormat = format
         former.writesUnescapedRoutes = true
         let text = SinkText(batch, of: sink, former, slices: slices, isMessages: true)
-        var failure: ConnectorError?
-        for slice in 0..<slices {
-            text.rows(ofSlice: slice).forEach { _, line, _ in
-                let (route, empty) = RoutedFormat.split(line)
-                guard failure == nil, publisher.refusal(route: route, bodyBytes: 0) == nil else { return }
-                do throws(ConnectorError) {
-                    try publisher.send(empty, route: route, id: .init(rebasing: line.dropLast()), isRemoved: true)
-                } catch {
-                    failure = error
+        try deliver(through: publisher) { send in
+            for slice in 0..<slices {
+                text.rows(ofSlice: slice).forEach { _, line, _ in
+                    let route: UnsafeRawBufferPointer = RoutedFormat.split(line).route
+                    guard publisher.refusal(route: route, bodyBytes: 0) == nil else { return }
+                    send(line, route, true)
                 }
+            }
+        }
+    }
+
+    /// Sends the message in a line of ``RoutedFormat``. A zero byte must follow the id.
+    private typealias Send = (_ line: UnsafeRawBufferPointer, _ id: UnsafeRawBufferPointer, _ isRemoved: Bool) -> Void
+
+    /// Sends the messages that `produce` gives, and waits for their confirms. After a failure, it sends no further message
+    /// and gives the connection up.
+    private func deliver(through publisher: any BusPublisher, _ produce: (Send) -> Void) throws(ConnectorError) {
+        var failure: ConnectorError?
+        produce { line, id, isRemoved in
+            guard failure == nil else { return }
+            let (route, body) = RoutedFormat.split(line)
+            do throws(ConnectorError) { try publisher.send(body, route: route, id: id, isRemoved: isRemoved) } catch {
+                failure = error
             }
         }
         do throws(ConnectorError) {
@@ -164,38 +176,29 @@ actor BusSink: SinkTarget {
             if refusal == nil, !(retains && isRemoved) { refusal = problem(line) }
         }
         if let refusal { throw refused(ConnectorError(refusal.reason), isTooLarge: refusal.isTooLarge) }
-        var failure: ConnectorError?
         var (id, number): ([UInt8], Int) = (name, 0)
         // Equal rows follow each other, and are counted. Equal events need not, so their places tell them apart.
         var last: (hash: UInt64, repeats: UInt64) = (0, 0)
-        rows.forEach(in: 0..<range.upperBound) { _, line, isRemoved in
-            let seed: Int = sink.isOrdered == true ? slice << 32 | number : isRemoved ? 1 : 0
-            let hash: UInt64 = XXH3_64bits_withSeed(line.baseAddress, line.count, UInt64(seed))
-            last = (hash, hash == last.hash ? last.repeats + 1 : 0)
-            number += 1
-            guard number > range.lowerBound, failure == nil else { return }
-            // Nothing is retained under a route that is not valid.
-            if retains, isRemoved, problem(line) != nil { return }
-            id.removeLast(id.count - name.count)
-            for shift in stride(from: 60, through: 0, by: -4) {
-                let digit: UInt8 = UInt8((hash &+ last.repeats) >> UInt64(shift) & 15)
-                id.append(digit + (digit < 10 ? 0x30 : 0x57))
-            }
-            id.append(0)
-            let (route, body) = RoutedFormat.split(line)
-            id.withUnsafeBytes { id in
-                do throws(ConnectorError) {
-                    try publisher.send(body, route: route, id: .init(rebasing: id.dropLast()), isRemoved: isRemoved)
-                } catch {
-                    failure = error
+        do throws(ConnectorError) {
+            try deliver(through: publisher) { send in
+                rows.forEach(in: 0..<range.upperBound) { _, line, isRemoved in
+                    let seed: Int = sink.isOrdered == true ? slice << 32 | number : isRemoved ? 1 : 0
+                    let hash: UInt64 = XXH3_64bits_withSeed(line.baseAddress, line.count, UInt64(seed))
+                    last = (hash, hash == last.hash ? last.repeats + 1 : 0)
+                    number += 1
+                    guard number > range.lowerBound else { return }
+                    // Nothing is retained under a route that is not valid.
+                    if retains, isRemoved, problem(line) != nil { return }
+                    id.removeLast(id.count - name.count)
+                    for shift in stride(from: 60, through: 0, by: -4) {
+                        let digit: UInt8 = UInt8((hash &+ last.repeats) >> UInt64(shift) & 15)
+                        id.append(digit + (digit < 10 ? 0x30 : 0x57))
+                    }
+                    id.append(0)
+                    id.withUnsafeBytes { send(line, .init(rebasing: $0.dropLast()), isRemoved) }
                 }
             }
-        }
-        do throws(ConnectorError) {
-            if let failure { throw failure }
-            try publisher.confirm()
         } catch {
-            self.publisher = nil
             throw publisher.blamesMessage ? refused(error, isTooLarge: false) : error
         }
     }

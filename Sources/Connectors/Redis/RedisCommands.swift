@@ -12,6 +12,7 @@ struct RedisCommands: RecordFormat {
     /// In milliseconds.
     let expiry: [UInt8]?
     /// Why two rows may get the same key. Only a sink that a release up to 0.6.0 has created can have such a key.
+    /// Its definition stays valid, but the sink stops.
     let collision: String?
     /// If set, it only deletes the key that a row had before values were escaped, unless that is its present key.
     var removesUnescapedKeys: Bool = false

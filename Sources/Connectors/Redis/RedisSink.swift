@@ -117,8 +117,15 @@ actor RedisSink: SinkTarget {
     }
 
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
+        if let collision: String = commands.collision {
+            throw ConnectorError(
+                "\(collision). Drop the sink, and create it again with take_over = true: either with all columns of the "
+                    + "rows' key in its option key, or from a view with one row for each key in Redis, as with DISTINCT ON. "
+                    + "Then VERIFY … WITH REPAIR removes the keys of rows that were deleted meanwhile",
+                isFinal: true)
+        }
         link = nil
-        findings = [commands.collision, await eviction(try await connected())].compactMap(\.self)
+        findings = [await eviction(try await connected())].compactMap(\.self)
         // An earlier watch must not end the next transaction.
         (link, last) = (nil, nil)
         let link: RedisLink = try await connected()

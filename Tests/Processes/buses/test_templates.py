@@ -114,3 +114,12 @@ def test_a_value_stays_in_its_word_of_a_routing_key(bare: Bare, folder: Path) ->
     bare.sql(f"CREATE SINK out FROM t WITH ({broker.options}, exchange = 'amq.topic', routing_key = '{{a}}.{{b}}')")
     until("both messages", lambda: broker.declare("all") == 2)
     assert broker.declare("of_x") == 1
+
+
+def test_a_row_leaves_its_former_topic_also_with_several_tasks(bare: Bare, folder: Path) -> None:
+    broker = Mosquitto(folder).start()
+    bare.start().sql(f"""CREATE TABLE t (a text PRIMARY KEY, b text); INSERT INTO t VALUES ('ada', 'hall'), ('bob', 'attic');
+        CREATE SINK out FROM t WITH ({broker.options}, topic = 'rooms/{{b}}', retain = true, tasks = 2)""")
+    until("both topics", lambda: len(retained(broker)) == 2)
+    bare.sql("UPDATE t SET b = CASE a WHEN 'ada' THEN 'attic' ELSE 'cellar' END")
+    until("only the new topics", lambda: retained(broker) == {"rooms/attic": ("ada", "attic"), "rooms/cellar": ("bob", "cellar")})

@@ -31,6 +31,10 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     /// and must tell it from the others. All changes of one key in a batch are in one share.
     package var task: Int?
 
+    /// Whether the broker keeps the last message of each route. Such a sink writes whole batches, whatever its option
+    /// `tasks` says, because one task could clear a route that another task has just filled.
+    package var retainsMessages: Bool { connector == "mqtt" && options["retain"] == "true" }
+
     /// Those of the rows in a batch.
     var batchColumns: [ColumnSchema] { isOrdered == true ? columns + SinkShape.places : columns }
 
