@@ -52,7 +52,7 @@ extension Generations {
             case .open: return .opened(try await open(part))
             case .look(let wait): return .looked(try await look(after: wait))
             case .fix(let frontier, let limited):
-                let fixed = try await sources.aligned(frontier, limited: limited)
+                let fixed = await withLastTick(try await sources.aligned(frontier, limited: limited))
                 return .fixed(fixed, clock: try await ticks.time(at: fixed))
             case .record(let record):
                 try await append(record)
@@ -291,6 +291,22 @@ extension Generations {
         served.throughput.committed(committed.frontier, after: before, epochs: 1, state)
         served.appendTimes.committed(topics, from: before, to: committed.frontier)
         sinks.committed()
+    }
+
+    /// While a sink is under a policy that reads the clock, an epoch with a new tick gets one more tick. The policy then
+    /// judges the epoch's rows by a time at which all of them had been written.
+    private func withLastTick(_ frontier: Frontier) async -> Frontier {
+        let before: Int64 = current.progress.committed.frontier[PlatformTopic.clock]
+        let state: ControlState = control.state
+        guard frontier[PlatformTopic.clock] > before, state.sinks.contains(where: state.hasClockPolicy) else {
+            return frontier
+        }
+        var extended: Frontier = frontier
+        do throws(CoordinationError) { extended[PlatformTopic.clock] = try await ticks.tick() } catch {
+            // The ticks wait for a later epoch, and so does the sink.
+            extended[PlatformTopic.clock] = before
+        }
+        return extended
     }
 
     // MARK: The epochs' topic

@@ -147,9 +147,10 @@ internal import Logging
         }
         let target: any SinkTarget
         do {
-            let nodes: SinkTasks? = sink.tasks > 1 ? SinkTasks(of: sink, in: part, generation) : nil
+            let isDivided: Bool = sink.tasks > 1 && !sink.retainsMessages
+            let nodes: SinkTasks? = isDivided ? SinkTasks(of: sink, in: part, generation) : nil
             target =
-                nodes == nil && sink.input == nil
+                sink.tasks == 1 && sink.input == nil
                 ? try context.connectors.target(sink) : try SinkWriters(sink, context.connectors, nodes: nodes)
         } catch {
             noteFailure(of: sink, "\(error)")
@@ -161,7 +162,7 @@ internal import Logging
             served: served,
             group: part.group, bell: run.committed, isEarly: target.awaitsRecord,
             pace: sink.isAppendOnly ? nil : context.pace,
-            awaitsTick: sink.options[Restriction.sinkOption] != nil && state.clockReaders.contains(sink.relation),
+            awaitsTick: state.hasClockPolicy(sink),
             checkRights: { [self] () async throws(ConnectorError) in try await checkRights(of: sink) })
         runs[sink.id]?.isEarly = feed.isEarly
         let task = SinkTask(
@@ -407,6 +408,13 @@ extension Coordinator {
     }
 }
 
+extension ControlState {
+    /// Whether a sink is under a policy and reads the clock, so that its owner's right to a row can end with time.
+    func hasClockPolicy(_ sink: SinkDefinition) -> Bool {
+        sink.options[Restriction.sinkOption] != nil && clockReaders.contains(sink.relation)
+    }
+}
+
 /// The committed changes of one sink in one generation.
 private struct CommittedChanges: SinkFeed {
     let sink: RelationID
@@ -426,7 +434,7 @@ private struct CommittedChanges: SinkFeed {
     /// nil if its rows never change, so that a larger batch saves none.
     let pace: EpochPace?
     /// Whether it is under a policy that reads the clock. Rows may be written between the end of its owner's time and the
-    /// next tick, so a batch ends with a tick.
+    /// next tick. So a batch ends with an epoch that has a new tick, which is later than all records of that epoch.
     let awaitsTick: Bool
     /// Throws unless the sink's owner may send rows now.
     let checkRights: @NodeActor @Sendable () async throws(ConnectorError) -> Void
@@ -469,12 +477,19 @@ private struct CommittedChanges: SinkFeed {
         while pace?.hasBacklog(in: topics) == true, .now < end, !Task.isCancelled {
             await bell.wait(atMost: Self.backlogInterval / 10)
         }
-        let lastTick: Int64 = generation.progress.committed.frontier[PlatformTopic.clock]
-        while due == nil || awaitsTick && generation.progress.committed.frontier[PlatformTopic.clock] == lastTick {
+        var previous: EpochDriver.Committed?
+        while due == nil || awaitsTick && !hasNewTick(after: previous) {
             guard !Task.isCancelled else { throw ConnectorError("the sink has stopped") }
+            previous = due
             await bell.wait()
         }
         return try newest()
+    }
+
+    /// Whether the epoch that is due directly follows `previous`, and has a tick that `previous` lacks.
+    @NodeActor private func hasNewTick(after previous: EpochDriver.Committed?) -> Bool {
+        guard let previous, let due, due.epoch == previous.epoch + 1 else { return false }
+        return due.frontier[PlatformTopic.clock] > previous.frontier[PlatformTopic.clock]
     }
 
     @NodeActor func hasMoved(since epoch: Epoch) -> Bool {

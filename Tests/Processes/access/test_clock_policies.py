@@ -1,6 +1,9 @@
 """Policies that read the clock hold for queries, open subscriptions and sinks alike. The tests move the node's clock."""
 
+import itertools
 import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import psycopg
@@ -119,3 +122,35 @@ def test_an_open_transaction_does_not_stop_the_clock_of_a_policy(bare, folder):
         site.clock.shift(2 * DAY)
         site.write("too late", 1)
         assert (count, db.execute("SELECT now(), count(*) FROM tasks").fetchone()) == (1, (began, 0))
+
+
+def test_a_sink_sends_no_row_that_is_written_after_its_time_has_ended(bare):
+    """Each row is closed when it is pushed. It is still open by the clock of the tick before, and many come right after a tick."""
+    bare.start().sql("""CREATE TABLE tasks (id int PRIMARY KEY, closes timestamptz); CREATE POLICY own ON tasks USING (closes > now());
+        ALTER TABLE tasks ENABLE ROW LEVEL SECURITY; CREATE USER guest IN ROLE deployer""")
+    admin = User.keeper(bare)
+    admin.sql("GRANT SELECT ON tasks TO guest; GRANT USAGE ON ADDRESSES TO guest")
+    bare.token = admin.authorization.split()[1]
+    is_done = threading.Event()
+
+    def push_closed_rows(first):
+        for number in itertools.takewhile(lambda _: not is_done.is_set(), itertools.count(first, 4)):
+            bare.append("tasks", [{"id": number, "closes": datetime.now(UTC).isoformat()}])
+
+    with Server(lambda _: (200, "")) as server, ThreadPoolExecutor() as pool:
+        admin.token("FOR guest").sql(f"CREATE SINK out FROM tasks WITH (connector = 'http', url = '{server.url}', interval = '10 milliseconds')")
+
+        def posted():
+            return [row["id"] for request in server.requests for row in map(json.loads, request.body.splitlines())]
+
+        senders = [pool.submit(push_closed_rows, first) for first in range(4)]
+        try:
+            for number in range(-1, -16, -1):
+                bare.append("tasks", [{"id": number, "closes": "2100-01-01T00:00:00Z"}])
+                # A query that reads the clock makes a tick.
+                until("the open row", lambda number=number: admin.sql("SELECT now() FROM tasks LIMIT 1") and number in posted())
+        finally:
+            is_done.set()
+        for sender in senders:
+            sender.result()
+        assert [number for number in posted() if number >= 0] == []
