@@ -1,8 +1,8 @@
 internal import Actors
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Log
-internal import SQL
+package import SQL
 
 /// Values for which a unique or a foreign key must hold, at the end of their statement or of its transaction.
 struct KeyCheck {
@@ -105,6 +105,26 @@ extension SQLSession {
         throw key.child.violation(
             .foreignKeyViolation, "update or delete on table \"\(parent)\" \(violates) on table \"\(child)\"",
             "\(key.parent.text(orphan.columns, 0)) is still referenced from table \"\(child)\".")
+    }
+
+    /// A foreign key by which a row that stays refers to one of the rows that are to be removed. nil if there is none.
+    ///
+    /// - Parameter removed: rows of `table`, with their partitions and offsets behind their columns.
+    package func foreignKey(referringTo removed: [Delta], of table: Relation) async throws(SessionError) -> ForeignKey?
+    {
+        let identity: [Int] = table.key.isEmpty ? [table.columns.count, table.columns.count + 1] : table.key
+        func identities(_ rows: [Delta]) -> [[Datum]] {
+            rows.flatMap { batch in (0..<batch.count).map { row in identity.map { batch.columns[$0].datum(at: row) } } }
+        }
+        for (key, values) in await catalogForRows().references(to: removed, of: table) where !values.isEmpty {
+            if key.child.table.id == table.id {
+                let children: [Delta] = try await rows(own: key.child.rows(having: values), given: values).collected()
+                if !Set(identities(removed)).isSuperset(of: identities(children)) { return key }
+            } else if try await first(key.child.first(of: values, inRows: 1), values) != nil {
+                return key
+            }
+        }
+        return nil
     }
 
     /// Only pushed tables are written by statements.
@@ -256,7 +276,7 @@ extension SQLSession {
 
 extension Rows {
     /// All batches that have rows.
-    func collected() async throws(SessionError) -> [Delta] {
+    package func collected() async throws(SessionError) -> [Delta] {
         var batches: [Delta] = []
         while let batch: Delta = try await pull() { if batch.count > 0 { batches.append(batch) } }
         return batches

@@ -19,12 +19,37 @@ struct Erasure: Sendable {
     private func find() async throws -> (RecordSearch.Found, [Delta]) {
         try await services.checkErasable(table, rebuilds: false)
         try await services.catchUp(with: schema)
+        try await refuseOrphans()
         guard !schema.primaryKey.isEmpty else { return (try await search.run(services, live: [], below: nil), []) }
+        let (rows, frontier): ([Delta], Frontier?) = try await presentRows()
+        return (try await search.run(services, live: rows, below: frontier), rows)
+    }
+
+    private func presentRows() async throws -> (rows: [Delta], frontier: Frontier?) {
         let result: StatementResult = try await context.sessions.open(.patient).query(
             search.plan, [table.id], isExplained: false
         ).result
-        let rows: [Delta] = (result.rows?.all() ?? []).filter { $0.count > 0 }
-        return (try await search.run(services, live: rows, below: result.frontier), rows)
+        return (try await result.rows?.collected() ?? [], result.frontier)
+    }
+
+    /// The tables whose enforced foreign keys refer to the table.
+    private func referringTables() async -> [TableSchema] {
+        await services.catalog().0.references(to: [], of: table).compactMap(\.key.child.table.schema)
+    }
+
+    /// An erasure takes no action of a foreign key. A cascade would only delete the referring rows, and keep their records.
+    private func refuseOrphans() async throws {
+        let children: [TableSchema] = await referringTables()
+        guard !children.isEmpty else { return }
+        for child in children { try await services.catchUp(with: child) }
+        let rows: [Delta] = try await presentRows().rows
+        guard let key: ForeignKey = try await context.sessions.open(.patient).foreignKey(referringTo: rows, of: table)
+        else { return }
+        // The message quotes no value, because it may be logged.
+        throw SessionError(
+            .statement, .foreignKeyViolation,
+            "rows of \"\(key.child.table.name)\" still refer to these rows by foreign key \"\(key.constraint.name)\"; nothing was erased",
+            hint: "First erase the referring rows, or change their references.")
     }
 
     func preview() async throws -> [[Datum]] {
@@ -73,15 +98,26 @@ struct Erasure: Sendable {
     }
 
     /// An open transaction that has read the rows could write them again. So it ends first, and later ones wait.
+    /// The same holds for one that could refer to the rows.
     private func lock() async throws -> TableTurn {
         let turn: TableTurn = services.makeTurn()
-        guard !schema.primaryKey.isEmpty else { return turn }
+        for locked in (schema.primaryKey.isEmpty ? [] : [schema]) + (await referringTables())
+        where turn.frontier(of: locked.topic) == nil {
+            try await take(locked, in: turn)
+        }
+        return turn
+    }
+
+    private func take(_ locked: TableSchema, in turn: TableTurn) async throws {
         var patience: Duration = .seconds(1)
         while true {
-            if case .taken = try await turn.take(schema.topic, waits: true, until: .now + patience) { return turn }
-            if Task.isCancelled { throw SessionError.cancelled }
+            switch try await turn.take(locked.topic, waits: true, until: .now + patience) {
+            case .taken: return
+            case .deadlock: throw SessionError(.statement, .deadlockDetected, "deadlock detected; nothing was erased")
+            case .busy: if Task.isCancelled { throw SessionError.cancelled }
+            }
             patience = .seconds(10)
-            context.connection?.ask(.notice("ERASE waits for a transaction that changes \"\(table.name)\""))
+            context.connection?.ask(.notice("ERASE waits for a transaction that changes \"\(locked.name)\""))
         }
     }
 

@@ -86,6 +86,19 @@ extension Relation {
     }
 }
 
+extension Catalog {
+    /// The enforced foreign keys that refer to a table, each with the values that it would miss without these rows.
+    package func references(to rows: [Delta], of table: Relation) -> [(key: ForeignKey, values: [Delta])] {
+        foreignKeys(to: table.id).map { key in
+            let values: [Delta] = rows.map { batch in
+                let columns: [Column] = key.constraint.targetColumns.map { batch.columns[$0] }
+                return Delta(columns: columns, count: batch.count).kept { row in !columns.contains { $0.isNull(row) } }
+            }
+            return (key, values.filter { $0.count > 0 })
+        }
+    }
+}
+
 extension SQLCompiler {
     /// Binds one of these statements, which is given rows of these types. It needs no right.
     package static func bind(
