@@ -39,6 +39,43 @@ extension Platform {
         return [coordinator.connectors.description(of: table.connector)?.source?.notice?(table)].compactMap { $0 }
     }
 
+    /// Refuses new sources and sinks that name a forbidden file, and new sinks whose targets have other people's rows. A sink
+    /// whose target cannot be asked is created, and looks there itself before it writes.
+    ///
+    /// - Parameter catalog: it has the connections of the new relations.
+    func checkPlaces(of deployments: [Deployment], _ catalog: Catalog) async throws(SessionError) {
+        var silentServers: Set<[String?]> = []
+        for deployment in deployments where deployment.relation.inheritance == nil && deployment.relation.history == nil
+        {
+            let relation: Relation = deployment.relation
+            var reason: String?
+            if let table: TableSchema = relation.schema.map(catalog.state.connected) {
+                reason = coordinator.connectors.refusedFile(of: table.connector, table.options)
+            } else if relation.kind == .sink,
+                let sink = SinkDefinition(
+                    relation,
+                    catalog[relation.id] == nil ? catalog.applying([.create(deployment)]).state : catalog.state)
+            {
+                reason = coordinator.connectors.refusedFile(of: sink.connector, sink.options)
+                let server: [String?] = ["host", "port", "brokers", "url"].map { sink.options[$0] }
+                // A sink that replaces another one on the same target has no option take_over.
+                let isNew: Bool =
+                    await self.catalog().0[named: relation.name] == nil
+                    || sink.options[ConnectorOption.takeOver.name] != nil
+                if reason == nil, isNew, !silentServers.contains(server) {
+                    do throws(ConnectorError) {
+                        reason = try await coordinator.connectors.refusedTarget(of: sink)
+                    } catch {
+                        silentServers.insert(server)
+                    }
+                }
+            }
+            guard let reason else { continue }
+            throw SessionError(
+                .node(.refused), .objectNotInPrerequisiteState, "cannot create \"\(relation.name)\": \(reason)")
+        }
+    }
+
     /// Refuses new sources for which their database lacks a table, a column, a right or a setting. One that cannot be
     /// asked may come later.
     func checkSources(of operations: [CatalogOperation], _ before: Catalog) async throws(SessionError) {

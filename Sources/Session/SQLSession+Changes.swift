@@ -115,6 +115,7 @@ extension SQLSession {
         for (new, place) in zip(deployments, places) {
             tell(try await platform.unusedStart(of: new.relation), at: place)
         }
+        try await platform.checkPlaces(of: deployments, catalog)
         try await platform.change(deployments.map(CatalogOperation.create), after: version)
         for (new, place) in zip(deployments, places) {
             tell(await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true), at: place)

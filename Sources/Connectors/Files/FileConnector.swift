@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Reading
 
 /// Reads records from files on a node's machine, and writes changes to files.
-struct FileConnector: TopicOpener {
+struct FileConnector: TopicOpener, FileGuard {
     let folders: FileFolders
     private let thread: FileThread
 
@@ -77,6 +77,13 @@ struct FileConnector: TopicOpener {
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
         try FileSink(sink, context, folders)
+    }
+
+    func refusal(ofPath path: String, isSecret: Bool) -> String? {
+        var allowed: FileFolders = folders
+        allowed.opensSecrets = isSecret
+        do throws(ConnectorError) { try allowed.check(path) } catch { return error.message }
+        return nil
     }
 
     // MARK: Virtual topics

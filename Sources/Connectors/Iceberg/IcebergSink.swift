@@ -99,6 +99,22 @@ actor IcebergSink: SinkTarget {
             properties: [IcebergRows.keyName: IcebergRows.key(of: schema)])
     }
 
+    func foreignData() async throws(ConnectorError) -> String? {
+        do {
+            return try await thread.perform { try await self.hasFiles() }
+                ? "the Iceberg table \"\(access.name)\" has rows" : nil
+        } catch {
+            throw ConnectorError(ofLake: error)
+        }
+    }
+
+    private func hasFiles() async throws -> Bool {
+        guard let table = try await IcebergTable(access.catalog(writes: true), creating: nil) else {
+            return false
+        }
+        return try await !table.files(of: table.current).isEmpty
+    }
+
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {
         try await step(creates: last == nil) { own, rows in
             if last == nil { try await own.checkReplacing(rows) }

@@ -46,6 +46,7 @@ extension SQLSession {
         var (work, commit, notices): (TransactionWork, PendingCommit?, [String?]) = (ended.work, nil, [])
         if !work.operations.isEmpty || !amended.isEmpty && !work.topics.isEmpty {
             for new in work.created.values { notices.append(try await platform.unusedStart(of: new.relation)) }
+            try await platform.checkPlaces(of: Array(work.created.values), work.catalog ?? newest)
             commit = try await journal(ended)
             let troubles: [String?] = try await changeCatalog(&work, amended, commit, ended.turn, context)
             notices += troubles

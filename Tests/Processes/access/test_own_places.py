@@ -68,10 +68,22 @@ def test_no_path_leads_to_the_nodes_own_files(bare: Bare, folder: Path) -> None:
     until("the only file that is not the node's", lambda: eve.sql("TABLE found") == [{"line": "public"}])
 
     hook = Server(lambda _: (200, ""))
-    eve.sql(f"""CREATE SINK files FROM found WITH (connector = 'file', path = '{folder}/linked');
-        CREATE SINK lake FROM found WITH (connector = 'iceberg', folder = '{folder}/state/table');
-        CREATE SINK posts FROM found WITH (connector = 'http', url = '{hook.url}', headers = 'file:{folder}/node.json')""")
-    for name in "files", "lake", "posts":
+    for statement in (
+            f"CREATE SOURCE s (line text) WITH (connector = 'file', path = '{bare.data}/*', format = 'raw')",
+            f"BEGIN; CREATE SOURCE s (line text) WITH (connector = 'file', path = '{token}', format = 'raw'); COMMIT",
+            f"CREATE SINK s FROM found WITH (connector = 'file', path = '{folder}/linked')",
+            f"CREATE SINK s FROM found WITH (connector = 'iceberg', folder = '{folder}/state/table')",
+            f"CREATE SINK s FROM found WITH (connector = 'http', url = '{hook.url}', headers = 'file:{folder}/node.json')"):
+        with pytest.raises(Refused, match=OWN):
+            eve.sql(statement)
+    assert eve.sql("SELECT name FROM dataprism.tasks") == [{"name": "found"}]
+
+    # A link that appears later leads nowhere either.
+    eve.sql(f"""CREATE SINK files FROM found WITH (connector = 'file', path = '{folder}/later');
+        CREATE SINK posts FROM found WITH (connector = 'http', url = '{hook.url}', headers = 'file:{folder}/later.json')""")
+    (folder / "later").symlink_to(bare.data)
+    (folder / "later.json").symlink_to(folder / "node.json")
+    for name in "files", "posts":
         complains(eve, name, OWN)
     assert not hook.requests and not list(Path(bare.data).glob("*files*")) and not (folder / "state/table").exists()
 

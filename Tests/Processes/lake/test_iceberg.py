@@ -102,8 +102,8 @@ def test_a_sink_says_when_the_table_is_not_its_own(bare: Bare, folder: Path) -> 
         shutil.copytree(lake, folder / f"saved{step}")
         bare.start()
     assert bag(clickhouse_rows(lake, "*")) == bag(bare.sql("TABLE stock"))
-    bare.sql(f"CREATE SINK second FROM stock WITH ({options(lake)})")
-    until("the refusal", lambda: "has not written" in error(bare, "second"))
+    with pytest.raises(Refused, match="has not written"):
+        bare.sql(f"CREATE SINK second FROM stock WITH ({options(lake)})")
     for reason in ("rolled back", "is gone"):
         bare.sql("ALTER SINK lake PAUSE")
         shutil.rmtree(lake)

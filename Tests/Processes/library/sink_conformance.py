@@ -1,7 +1,10 @@
 """The contract of sinks that keep rows by key, as checks that hold for each of them. test_sink_conformance.py has their targets."""
 
+import pytest
+
 from testbed.conformance import listed
 from testbed.databases import status
+from testbed.node import Refused, free_port
 from testbed.support import Bare, until
 
 
@@ -98,9 +101,21 @@ class Sink:
         def is_refused() -> bool:
             return (task := status(self.node, "second"))["state"] == "waiting" and "take_over = true" in task["error"]
 
+        def create_unchecked() -> None:
+            """The connection leads to a closed port while the sink is created."""
+            given = self.target.connection()
+            option, closed = ("url", f"http://127.0.0.1:{free_port()}") if "url" in given else ("port", free_port())
+            self.node.sql(f"ALTER CONNECTION other SET ({option} = '{closed}')")
+            self.node.sql(create.format(""))
+            self.node.sql(f"ALTER CONNECTION other SET ({option} = '{given[option]}')")
+            until("the refusal", is_refused)
+
         self.node.sql("DROP SINK out; CREATE TABLE u (id bigint PRIMARY KEY, note text); INSERT INTO u VALUES (1, 'theirs'), (2, 'theirs')")
-        self.node.sql(create.format(""))
-        until("the refusal", is_refused)
+        for statement in create.format(""), f"BEGIN; {create.format('')}; COMMIT":
+            with pytest.raises(Refused, match="take_over = true"):
+                self.node.sql(statement)
+        assert self.node.sql("SELECT name FROM dataprism.tasks") == []
+        create_unchecked()
         self.node.sql("DELETE FROM u WHERE id = 2")
         self.node.kill()
         self.node.start()
@@ -112,8 +127,7 @@ class Sink:
         until("the rows of both", lambda: self.target.rows() == before | {1: "theirs"})
 
         self.node.sql("DROP SINK second")
-        self.node.sql(create.format(""))
-        until("the refusal", is_refused)
+        create_unchecked()
         self.target.empty()
         until("its own rows", lambda: self.target.rows() == {1: "theirs"})
         self.node.kill()

@@ -1,10 +1,11 @@
 """A new sink of messages or keys refuses a target only if it could replace what others have written there."""
 
 import pytest
+from secure import Person
 
 from testbed import kafka
 from testbed.brokers import Mosquitto, Redis
-from testbed.databases import says
+from testbed.node import Refused
 from testbed.support import Bare, until
 from testbed.topic_client import Topics
 
@@ -17,11 +18,12 @@ def has_written(node: Bare, sink: str) -> bool:
 
 
 def check(node: Bare, taken: str, free: str) -> None:
-    node.start().sql(f"{TABLE}; CREATE SINK taken FROM t WITH ({taken}); CREATE SINK free FROM t WITH ({free})")
-    says(node, "taken", "take_over = true")
+    node.start().sql(f"{TABLE}; CREATE SINK free FROM t WITH ({free})")
+    with pytest.raises(Refused, match="take_over = true"):
+        node.sql(f"CREATE SINK taken FROM t WITH ({taken})")
     until("the row in the free target", lambda: has_written(node, "free"))
-    assert not has_written(node, "taken")
-    node.sql(f"DROP SINK taken; CREATE SINK told FROM t WITH ({taken}, take_over = true)")
+    assert node.sql("SELECT name FROM dataprism.tasks") == [{"name": "free"}]
+    node.sql(f"CREATE SINK told FROM t WITH ({taken}, take_over = true)")
     until("the row in the target that was taken over", lambda: has_written(node, "told"))
 
 
@@ -29,6 +31,22 @@ def test_only_keys_of_the_sinks_form_count_in_redis(bare, folder):
     server = Redis(folder).start()
     server.client().mset({"price:1": "theirs", "user:settings": "theirs"})
     check(bare, f"{server.options}, prefix = 'price:'", f"{server.options}, prefix = 'user:'")
+
+
+def test_a_format_with_a_schema_is_refused_too(bare, folder):
+    server = Redis(folder).start()
+    server.client().set("price:1", "theirs")
+    check(bare, f"{server.options}, prefix = 'price:', format = 'avro'", f"{server.options}, prefix = 'user:', format = 'avro'")
+
+
+def test_a_release_is_refused_with_a_sink_that_would_not_run(bare, folder):
+    server = Redis(folder).start()
+    server.client().set("price:1", "theirs")
+    (folder / "shop.sql").write_text(f"""CREATE TABLE t (id int PRIMARY KEY); CREATE SINK out FROM t WITH ({server.options}, prefix = 'price:');
+        CREATE SOURCE peek (line text) WITH (connector = 'file', path = '{bare.data}/id', format = 'raw')""")
+    done = Person(folder).run("release", "apply", "shop.sql", "--url", bare.start().url)
+    assert done.returncode != 0 and all(words in done.stdout + done.stderr for words in ("take_over = true", "own data"))
+    assert bare.sql("SELECT table_name FROM information_schema.tables WHERE table_schema = 'public'") == []
 
 
 def test_another_format_replaces_the_sinks_own_keys(bare, folder):
@@ -48,8 +66,9 @@ def test_only_retained_messages_count_in_mqtt(bare, folder, version):
     broker.publish([("rooms/room-1/state", "theirs")], retain=True)
     options = f"{broker.options}, version = '{version}', retain = true"
     check(bare, f"{options}, topic = 'rooms/room-{{id}}/state'", f"{options}, topic = 'rooms/{{id}}/note'")
-    bare.sql(f"CREATE TABLE routed (topic text PRIMARY KEY); CREATE SINK anywhere FROM routed WITH ({options}, topic = '{{topic}}')")
-    says(bare, "anywhere", "take_over = true")
+    bare.sql("CREATE TABLE routed (topic text PRIMARY KEY)")
+    with pytest.raises(Refused, match="take_over = true"):
+        bare.sql(f"CREATE SINK anywhere FROM routed WITH ({options}, topic = '{{topic}}')")
 
 
 def test_only_compacted_topics_count_in_kafka(bare, broker: kafka.Broker):

@@ -201,9 +201,13 @@ package actor SinkTask {
 
     private func checkEmptyTarget() async throws(ConnectorError) {
         guard needsEmptyTarget, let found: String = try await target.foreignData() else { return }
-        throw ConnectorError(
-            "\(found) that this sink has not written, and could overwrite or delete. Remove them, or name another target. "
-                + "To write there anyway, create the sink with take_over = true, or say ALTER SINK … RESYNC")
+        throw ConnectorError(Self.refusal(ofForeignData: found) + ", or say ALTER SINK … RESYNC")
+    }
+
+    /// - Parameter found: what ``SinkTarget/foreignData()`` has said.
+    static func refusal(ofForeignData found: String) -> String {
+        "\(found) that this sink has not written, and could overwrite or delete. Remove them, or name another target. "
+            + "To write there anyway, create the sink with take_over = true"
     }
 
     /// The log must not name an epoch before its commit, because after a crash its number could stand for other records.

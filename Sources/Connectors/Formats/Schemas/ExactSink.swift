@@ -19,6 +19,7 @@ struct ExactSink: SinkTarget {
     var awaitsRecord: Bool { target.awaitsRecord }
 
     func notes() async -> [String] { await target.notes() }
+    func foreignData() async throws(ConnectorError) -> String? { try await target.foreignData() }
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool { try await target.open(last) }
     func publish(_ batch: SinkBatch) async throws(ConnectorError) { try await target.publish(batch) }
 

@@ -156,6 +156,8 @@ struct SchemaSink: SinkTarget {
         return await target.notes() + [schema].compactMap { isUntold ? $0.map { "its schema is: \($0)" } : nil }
     }
 
+    func foreignData() async throws(ConnectorError) -> String? { try await target.foreignData() }
+
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {
         try await register()
         return try await target.open(last)

@@ -93,6 +93,29 @@ struct Asking {
         return found
     }
 
+    /// Why a source or a sink that the draft adds could not run: it names a forbidden file, or its target has other
+    /// people's rows. nil if nothing of that kind shows at once.
+    mutating func obstacle(toNew relation: Relation, in after: Catalog) async throws(SessionError) -> String? {
+        guard catalog[named: relation.name] == nil, relation.inheritance == nil, relation.history == nil else {
+            return nil
+        }
+        let connectors: ConnectorRegistry = connectors
+        if let table: TableSchema = relation.schema {
+            guard allows(releaser.platform.caller.reach(table.connector, table.options)) else { return nil }
+            return connectors.refusedFile(of: table.connector, table.options)
+        }
+        guard var sink = SinkDefinition(relation, after.state),
+            case .sink(let own)? = after.state.node(relation.node)?.kind,
+            allows(releaser.platform.caller.reach(own.connector, own.options))
+        else { return nil }
+        if let reason: String = connectors.refusedFile(of: own.connector, own.options) { return reason }
+        return try await ask(relation.name, sink.options) { options async throws(ConnectorError) in
+            sink.options = options
+            // A target that does not answer holds no release up. The sink looks there itself before it writes.
+            do throws(ConnectorError) { return try await connectors.refusedTarget(of: sink) } catch { return nil }
+        }
+    }
+
     mutating func misfits(of sink: Relation, in after: Catalog) async throws(SessionError) -> [String] {
         guard var definition = SinkDefinition(sink, after.state),
             case .sink(let own)? = after.state.node(sink.node)?.kind,

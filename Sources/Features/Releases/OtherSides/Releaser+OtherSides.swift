@@ -38,6 +38,11 @@ extension Releaser {
                 Release.Finding("target:\(sink.name)", "sink \"\(sink.name)\" would stop: \($0)")
             }
         }
+        for relation in plan.after.entries where names.contains(relation.name) {
+            guard let reason: String = try await asking.obstacle(toNew: relation, in: plan.after) else { continue }
+            let id: String = "\(relation.kind == .sink ? "target" : "source"):\(relation.name)"
+            findings.append(Release.Finding(id, "\"\(relation.name)\" would not run: \(reason)"))
+        }
         draft.notes += asking.notes
         findings += asking.findings
         draft.terms?.findings = findings.isEmpty ? nil : findings
