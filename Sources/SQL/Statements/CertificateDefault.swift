@@ -22,7 +22,7 @@ enum CertificateDefault {
     }
 
     /// Any other name may stand for another machine tomorrow.
-    private static func isLoopback(_ host: String) -> Bool {
+    static func isLoopback(_ host: String) -> Bool {
         let numbers: [UInt8?] = host.split(separator: ".").map { UInt8($0) }
         return ["localhost", "::1"].contains(host.lowercased())
             || numbers.count == 4 && numbers[0] == 127 && !numbers.contains(nil)

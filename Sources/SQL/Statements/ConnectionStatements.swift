@@ -169,8 +169,10 @@ extension StatementBinder {
                 .invalidParameterValue, "connection \"\(connection.name)\" needs option \"\(missing.name)\"",
                 at: location, hint: missing.example)
         }
+        let former: [String: String]? = catalog.connections[connection.name]?.options
+        try PlainPasswords.check(connection.options, connector: connection.connector, after: former, catalog)
         connection.options = CertificateDefault.completing(
-            connection.options, connector: connection.connector, after: catalog.connections[connection.name]?.options)
+            connection.options, connector: connection.connector, after: former)
         guard connection != catalog.connections[connection.name] else {
             return .nothing(notice: "connection \"\(connection.name)\" is so already, skipping")
         }

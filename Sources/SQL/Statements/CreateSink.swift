@@ -25,7 +25,7 @@ struct CreateSink: OwnStatement {
         let sinkName: NameSyntax = try binder.catalog.placed(sinkName)
         return try binder.create(sinkName, ifNotExists: ifNotExists) { () throws(Failure) in
             let (connector, given) = try options(binder.connectors, binder.catalog)
-            let options: [String: String] = SinkDefaults.completing(given, connector: connector, binder.catalog)
+            let options: [String: String] = try SinkDefaults.completing(given, connector: connector, binder.catalog)
             if options["path"] != nil, binder.catalog.replaced == nil,
                 let other: Relation = binder.catalog.ordered.first(where: {
                     $0.kind == .sink && $0.firstName == sinkName.text && $0.name != sinkName.text

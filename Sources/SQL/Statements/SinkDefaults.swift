@@ -15,7 +15,9 @@ enum SinkDefaults {
     private static let forms: [String] = ["format", "delivery", "key_columns", "key_format", "value_columns"]
 
     /// - Parameter options: those that the statement gives.
-    static func completing(_ options: [String: String], connector: String, _ catalog: Catalog) -> [String: String] {
+    static func completing(_ options: [String: String], connector: String, _ catalog: Catalog) throws(Failure)
+        -> [String: String]
+    {
         var former: OperatorKind.Sink?
         // A release drops the former version before it binds the new one.
         let before: CatalogState = catalog.beforeRelease ?? catalog.state
@@ -24,11 +26,13 @@ enum SinkDefaults {
         {
             former = sink
         }
+        try PlainPasswords.check(options, connector: connector, after: former?.options, catalog)
         var options: [String: String] = options
         let wasUnguarded: Bool = former?.options["format"] == "csv" && former?.options["spreadsheet"] == nil
         if options["format"] == "csv", options["spreadsheet"] == nil, !wasUnguarded { options["spreadsheet"] = "true" }
         // The target of a sink without this option may have keys in which values were not escaped.
-        if connector == "redis" || connector == "mqtt", former == nil || former?.options["escaped"] != nil {
+        let isEscaped: Bool = former.map { $0.options["escaped"] != nil } ?? !catalog.mayLackStoredTables
+        if connector == "redis" || connector == "mqtt", isEscaped {
             options["escaped"] = "true"
         }
         if overwriting.contains(connector), options[ConnectorOption.takeOver.name] == nil,

@@ -100,8 +100,10 @@ extension StatementBinder {
         let options: TableOptions = try TableOptions(
             try catalog.connected(written.filter { !StorageParameters.has($0) }, connectors), table: name.name,
             connectors)
+        let former: [String: String]? = catalog[name]?.schema?.options
+        try PlainPasswords.check(options.options, connector: options.connector, after: former, catalog)
         let completed: [String: String] = CertificateDefault.completing(
-            options.options, connector: options.connector, after: catalog[name]?.schema?.options)
+            options.options, connector: options.connector, after: former)
         return TableSchema(
             name: name.text, topic: options.topic ?? TopicName.of(name, options, catalog), columns: [],
             format: options.logForm, connector: options.connector, options: completed, rules: ReadingRules.newest)
