@@ -97,6 +97,27 @@ class MQTT(Bus):
         self.broker.publish(("e/a", line) for line in lines(ids))
 
 
+class Retained(Bus):
+    """The target of an MQTT sink that retains its messages."""
+
+    kind, kept, stored_port = brokers.Mosquitto, "mosquitto.db", 1883
+
+    def retains(self, *topics: str) -> None:
+        """Waits until the broker retains messages in just these topics."""
+        def complaint() -> str:
+            found: set[str] = set()
+            client = self.broker.client()
+            client.on_message = lambda _client, _data, message: found.add(message.topic) if message.retain or message.topic == "end" else None
+            client.subscribe("#")
+            client.publish("end", "{}")
+            brokers.until("the retained messages", lambda: "end" in found)
+            client.disconnect()
+            client.loop_stop()
+            return "" if found == {*topics, "end"} else f"the broker retains {sorted(found - {'end'})}"
+
+        wait_for(complaint)
+
+
 class AMQP(Bus):
     """A queue has no identity. The source's position is the ids that it has seen."""
 

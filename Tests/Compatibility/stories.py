@@ -22,6 +22,7 @@ from fault_stories import FAULT_STORIES
 from later_stories import LATER_STORIES
 from log_stories import LOG_STORIES
 from newer_stories import NEWER_STORIES
+from refused_stories import REFUSED_STORIES
 from rights_stories import RIGHTS_STORIES
 from state_stories import STATE_STORIES
 from steps import DETOUR, HERE, STORED_SERVER, Mismatch, Player, Server, library, wait_for
@@ -414,7 +415,7 @@ def suspended(story: Story, is_trimmed: bool = False) -> None:
 
 
 STORIES = {"tables": tables, "sinks": sinks, "suspended": suspended, "suspended_trimmed": lambda story: suspended(story, True),
-           **LATER_STORIES, **NEWER_STORIES, **STATE_STORIES, **ENGINE_STORIES, **LOG_STORIES, **RIGHTS_STORIES, **FAULT_STORIES}
+           **LATER_STORIES, **NEWER_STORIES, **STATE_STORIES, **ENGINE_STORIES, **LOG_STORIES, **RIGHTS_STORIES, **FAULT_STORIES, **REFUSED_STORIES}
 
 
 def neutral(member: tarfile.TarInfo) -> tarfile.TarInfo:

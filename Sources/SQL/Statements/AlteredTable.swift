@@ -262,7 +262,7 @@ struct AlteredTable {
         for (place, column) in new.columns.enumerated() {
             changes.values[place] = try convert(place, to: column, checks: &draft.checks)
         }
-        draft.checks += checks(ofConstraintsIn: version)
+        draft.checks += try checks(ofConstraintsIn: version)
         let (id, fixed, names): (RelationID, ColumnChanges, [String: String]) = (table.id, changes, names)
         draft.prepare = { old, catalog in if old?.id == id { catalog.columnChanges = fixed } }
         draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
@@ -300,7 +300,7 @@ struct AlteredTable {
     }
 
     /// The rows must fit new constraints, and those whose columns get other values.
-    private func checks(ofConstraintsIn version: Relation) -> [ReleaseDraft.Check] {
+    private func checks(ofConstraintsIn version: Relation) throws(Failure) -> [ReleaseDraft.Check] {
         var (version, changed, list): (Relation, Set<Int>, [String]) = (version, [], [])
         for (place, (column, new)) in zip(columns, version.columns).enumerated() {
             let standard: Substring? = column.clauses.first { $0.word == "default" }?.text.dropFirst("DEFAULT".count)
@@ -319,6 +319,15 @@ struct AlteredTable {
             !known.contains($0.name) || !changed.isDisjoint(with: $0.columns)
         }
         let keys: [TableKey] = version.uniqueKeys.filter { !changed.isDisjoint(with: $0.columns) }
+        // The check runs with the session's settings, because the conversions of the values need these.
+        let rules: [(name: String, texts: [String])] =
+            constraints.map { ($0.name, [$0.check].compactMap(\.self)) } + keys.map { ($0.name, $0.expressionTexts) }
+        for rule in rules where try version.dependsOnSession(rule.texts) {
+            throw Failure(
+                .featureNotSupported,
+                "the new values cannot be checked against \"\(rule.name)\", which would mean something else with this session's time zone or date style",
+                hint: "First run SET TimeZone = 'UTC' and SET DateStyle = 'ISO, MDY'.")
+        }
         let rows: String = "(SELECT \(list.joined(separator: ", ")) FROM \(SQLText.qualified(table)))"
         return Set(constraints.map(\.name) + keys.map(\.name)).sorted().compactMap {
             version.check(of: $0, binder.catalog, rows: rows)

@@ -107,11 +107,19 @@ struct CreateIndex: OwnStatement {
                     + "Leave UNIQUE out, and use CREATE EXPECTATION to report duplicates.")
         }
         if isUnique, target.schema != nil {
-            do { _ = try TableKey(index, of: target) } catch {
+            do throws(Failure) {
+                let key = try TableKey(index, of: target)
+                // A file may repeat an index that the table has.
+                if target.indexes?.contains(where: index.isLike) != true,
+                    try target.dependsOnSession(key.expressionTexts)
+                {
+                    throw .dependsOnSession("the unique index", at: nil)
+                }
+            } catch {
                 throw Failure(error.code, error.message, hint: error.hint)
             }
             if !index.coversKey {
-                try binder.catalog.refuseBypass(ofConstraint: chosen, on: target, binder.connectors, at: location)
+                try binder.catalog.refuseBypass(ofConstraint: chosen, on: target, at: location)
             }
         }
         return .change([.index(target.id, name: chosen, index)], tag: "CREATE INDEX")

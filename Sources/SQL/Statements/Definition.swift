@@ -256,7 +256,10 @@ extension SQLText {
         var all: [String] = [create]
         if let zone: String = relation.zone { all = ["SET TimeZone = \(literal(zone))"] + all + ["RESET TimeZone"] }
         if relation.readsDayFirst == true { all = ["SET DateStyle = 'ISO, DMY'"] + all + ["RESET DateStyle"] }
-        return (all + definition.others).map { $0 + ";" }.joined(separator: "\n")
+        let comments: [String] = catalog.unenforcedRules(of: relation).sorted(by: <).map { name, reason in
+            "-- \(typed(name)) is NOT ENFORCED, because \(reason)".filter { !$0.isNewline }
+        }
+        return (comments + (all + definition.others).map { $0 + ";" }).joined(separator: "\n")
     }
 
     /// The query of a view, with the present names of its inputs.

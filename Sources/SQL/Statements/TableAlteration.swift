@@ -62,7 +62,7 @@ package struct TableAlteration: Sendable {
             throw Failure(.wrongObjectType, "\"\(name.text)\" is not a table", at: name.location)
         }
         var constraints = ConstraintBinder(
-            table: table, catalog: binder.catalog, connectors: binder.connectors, text: binder.text)
+            table: table, catalog: binder.catalog, text: binder.text)
         var (operations, notices): ([CatalogOperation], [String]) = ([], [])
         for step in steps {
             switch step {

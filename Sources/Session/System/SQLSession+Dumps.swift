@@ -8,7 +8,8 @@ extension SQLSession {
     package func dumpWarning() async throws(SessionError) -> String? {
         guard settings.isDump else { return nil }
         let rights: Rights? = try await platform.caller.rights()
-        let all: [Relation] = await platform.catalogForQueries().limited(to: rights).listed
+        let catalog: Catalog = await platform.catalogForQueries().limited(to: rights)
+        let all: [Relation] = catalog.listed
         let policy: Policy? = platform.coordinator.lastPolicy
         var lacking: [String] =
             all.filter(\.isBeyondDumps).map { "\($0.kind.word) \($0.name)" }
@@ -19,6 +20,14 @@ extension SQLSession {
         lacking += all.filter { $0.schema == nil && policy?.access.rowSecurity?[$0.id.rawValue]?.isEnabled == true }.map
         {
             "the grants on \($0.name)"
+        }
+        for relation in all {
+            let kept: [String] = relation.allConstraints.filter { $0.kind != .unique }.map {
+                DerivedName.fitting($0.name)
+            }
+            lacking += catalog.unenforcedRules(of: relation).keys.filter { !kept.contains($0) }.sorted().map {
+                "the unique key \($0), which is not enforced"
+            }
         }
         guard !lacking.isEmpty else { return nil }
         let more: String = lacking.count > 100 ? " and \(lacking.count - 100) more" : ""

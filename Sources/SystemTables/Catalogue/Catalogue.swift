@@ -64,6 +64,32 @@ struct Catalogue: Sendable {
         shows(rule.table) && rule.constraint.target.map(hidden.contains) != true
     }
 
+    /// Whether rows can bypass the constraint or the unique index with this name, although its statement does not say so.
+    func isBypassed(_ name: String, of relation: Relation?) -> Bool {
+        relation.map { objects.catalog.unenforcedRules(of: $0)[name] != nil } ?? false
+    }
+
+    func isBypassed(_ rule: CatalogueObjects.Rule) -> Bool { isBypassed(rule.constraint.name, of: rule.table.relation) }
+
+    /// What `pg_get_constraintdef` gives.
+    func definition(of rule: CatalogueObjects.Rule, isPretty: Bool) -> String? {
+        guard shows(rule), let table: Relation = rule.table.relation else { return nil }
+        var constraint: Constraint = rule.constraint
+        if !isPretty { constraint.check = constraint.check.map { "(\($0))" } }
+        var ending: String = ""
+        if isBypassed(rule) {
+            if constraint.kind == .foreignKey {
+                constraint.isEnforced = nil
+            } else if context.settings.isDump {
+                // A dump must load, and no statement takes NOT ENFORCED here.
+                constraint.isNotValid = true
+            } else {
+                ending = " NOT ENFORCED"
+            }
+        }
+        return constraint.definition(of: table, in: objects.catalog) + ending
+    }
+
     subscript(oid oid: Int) -> Class? { objects.byOID[oid].flatMap { shows($0) ? $0 : nil } }
 
     subscript(id id: RelationID?) -> Class? { id.flatMap { objects.byID[$0] }.flatMap { shows($0) ? $0 : nil } }

@@ -72,12 +72,8 @@ extension SystemFunction {
             }
         },
         reading("pg_get_constraintdef(oid, bool?) text") { seen, given in
-            seen.objects.rulesByOID[given[0].whole].flatMap { rule -> String? in
-                guard seen.shows(rule), let table: Relation = rule.table.relation else { return nil }
-                if let check: String = rule.constraint.check, given.last?.isTrue != true {
-                    return "CHECK ((\(check)))" + (rule.constraint.isNotValid == true ? " NOT VALID" : "")
-                }
-                return rule.constraint.definition(of: table, in: seen.objects.catalog)
+            seen.objects.rulesByOID[given[0].whole].flatMap {
+                seen.definition(of: $0, isPretty: given.last?.isTrue == true)
             }
         },
         reading("pg_get_serial_sequence(text, text) text") { (seen, given) throws(RowFailure) in

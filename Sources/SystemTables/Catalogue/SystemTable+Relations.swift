@@ -32,7 +32,7 @@ extension SystemTable {
             "pg_index", oid: 2610, key: [0],
             """
             indexrelid oid, indrelid oid, indnatts int2, indnkeyatts int2, indisunique bool, indnullsnotdistinct bool,
-            indisprimary bool, indisexclusion bool=f, indimmediate bool=t, indisclustered bool=f, indisvalid bool=t,
+            indisprimary bool, indisexclusion bool=f, indimmediate bool=t, indisclustered bool=f, indisvalid bool,
             indcheckxmin bool=f, indisready bool=t, indislive bool=t, indisreplident bool=f, indkey int2vector,
             indcollation oidvector, indclass oidvector, indoption int2vector, indexprs text, indpred text
             """, rows: indexes),
@@ -216,7 +216,8 @@ extension SystemTable {
             )
             return [
                 own.oid, own.partner, numbers.count, numbers.count, index.isUnique, index.hasNullKeys, index.isPrimary,
-                numbers, collations, classes, options, index.expressions, index.predicate,
+                !seen.isBypassed(own.name, of: own.relation), numbers, collations, classes, options, index.expressions,
+                index.predicate,
             ]
         }
     }
@@ -236,7 +237,7 @@ extension SystemTable {
                 referenced[rule.oid]?.index ?? rule.index, seen[id: constraint.target]?.oid ?? 0
             )
             let isOwn: Bool = rule.kind != .check
-            let isValid: Bool = constraint.isNotValid != true
+            let isValid: Bool = constraint.isNotValid != true && !seen.isBypassed(rule)
             return [
                 rule.oid, constraint.name, rule.table.schema.oid, kinds[rule.kind], constraint.isDeferrable,
                 constraint.isDeferred, isValid, rule.table.oid, index, target, onUpdate, onDelete, match, isOwn, own,

@@ -213,7 +213,7 @@ extension SystemTable {
     private static func tableConstraints(_ seen: Catalogue) -> [[any Cell]] {
         seen.rules.map { rule in
             let (schema, isKey): (String, Bool) = (rule.table.schema.name, rule.constraint.kind == .primaryKey)
-            let isEnforced: Bool = rule.constraint.isChecked
+            let isEnforced: Bool = rule.constraint.isChecked && !seen.isBypassed(rule)
             let areNullsDistinct: Bool? = rule.kind == .unique ? !isKey : nil
             return [
                 schema, rule.constraint.name, schema, rule.table.name, rule.kind.rawValue, rule.constraint.isDeferrable,

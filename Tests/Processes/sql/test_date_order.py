@@ -54,3 +54,26 @@ def test_a_table_without_dates_takes_the_order_of_what_is_added(db: psycopg.Conn
     db.execute("ALTER TABLE t ADD COLUMN day date GENERATED ALWAYS AS (written::date) STORED")
     db.execute("ALTER TABLE t ALTER other TYPE date USING other::date")
     assert db.execute("SELECT day, other FROM t").fetchall() == [(APRIL, APRIL)]
+
+
+def test_constraints_mean_the_same_for_all_writers(bare: Bare) -> None:
+    with connect(bare.start()) as own:
+        own.execute("""CREATE TABLE t (id int, written text, day date CONSTRAINT late CHECK (day >= '03/04/2026'));
+            CREATE UNIQUE INDEX once ON t ((written::date)) WHERE day < '04/05/2026'; INSERT INTO t VALUES (1, '01/02/2026', '2026-03-10')""")
+        own.execute("SET DateStyle = 'ISO, DMY'")
+        for statement in ("ALTER TABLE t ADD CHECK (day > '01/02/2026')", "ALTER TABLE t ADD CHECK (day > '25/02/2026')",
+                          "ALTER TABLE t ADD CHECK (written::date < day)", "CREATE TABLE u (day date CHECK (day > '01/02/2026'))",
+                          "CREATE UNIQUE INDEX ON t (id) WHERE day > '01/02/2026'", "CREATE UNIQUE INDEX ON t (id, (written::date))"):
+            with pytest.raises(psycopg.errors.FeatureNotSupported, match="date style"):
+                own.execute(statement)
+        own.execute("ALTER TABLE t ADD CHECK (day > '2026-02-01'); CREATE UNIQUE INDEX ON t (id) WHERE day > '2026-02-01'")
+    for number, order in enumerate(["DMY", "MDY"], 2):
+        bare.kill()
+        with connect(bare.start()) as own:
+            own.execute(f"SET DateStyle = 'ISO, {order}'")
+            own.execute(f"ALTER TABLE t ADD COLUMN extra{number} int; ALTER TABLE t VALIDATE CONSTRAINT late")
+            with pytest.raises(psycopg.errors.CheckViolation):
+                own.execute("INSERT INTO t VALUES (9, NULL, '2026-03-03')")
+            with pytest.raises(psycopg.errors.UniqueViolation):
+                own.execute("INSERT INTO t VALUES (9, '2026-01-02', '2026-03-04')")
+            own.execute(f"INSERT INTO t VALUES ({number}, '2026-01-02', '2026-04-20'), ({number + 10}, '2026-02-0{number - 1}', '2026-03-04')")

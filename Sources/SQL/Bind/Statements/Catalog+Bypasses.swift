@@ -6,24 +6,40 @@ extension Catalog {
     ///
     /// - Parameter remedy: what the user can declare instead.
     func refuseBypass(
-        ofConstraint name: String, on table: Relation, _ connectors: [ConnectorDescription], at location: Int,
+        ofConstraint name: String, on table: Relation, at location: Int,
         remedy: String =
             "Leave the constraint out, and use CREATE EXPECTATION to report or exclude the rows that break it."
     ) throws(Failure) {
-        guard !mayLackStoredTables, let reason: String = bypass(of: table, connectors) else { return }
+        guard !mayLackStoredTables, let reason: String = bypass(of: table) else { return }
         throw Failure(
             .featureNotSupported, "constraint \"\(name)\" cannot be enforced, because \(reason)", at: location,
             hint: remedy)
     }
 
     /// Says how rows can reach the table without any check of its constraints. nil if they cannot.
-    func bypass(of table: Relation, _ connectors: [ConnectorDescription]) -> String? {
+    func bypass(of table: Relation) -> String? {
         guard let schema: TableSchema = table.schema, !table.isTemporary else { return nil }
-        if connectors.contains(where: { $0.name == schema.connector && $0.source?.isPushed == false }) {
+        // In the first releases, a table that gets pushes could have no connector, or the connector `log`.
+        if !["http", "log", ""].contains(schema.connector) {
             return "the rows of \"\(table.name)\" come from connector \"\(schema.connector)\""
         }
         let isShared: Bool = entries(with: .topic(schema.topic)).contains { $0.id != table.id && $0.id != replaced }
         return isShared ? "\"\(table.name)\" shares topic \"\(schema.topic)\" with another table" : nil
+    }
+
+    /// The constraints and unique indexes that a release up to 0.6.0 has accepted although rows can bypass them. Each name
+    /// has the reason why it is not enforced.
+    package func unenforcedRules(of relation: Relation) -> [String: String] {
+        guard relation.standby == nil else { return [:] }
+        var reasons: [String: String] = [:]
+        for index in relation.indexes ?? [] where relation.schema == nil && index.isUnique && !index.coversKey {
+            reasons[DerivedName.fitting(index.name)] = "the query of \"\(relation.name)\" may give equal values"
+        }
+        for rule in relation.ownRules {
+            let parent: Relation? = relation.constraints?.first { $0.name == rule.name }?.target.flatMap { self[$0] }
+            reasons[DerivedName.fitting(rule.name)] = bypass(of: relation) ?? parent.flatMap(bypass)
+        }
+        return reasons
     }
 
     /// Refuses a new table on the topic of a table that has constraints. Writes to the new table would bypass them.

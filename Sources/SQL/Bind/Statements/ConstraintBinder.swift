@@ -5,7 +5,6 @@ struct ConstraintBinder {
     /// With the constraints that it has so far.
     private(set) var table: Relation
     let catalog: Catalog
-    let connectors: [ConnectorDescription]
     /// The statement.
     let text: String
     /// The columns of the UNIQUE constraints in its CREATE TABLE, which may come after a foreign key to them.
@@ -15,12 +14,11 @@ struct ConstraintBinder {
 
     /// Adds the constraints of CREATE TABLE.
     static func add(
-        _ create: CreateTableSyntax, to deployment: inout Deployment, _ text: String, _ catalog: Catalog,
-        _ connectors: [ConnectorDescription]
+        _ create: CreateTableSyntax, to deployment: inout Deployment, _ text: String, _ catalog: Catalog
     ) throws(Failure) {
         deployment.relation.schemaName = create.name.qualifier ?? Namespace.standard
         var binder = ConstraintBinder(
-            table: deployment.relation, catalog: catalog, connectors: connectors, text: text)
+            table: deployment.relation, catalog: catalog, text: text)
         binder.declared = create.constraints.filter { $0.constraint.kind == .unique }.map { Set($0.columns) }
         if var key: Constraint = create.constraints.first(where: { $0.constraint.kind == .primaryKey })?.constraint,
             !key.name.isEmpty, key.name != binder.table.primaryKeyName
@@ -88,11 +86,11 @@ struct ConstraintBinder {
     private func refuseBypass(of new: Constraint, at location: Int) throws(Failure) {
         guard table.ownRules.contains(where: { $0.name == new.name }), !wasBypassable(new.name) else { return }
         guard let target: RelationID = new.target else {
-            return try catalog.refuseBypass(ofConstraint: new.name, on: table, connectors, at: location)
+            return try catalog.refuseBypass(ofConstraint: new.name, on: table, at: location)
         }
         for case let side? in [table, target == table.id ? nil : catalog[target]] {
             try catalog.refuseBypass(
-                ofConstraint: new.name, on: side, connectors, at: location, remedy: Self.notEnforcedHint)
+                ofConstraint: new.name, on: side, at: location, remedy: Self.notEnforcedHint)
         }
     }
 
@@ -103,19 +101,19 @@ struct ConstraintBinder {
             former.isChecked
         else { return false }
         return [old, former.target.flatMap { catalog[$0] }].contains { side in
-            side.flatMap { catalog.bypass(of: $0, connectors) } != nil
+            side.flatMap { catalog.bypass(of: $0) } != nil
         }
     }
 
     /// A new version takes over the unique indexes of the old one, and the foreign keys that refer to it.
     private func refuseBypassOfInheritedRules(at location: Int) throws(Failure) {
-        guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), catalog.bypass(of: old, connectors) == nil
+        guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), catalog.bypass(of: old) == nil
         else { return }
         let declared: [String] = (old.constraints ?? []).map(\.name)
         guard let name: String = catalog.rules(of: old.id).map(\.name).filter({ !declared.contains($0) }).min() else {
             return
         }
-        try catalog.refuseBypass(ofConstraint: name, on: table, connectors, at: location, remedy: "Drop it first.")
+        try catalog.refuseBypass(ofConstraint: name, on: table, at: location, remedy: "Drop it first.")
     }
 
     private static let notEnforcedHint: String =
@@ -137,22 +135,14 @@ struct ConstraintBinder {
         let columns: [Scope.Column] = table.columns.map {
             Scope.Column(table: table.localName, name: $0.name, type: $0.type, isNullable: true, label: TypeLabel($0))
         }
-        func bind() throws(Failure) -> Expression {
-            try ExpressionBinder(scope: Scope(columns: columns), clause: "check constraints").condition(check, "CHECK")
-        }
-        let condition: Expression = try bind()
+        let condition: Expression = try ExpressionBinder(scope: Scope(columns: columns), clause: "check constraints")
+            .condition(check, "CHECK")
         // A new version repeats the constraints that its table has, in whichever session it is made.
         let former: [Constraint] = catalog.replaced.flatMap { catalog[$0] }?.constraints ?? []
-        guard TextStyle.current != nil, !former.contains(where: { DerivedName.fitting($0.name) == name }),
-            try TextStyle.standard.apply(bind) != condition
-        else { return condition.columns.sorted() }
-        throw Failure(
-            .featureNotSupported,
-            "the check constraint depends on this session's time zone or date style, but it must mean the same for all writers",
-            at: check.location,
-            hint:
-                "Name the zone, as in (at AT TIME ZONE 'Europe/Berlin')::date or '2026-03-01 00:00+01', and write dates as YYYY-MM-DD."
-        )
+        if !former.contains(where: { DerivedName.fitting($0.name) == name }), try table.dependsOnSession(check) {
+            throw .dependsOnSession("the check constraint", at: check.location)
+        }
+        return condition.columns.sorted()
     }
 
     /// The text in the first brackets after this place.

@@ -42,6 +42,7 @@ enum TableBinder {
             throw OptionCheck.failure(error, Dictionary(create.options.map { ($0.name, $0) }) { first, _ in first })
         }
         let notice: String? = options.source.notice?(schema)
+        try PlainPasswords.check(schema.options, connector: schema.connector, after: old?.schema?.options, catalog)
         schema.options = CertificateDefault.completing(
             catalog.withoutConnection(schema.options), connector: schema.connector, after: old?.schema?.options)
         try checkTopic(schema, options.source, catalog, create)
@@ -85,7 +86,7 @@ enum TableBinder {
         {
             deployment.beginsEmpty = true
         }
-        try ConstraintBinder.add(create, to: &deployment, statement, catalog, connectors)
+        try ConstraintBinder.add(create, to: &deployment, statement, catalog)
         for case let notice? in [notice, TopicName.notice(ofNew: schema, catalog)] {
             deployment.notice = deployment.notice.map { "\($0); \(notice)" } ?? notice
         }
