@@ -1,5 +1,5 @@
-internal import Actors
-internal import Coordination
+package import Actors
+package import Coordination
 package import Dataflow
 package import SQL
 
@@ -45,6 +45,8 @@ extension Platform {
     /// - Parameter catalog: it has the connections of the new relations.
     func checkPlaces(of deployments: [Deployment], _ catalog: Catalog) async throws(SessionError) {
         var silentServers: Set<[String?]> = []
+        let hasSinks: Bool = deployments.contains { $0.relation.kind == .sink }
+        let sinks: [(name: String?, sink: SinkDefinition)] = hasSinks ? catalog.sinks(seenWith: try await caller.rights()) : []
         for deployment in deployments where deployment.relation.inheritance == nil && deployment.relation.history == nil
         {
             let relation: Relation = deployment.relation
@@ -62,6 +64,7 @@ extension Platform {
                 let isNew: Bool =
                     await self.catalog().0[named: relation.name] == nil
                     || sink.options[ConnectorOption.takeOver.name] != nil
+                if reason == nil { reason = await coordinator.connectors.refusedSharing(by: sink, among: sinks) }
                 if reason == nil, isNew, !silentServers.contains(server) {
                     do throws(ConnectorError) {
                         reason = try await coordinator.connectors.refusedTarget(of: sink)
@@ -73,6 +76,14 @@ extension Platform {
             guard let reason else { continue }
             throw SessionError(
                 .node(.refused), .objectNotInPrerequisiteState, "cannot create \"\(relation.name)\": \(reason)")
+        }
+    }
+
+    /// Refuses new tables on topics that cannot keep what they declare, as a change with these operations would. It
+    /// changes nothing.
+    package func checkTopics(for operations: [CatalogOperation]) async throws(SessionError) {
+        do throws(CoordinationError) { try await coordinator.tryTopics(for: operations) } catch {
+            throw SessionError(error)
         }
     }
 
@@ -100,6 +111,15 @@ extension Platform {
             throw SessionError(
                 .node(.refused), .invalidTableDefinition,
                 "source \"\(table.name)\" cannot be read: \(missing.joined(separator: ". "))")
+        }
+    }
+}
+
+extension Catalog {
+    /// The sinks that serve. One that a client with these rights may not see has no name.
+    package func sinks(seenWith rights: Rights?) -> [(name: String?, sink: SinkDefinition)] {
+        entries(with: .sink).compactMap { relation in
+            SinkDefinition(relation, state).map { (rights?.allows(.see(relation.id), in: self) == false ? nil : relation.name, $0) }
         }
     }
 }

@@ -37,13 +37,59 @@ extension ConnectorRegistry {
     /// - Throws: if the target cannot be asked, or does not answer at once.
     package func refusedTarget(of sink: SinkDefinition) async throws(ConnectorError) -> String? {
         guard sink.options[ConnectorOption.takeOver.name] != "true" else { return nil }
+        let found: String? = try await askTarget(of: sink) { target async throws(ConnectorError) in
+            try await target.foreignData()
+        }
+        return found.map(SinkTask.refusal(ofForeignData:))
+    }
+
+    /// Why a new sink may not write to a target that another sink has too, even if the target is still empty. nil if it may.
+    ///
+    /// - Parameter sinks: those of the catalog, with those that come with the new one. A name is nil if the client may not see it.
+    package func refusedSharing(by sink: SinkDefinition, among sinks: [(name: String?, sink: SinkDefinition)]) async -> String? {
+        guard sink.options[ConnectorOption.takeOver.name] == "false", let place: [String?] = place(of: sink),
+            let other = sinks.first(where: { other in
+                other.sink.relation != sink.relation && other.sink.connector == sink.connector && self.place(of: other.sink) == place
+            })
+        else { return nil }
+        do throws(ConnectorError) {
+            let replaces: Bool = try await askTarget(of: sink) { target async throws(ConnectorError) in
+                try await target.replacesRows()
+            }
+            guard replaces else { return nil }
+        } catch {
+            // A target that does not say may replace rows.
+        }
+        return "\(other.name.map { "sink \"\($0)\"" } ?? "another sink") has the same target, and the two could overwrite or delete "
+            + "each other's rows. Name another target. If their keys never meet, create the sink with take_over = true"
+    }
+
+    /// What tells the target of a sink from others of its connector. nil if its messages never replace anything.
+    private func place(of sink: SinkDefinition) -> [String?]? {
+        guard sink.connector != "mqtt" || sink.retainsMessages, let known = description(of: sink.connector) else { return nil }
+        let server: [String?] = ["brokers", "url", "host", "port", "database"].map { name in
+            sink.options[name] ?? known.connection.first { $0.name == name }?.standard
+        }
+        // Templates that differ only in the names of their columns can give the same keys.
+        func form(_ template: String) -> String { template.replacing(/\{[^{}]*\}/, with: "{}") }
+        guard sink.connector != "redis" else {
+            let key: String = sink.options["key"].map(form) ?? sink.key.map { _ in "{}" }.joined(separator: ":")
+            return server + [(sink.options["prefix"] ?? "") + key]
+        }
+        let name: String? = sink.options["table"] ?? sink.options["index"] ?? sink.options["topic"].map(form)
+        return name.map { server + [sink.connector == "postgres" ? String($0.trimmingPrefix("public.")) : $0] }
+    }
+
+    private func askTarget<Value: Sendable>(
+        of sink: SinkDefinition, _ question: @escaping @Sendable (any SinkTarget) async throws(ConnectorError) -> Value
+    ) async throws(ConnectorError) -> Value {
         let target: any SinkTarget
         do throws(OptionError) { target = try self.target(sink) } catch { throw ConnectorError("\(error)") }
         // A client library may block in spite of a cancellation, so nothing waits for the end of this task.
-        let answer = Answer()
+        let answer = Answer<Value>()
         let asking = Task {
-            let result: Result<String?, ConnectorError>
-            do throws(ConnectorError) { result = .success(try await target.foreignData()) } catch {
+            let result: Result<Value, ConnectorError>
+            do throws(ConnectorError) { result = .success(try await question(target)) } catch {
                 result = .failure(error)
             }
             answer.result.withLock { $0 = result }
@@ -54,11 +100,11 @@ extension ConnectorRegistry {
         guard let result = answer.result.withLock({ $0 }) else {
             throw ConnectorError("the target has not answered within \(Self.targetPatience)")
         }
-        return try result.get().map(SinkTask.refusal(ofForeignData:))
+        return try result.get()
     }
 
-    private final class Answer: Sendable {
-        let result = Mutex<Result<String?, ConnectorError>?>(nil)
+    private final class Answer<Value: Sendable>: Sendable {
+        let result = Mutex<Result<Value, ConnectorError>?>(nil)
         let bell = Doorbell()
     }
 }

@@ -12,6 +12,9 @@ package protocol KafkaOutput: Sendable {
     /// Says so if the topic has records, and a later record with the same key makes the brokers delete one.
     func replaceableRecords() async throws(LogError) -> String?
 
+    /// nil if the topic is missing, or the brokers do not say.
+    func isCompacted() async throws(LogError) -> Bool?
+
     /// Ends the transactions of a producer: what it has not committed by now it never will.
     func end(_ id: String) async throws(LogError)
 
@@ -34,6 +37,7 @@ package protocol KafkaOutput: Sendable {
 extension KafkaOutput {
     package func notes() -> [String] { [] }
     package func replaceableRecords() -> String? { nil }
+    package func isCompacted() -> Bool? { nil }
 }
 
 /// A topic of a Kafka cluster.
@@ -102,13 +106,22 @@ actor KafkaTopicOutput: KafkaOutput {
             guard count > 0,
                 try await consumer.offsets(partitions, at: .earliest) != consumer.offsets(partitions, at: .end)
             else { return nil }
-            do throws(LogError) {
-                let policy: String? = try await consumer.configurations(of: [topic])[topic]?["cleanup.policy"]
-                return policy?.contains("compact") == true ? "the compacted topic \"\(topic)\" has records" : nil
-            } catch  where error.code != .busy {
-                // Some services cannot describe their topics.
-                return nil
-            }
+            return try await Self.isCompacted(topic, consumer) == true ? "the compacted topic \"\(topic)\" has records" : nil
+        }
+    }
+
+    func isCompacted() async throws(LogError) -> Bool? {
+        try await using(try KafkaConsumer(try await access.settings())) { [topic] (consumer) async throws(LogError) in
+            try await consumer.partitionCount(of: topic) == nil ? nil : try await Self.isCompacted(topic, consumer)
+        }
+    }
+
+    private static func isCompacted(_ topic: String, _ consumer: KafkaConsumer) async throws(LogError) -> Bool? {
+        do throws(LogError) {
+            return try await consumer.configurations(of: [topic])[topic].map { $0["cleanup.policy"]?.contains("compact") == true }
+        } catch  where error.code != .busy {
+            // Some services cannot describe their topics.
+            return nil
         }
     }
 

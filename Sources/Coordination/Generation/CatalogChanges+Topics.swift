@@ -1,10 +1,11 @@
 internal import Actors
-internal import Dataflow
+package import Dataflow
 internal import Log
 
 /// Whether a topic that exists already can keep what a table declares.
 extension CatalogChanges {
-    func checkTopics(for operations: [CatalogOperation]) async throws(CoordinationError) {
+    /// - Parameter isTrial: whether the change is only planned, so that the log must note nothing.
+    func checkTopics(for operations: [CatalogOperation], isTrial: Bool = false) async throws(CoordinationError) {
         let new: [Deployment] = operations.deployments.filter {
             guard let table: TableSchema = $0.relation.schema else { return false }
             let formerTopic: String? = $0.succeeds.flatMap { state.catalog[$0] }?.schema?.topic
@@ -13,7 +14,7 @@ extension CatalogChanges {
         if let log: any StoredLog = context.stored, !new.isEmpty {
             let topics: [String] = new.compactMap(\.relation.schema?.topic)
             try await context.once { () async throws(LogError) in try await log.checkKeepsRecords(topics: topics) }
-            for topic in topics where state.topics[topic] == nil {
+            for topic in topics where state.topics[topic] == nil && !isTrial {
                 try await context.once { () async throws(LogError) in try await log.beginReading(topic: topic) }
             }
         }
@@ -62,6 +63,13 @@ extension CatalogChanges {
             "topic \"\(topic)\" has records that may break constraint \"\(rule.name)\" of the new table \"\(table.name)\". "
                 + "Create the table without the constraint and add it afterwards, which checks the rows. "
                 + "To begin without these records, first run DROP TOPIC \"\(topic)\"")
+    }
+}
+
+extension Coordinator {
+    /// Fails if a change with these operations would be refused for the topics of its tables. It changes nothing.
+    package func tryTopics(for operations: [CatalogOperation]) async throws(CoordinationError) {
+        try await changes.checkTopics(for: operations, isTrial: true)
     }
 }
 

@@ -77,6 +77,7 @@ extension Releaser {
         let (plan, rights): (ReleasePlan, Rights?) = (
             try await permitted(draft, catalog).plan, try await platform.caller.rights()
         )
+        if measuring { try await platform.checkTopics(for: plan.staging(isAutomatic: false)) }
         var forecast: ReleaseForecast = ReleaseForecast(rules: draft.rules.map(\.text), notes: plan.notes)
         forecast.others = (plan.prelude + plan.additions).map { $0.text(plan.after) }
         if let file: Release.File = plan.release.file {

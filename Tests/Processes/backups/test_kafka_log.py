@@ -6,6 +6,7 @@ import shutil
 import subprocess
 
 import pytest
+from secure import Person
 
 from testbed import kafka
 from testbed.node import Refused, binary
@@ -78,7 +79,7 @@ def test_a_topic_of_others_is_kept_until_it_is_adopted(site):
     node.sql("ALTER TABLE orders SET (retention = '1 second')")
 
 
-def test_a_table_is_refused_on_a_topic_that_deletes_records(site):
+def test_a_table_is_refused_on_a_topic_that_deletes_records(site, folder):
     node = site.start("a")
     keeping = {"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete", "message.timestamp.type": "LogAppendTime"}
     for number, (key, value) in enumerate([("retention.ms", "604800000"), ("retention.bytes", "1000000"), ("cleanup.policy", "compact")]):
@@ -86,6 +87,9 @@ def test_a_table_is_refused_on_a_topic_that_deletes_records(site):
         for statement in (f"CREATE TABLE t{number} (id int)", f"CREATE TABLE named (id int) WITH (topic = 't{number}')"):
             with pytest.raises(Refused, match=f"{key}={value}, so Kafka would delete"):
                 node.sql(statement)
+    (folder / "shop.sql").write_text("CREATE TABLE t0 (id int)")
+    planned = Person(folder).run("release", "plan", "shop.sql", "--url", node.url)
+    assert planned.returncode != 0 and "so Kafka would delete" in planned.stderr
     site.neighbour("a.kept", f"admin.create_topics([NewTopic(topic, 1, 1, config={keeping})])[topic].result()")
     with pytest.raises(Refused, match="belongs to another system"):
         node.sql("CREATE TABLE kept (id int CHECK (id > 0))")

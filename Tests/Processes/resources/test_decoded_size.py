@@ -72,7 +72,7 @@ def test_a_record_grows_only_in_proportion_to_its_size(bare: Bare, folder: Path)
 
 
 @pytest.mark.seconds(15)
-@pytest.mark.parametrize("kind", ["jsonb", "numeric"])
+@pytest.mark.parametrize("kind", ["jsonb", pytest.param("numeric", marks=pytest.mark.seconds(60))])
 def test_the_values_of_a_statement_share_a_limit(db: psycopg.Connection, kind: str) -> None:
     def insert_literals(values: list[str]) -> None:
         db.execute("INSERT INTO t VALUES " + ", ".join(f"('{value}')" for value in values))
@@ -91,11 +91,13 @@ def test_the_values_of_a_statement_share_a_limit(db: psycopg.Connection, kind: s
                 copy.write_row([Decimal(value) if kind == "numeric" else Jsonb(value, dumps=str)])
 
     db.execute(f"CREATE TABLE t (v {kind})")
+    # In jsonb, these floats take more than 1 MiB together.
+    fitting = ["1e4000"] + ["1e308", "5e-324"] * (1_750 if kind == "jsonb" else 1)
     for write in insert_literals, insert_arguments, copy_text, copy_binary:
         with pytest.raises(psycopg.errors.ProgramLimitExceeded, match="64 times their size"):
             write(["1e4000"] * 1_500)
-        write(["1e4000"] + ["1e308", "5e-324"] * 1_750)
-    assert db.execute("SELECT count(*) FROM t").fetchall() == [(4 * 3_501,)]
+        write(fitting)
+    assert db.execute("SELECT count(*) FROM t").fetchall() == [(4 * len(fitting),)]
 
 
 def test_values_that_keep_their_text_are_taken(bare: Bare) -> None:

@@ -5,7 +5,7 @@ from secure import Person
 
 from testbed import kafka
 from testbed.brokers import Mosquitto, Redis
-from testbed.node import Refused
+from testbed.node import Refused, free_port
 from testbed.support import Bare, until
 from testbed.topic_client import Topics
 
@@ -77,3 +77,28 @@ def test_only_compacted_topics_count_in_kafka(bare, broker: kafka.Broker):
         topics.create(name, config={"cleanup.policy": policy})
         topics.send(name, [({"id": 1}, {"id": 1, "note": "theirs"})])
     check(bare, topics.options("latest"), topics.options("events"))
+
+
+def test_two_sinks_do_not_get_one_target_although_it_is_empty(bare, broker: kafka.Broker, folder):
+    topics = Topics(broker)
+    for name, policy in ("latest", "compact"), ("events", "delete"):
+        topics.create(name, config={"cleanup.policy": policy})
+    closed = f"host = '127.0.0.1', port = {free_port()}"
+    database = f"connector = 'postgres', {closed}, database = 'shop', user = 'ada'"
+    bare.start().sql(f"CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (n int PRIMARY KEY); CREATE CONNECTION shop WITH ({database})")
+    for first, second in (
+            (topics.options("latest"),) * 2, (topics.options("missing"),) * 2, (f"{database}, table = 't'", "connection = 'shop', table = 'public.t'"),
+            (f"connector = 'redis', {closed}, prefix = 'a:'", f"connector = 'redis', {closed}, key = 'a:{{n}}'"),
+            (f"connector = 'mqtt', {closed}, topic = 'a/{{id}}', retain = true", f"connector = 'mqtt', {closed}, topic = 'a/{{n}}', retain = true")):
+        one, other = f"CREATE SINK one FROM t WITH ({first})", f"CREATE SINK other FROM u WITH ({second})"
+        for statements in f"{one}; {other}", f"BEGIN; {one}; {other}; COMMIT":
+            with pytest.raises(Refused, match="has the same target"):
+                bare.sql(statements)
+        (folder / "both.sql").write_text(f"{one}; {other}")
+        done = Person(folder).run("release", "apply", "both.sql", "--url", bare.url)
+        assert done.returncode != 0 and "has the same target" in done.stdout + done.stderr
+        bare.sql(one)
+        with pytest.raises(Refused, match="has the same target"):
+            bare.sql(other)
+        bare.sql(f"{other[:-1]}, take_over = true); DROP SINK one; DROP SINK other")
+    bare.sql(f"CREATE SINK one FROM t WITH ({topics.options('events')}); CREATE SINK other FROM u WITH ({topics.options('events')})")

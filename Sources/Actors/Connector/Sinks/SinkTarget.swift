@@ -15,6 +15,9 @@ package protocol SinkTarget: Sendable {
     /// if it has nothing of that kind. It changes nothing, and may be called before ``open(_:)``.
     func foreignData() async throws(ConnectorError) -> String?
 
+    /// Whether a row may replace one that another writer has put there under the same key. It changes nothing either.
+    func replacesRows() async throws(ConnectorError) -> Bool
+
     /// Does all that can be done before the batch is recorded, and says what ``SinkRecord/note`` shall be. After a crash the batch may never
     /// be recorded, and its rows come with more.
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String?
@@ -45,6 +48,7 @@ extension SinkTarget {
     package var awaitsRecord: Bool { false }
     package func notes() -> [String] { [] }
     package func foreignData() -> String? { nil }
+    package func replacesRows() -> Bool { true }
 }
 
 /// A committed epoch, with everything that a replay needs to stop there.

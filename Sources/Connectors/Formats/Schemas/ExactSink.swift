@@ -20,6 +20,7 @@ struct ExactSink: SinkTarget {
 
     func notes() async -> [String] { await target.notes() }
     func foreignData() async throws(ConnectorError) -> String? { try await target.foreignData() }
+    func replacesRows() async throws(ConnectorError) -> Bool { try await target.replacesRows() }
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool { try await target.open(last) }
     func publish(_ batch: SinkBatch) async throws(ConnectorError) { try await target.publish(batch) }
 

@@ -157,6 +157,7 @@ struct SchemaSink: SinkTarget {
     }
 
     func foreignData() async throws(ConnectorError) -> String? { try await target.foreignData() }
+    func replacesRows() async throws(ConnectorError) -> Bool { try await target.replacesRows() }
 
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool {
         try await register()

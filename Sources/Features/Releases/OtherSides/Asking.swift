@@ -19,6 +19,8 @@ struct Asking {
     private var connections: [String: [String: String]] = [:]
     /// The connections that have not answered, or that the client may not try.
     private var silent: Set<String> = []
+    /// Those that there are after the release. nil until they are needed.
+    private var sinks: [(name: String?, sink: SinkDefinition)]?
     private var positions: [String?: [String: [UInt8]]] = [:]
 
     private var connectors: ConnectorRegistry { releaser.services.connectors }
@@ -109,6 +111,8 @@ struct Asking {
             allows(releaser.platform.caller.reach(own.connector, own.options))
         else { return nil }
         if let reason: String = connectors.refusedFile(of: own.connector, own.options) { return reason }
+        if sinks == nil { sinks = after.sinks(seenWith: rights) }
+        if let reason: String = await connectors.refusedSharing(by: sink, among: sinks ?? []) { return reason }
         return try await ask(relation.name, sink.options) { options async throws(ConnectorError) in
             sink.options = options
             // A target that does not answer holds no release up. The sink looks there itself before it writes.
