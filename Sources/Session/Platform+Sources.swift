@@ -46,7 +46,8 @@ extension Platform {
     func checkPlaces(of deployments: [Deployment], _ catalog: Catalog) async throws(SessionError) {
         var silentServers: Set<[String?]> = []
         let hasSinks: Bool = deployments.contains { $0.relation.kind == .sink }
-        let sinks: [(name: String?, sink: SinkDefinition)] = hasSinks ? catalog.sinks(seenWith: try await caller.rights()) : []
+        let sinks: [(name: String?, sink: SinkDefinition)] =
+            hasSinks ? catalog.sinks(seenWith: try await caller.rights()) : []
         for deployment in deployments where deployment.relation.inheritance == nil && deployment.relation.history == nil
         {
             let relation: Relation = deployment.relation
@@ -119,7 +120,9 @@ extension Catalog {
     /// The sinks that serve. One that a client with these rights may not see has no name.
     package func sinks(seenWith rights: Rights?) -> [(name: String?, sink: SinkDefinition)] {
         entries(with: .sink).compactMap { relation in
-            SinkDefinition(relation, state).map { (rights?.allows(.see(relation.id), in: self) == false ? nil : relation.name, $0) }
+            SinkDefinition(relation, state).map {
+                (rights?.allows(.see(relation.id), in: self) == false ? nil : relation.name, $0)
+            }
         }
     }
 }

@@ -46,10 +46,13 @@ extension ConnectorRegistry {
     /// Why a new sink may not write to a target that another sink has too, even if the target is still empty. nil if it may.
     ///
     /// - Parameter sinks: those of the catalog, with those that come with the new one. A name is nil if the client may not see it.
-    package func refusedSharing(by sink: SinkDefinition, among sinks: [(name: String?, sink: SinkDefinition)]) async -> String? {
+    package func refusedSharing(by sink: SinkDefinition, among sinks: [(name: String?, sink: SinkDefinition)]) async
+        -> String?
+    {
         guard sink.options[ConnectorOption.takeOver.name] == "false", let place: [String?] = place(of: sink),
             let other = sinks.first(where: { other in
-                other.sink.relation != sink.relation && other.sink.connector == sink.connector && self.place(of: other.sink) == place
+                other.sink.relation != sink.relation && other.sink.connector == sink.connector
+                    && self.place(of: other.sink) == place
             })
         else { return nil }
         do throws(ConnectorError) {
@@ -60,13 +63,16 @@ extension ConnectorRegistry {
         } catch {
             // A target that does not say may replace rows.
         }
-        return "\(other.name.map { "sink \"\($0)\"" } ?? "another sink") has the same target, and the two could overwrite or delete "
+        return
+            "\(other.name.map { "sink \"\($0)\"" } ?? "another sink") has the same target, and the two could overwrite or delete "
             + "each other's rows. Name another target. If their keys never meet, create the sink with take_over = true"
     }
 
     /// What tells the target of a sink from others of its connector. nil if its messages never replace anything.
     private func place(of sink: SinkDefinition) -> [String?]? {
-        guard sink.connector != "mqtt" || sink.retainsMessages, let known = description(of: sink.connector) else { return nil }
+        guard sink.connector != "mqtt" || sink.retainsMessages, let known = description(of: sink.connector) else {
+            return nil
+        }
         let server: [String?] = ["brokers", "url", "host", "port", "database"].map { name in
             sink.options[name] ?? known.connection.first { $0.name == name }?.standard
         }

@@ -106,7 +106,8 @@ actor KafkaTopicOutput: KafkaOutput {
             guard count > 0,
                 try await consumer.offsets(partitions, at: .earliest) != consumer.offsets(partitions, at: .end)
             else { return nil }
-            return try await Self.isCompacted(topic, consumer) == true ? "the compacted topic \"\(topic)\" has records" : nil
+            return try await Self.isCompacted(topic, consumer) == true
+                ? "the compacted topic \"\(topic)\" has records" : nil
         }
     }
 
@@ -118,7 +119,9 @@ actor KafkaTopicOutput: KafkaOutput {
 
     private static func isCompacted(_ topic: String, _ consumer: KafkaConsumer) async throws(LogError) -> Bool? {
         do throws(LogError) {
-            return try await consumer.configurations(of: [topic])[topic].map { $0["cleanup.policy"]?.contains("compact") == true }
+            return try await consumer.configurations(of: [topic])[topic].map {
+                $0["cleanup.policy"]?.contains("compact") == true
+            }
         } catch  where error.code != .busy {
             // Some services cannot describe their topics.
             return nil

@@ -89,7 +89,9 @@ package actor KafkaSink: SinkTarget {
     /// A topic that is missing, or that the brokers do not describe, may turn out to be compacted.
     package func replacesRows() async throws(ConnectorError) -> Bool {
         guard !sink.messageKey.isEmpty else { return false }
-        do throws(LogError) { return try await output.isCompacted() ?? true } catch { throw ConnectorError(kafka: error) }
+        do throws(LogError) { return try await output.isCompacted() ?? true } catch {
+            throw ConnectorError(kafka: error)
+        }
     }
 
     private func id(_ producer: String) -> String { "dataprism.sink.\(sink.name).\(producer)" }

@@ -170,7 +170,9 @@ package struct ReleasePlan: Sendable {
 
     /// Both versions use one connection, so it changes with the switch.
     private mutating func compareConnection(_ statement: ReleaseDraft.Statement) throws(SQLError) {
-        guard case .change(let found, _) = try statement.bind(Catalog(), connectors),
+        var empty = Catalog()
+        empty.mayLackStoredTables = true
+        guard case .change(let found, _) = try statement.bind(empty, connectors),
             case .connection(let name, var new?)? = found.first, let old: Connection = after.connections[name]
         else { return }
         // The statement was bound as if the connection were new.
@@ -178,6 +180,11 @@ package struct ReleasePlan: Sendable {
         if !Lexer.tokens(text).contains(where: { $0.identifier(in: text) == CertificateDefault.option }) {
             new.options[CertificateDefault.option] = nil
             new.options = CertificateDefault.completing(new.options, connector: new.connector, after: old.options)
+        }
+        do { try PlainPasswords.check(new.options, connector: new.connector, after: old.options, after) } catch {
+            var failure: SQLError = statement.error(error.code, error.message)
+            failure.hint = error.hint
+            throw failure
         }
         guard old.options != new.options || old.connector != new.connector else { return }
         if old.connector == new.connector {
