@@ -438,7 +438,13 @@ extension Catalog {
         for relation in statement.createsIndex ? ordered : [] {
             for index in relation.indexes ?? [] { bare.apply(.index(relation.id, name: index.name, nil)) }
         }
-        guard case .change(let found, _) = try statement.bind(bare, connectors) else { return [] }
+        // A file may repeat an index that is there, even if the rules for new indexes would refuse it.
+        var lenient: Catalog = bare
+        lenient.mayLackStoredTables = true
+        guard case .change(let found, _) = try statement.bind(lenient, connectors) else { return [] }
+        for case .index(let id, _, let index?) in found where self[id]?.indexes?.contains(where: index.isLike) != true {
+            _ = try statement.bind(bare, connectors)
+        }
         return found
     }
 

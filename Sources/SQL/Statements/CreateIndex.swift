@@ -94,10 +94,7 @@ struct CreateIndex: OwnStatement {
             isKept: target.hasShards && !keys.isEmpty,
             definition: binder.catalog.withQualifiedTypes(
                 "USING \(method) (\(list))" + (tail.isEmpty ? "" : " " + tail)))
-        // A file may repeat an index that an earlier release has accepted.
-        if isUnique, target.schema == nil, !index.coversKey, !binder.catalog.mayLackStoredTables,
-            target.indexes?.contains(where: index.isLike) != true
-        {
+        if isUnique, target.schema == nil, !index.coversKey, !binder.catalog.mayLackStoredTables {
             let key: String = target.key.map { SQLText.typed(target.columns[$0].name) }.joined(separator: ", ")
             throw Failure(
                 .featureNotSupported,
@@ -109,10 +106,7 @@ struct CreateIndex: OwnStatement {
         if isUnique, target.schema != nil {
             do throws(Failure) {
                 let key = try TableKey(index, of: target)
-                // A file may repeat an index that the table has.
-                if target.indexes?.contains(where: index.isLike) != true,
-                    try target.dependsOnSession(key.expressionTexts)
-                {
+                if !binder.catalog.mayLackStoredTables, try target.dependsOnSession(key.expressionTexts) {
                     throw .dependsOnSession("the unique index", at: nil)
                 }
             } catch {
