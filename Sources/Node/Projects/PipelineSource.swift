@@ -27,7 +27,7 @@ struct PipelineSource: Sendable {
     let isProject: Bool
     let environment: String?
     private(set) var variables: [String: String] = [:]
-    let accepted: [String]
+    var accepted: [String]
 
     static var help: ArgumentHelp {
         ArgumentHelp(

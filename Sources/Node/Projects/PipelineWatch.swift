@@ -13,7 +13,13 @@ struct PipelineWatch: Sendable {
     private let first: [String]?
 
     /// Make it before the pipeline is read, so that no change is missed.
-    init(_ source: PipelineSource) { (self.source, first) = (source, Self.stamps(of: source)) }
+    init(_ given: PipelineSource) {
+        var source: PipelineSource = given
+        // `--accept` is consent to the release at the start, and not to edits that come later.
+        source.accepted = []
+        self.source = source
+        first = Self.stamps(of: source)
+    }
 
     /// They differ after each change. nil while a single file is missing, as when an editor saves it.
     private static func stamps(of source: PipelineSource) -> [String]? {
