@@ -336,7 +336,11 @@ package import Logging
     /// Why some of these relations do not run. A change that has switched to them has taken effect all the same.
     package func troubles(of ids: [RelationID]) -> [String] {
         ids.compactMap { id in
-            control.state.suspension(of: id)
+            let sink: SinkDefinition? = control.state.catalog[id].flatMap { SinkDefinition($0, control.state.catalog) }
+            return control.state.suspension(of: id)
+                ?? sink.flatMap(sinks.holds.reason).map {
+                    "sink \"\(control.state.catalog.name(of: id))\" is still held: \($0)"
+                }
                 ?? generation.progress.lostReason(id, control.state).map {
                     "\"\(control.state.catalog.name(of: id))\" does not run: \($0)"
                 }

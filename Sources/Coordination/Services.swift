@@ -131,6 +131,7 @@ package protocol SourceService: Sendable {
     @NodeActor var followsTables: Bool { get }
     @NodeActor var correctsResults: Bool { get }
     @NodeActor var sinksThatFollowColumns: Set<RelationID> { get }
+    @NodeActor func hold(of source: SourceGroup) -> String?
     @NodeActor func positions(of table: RelationID) async -> [String: [UInt8]]?
     @NodeActor func offsets(of table: TableSchema) async throws -> [Int64]?
     @NodeActor func copyStates(of tables: [RelationID]) async -> [RelationID: CopyState]

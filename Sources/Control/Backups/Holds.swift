@@ -1,10 +1,13 @@
-internal import Actors
+package import Actors
 internal import Dataflow
 
 /// Sinks and sources that must not run, because the log no longer knows how far they had got.
 package struct Holds: Sendable, Equatable {
     /// Why each stays stopped, by its place in the order of creation.
     package var reasons: [Int64: String] = [:]
+    /// Why no sink writes to each of these targets, by ``SinkDefinition/place``. That holds for later sinks too, such as the one
+    /// that a release makes for another format.
+    package var targets: [String: String] = [:]
     /// Why each capture stays stopped, by ``SourceGroup/id``. That outlasts the versions of its tables, and their drop.
     package var captures: [String: String] = [:]
     /// Why no sink runs at all, not even a new one.
@@ -14,6 +17,25 @@ package struct Holds: Sendable, Equatable {
     package var isDrill: Bool { allSinks != nil }
 
     package init() {}
+
+    /// Why an operator must let a sink begin. nil if nobody need.
+    package func reason(for sink: SinkDefinition) -> String? { allSinks ?? reasons[sink.id] ?? targets[sink.place] }
+}
+
+extension SinkDefinition {
+    /// The options that say where rows go. Those that say how the rows look, or who logs in, are not among them.
+    private static let optionsOfPlace: [String] = [
+        "url", "brokers", "host", "port", "database", "catalog", "bucket", "folder", "path", "table", "index", "topic",
+        "exchange", "queue", "subject", "stream", "prefix",
+    ]
+
+    /// A text that is the same for all sinks which write to one target.
+    fileprivate var place: String {
+        let parts: [String] = Self.optionsOfPlace.compactMap { name in
+            options[name].map { "\(name)=" + $0.split(separator: "/").filter { $0 != "." }.joined(separator: "/") }
+        }
+        return ([connector] + parts).joined(separator: " ")
+    }
 }
 
 extension ControlState {
@@ -23,7 +45,13 @@ extension ControlState {
         return Dictionary(uniqueKeysWithValues: sinks.map { ($0.history?.id ?? $0.sequence, $0.name) })
     }
 
-    /// The same for tables that a connector feeds.
+    /// The names of the sinks of each target, by its key in ``Holds/targets``.
+    package var holdableTargets: [String: [String]] {
+        let sinks: [SinkDefinition] = catalog.ordered.compactMap { SinkDefinition($0, catalog) }
+        return Dictionary(grouping: sinks, by: \.place).mapValues { catalog.names(of: $0.map(\.relation)) }
+    }
+
+    /// The names of the tables that a connector feeds, by their places in the order of creation.
     package var holdableSources: [Int64: String] {
         let tables = catalog.ordered.filter {
             if let schema: TableSchema = $0.schema { connectors.hasTask(schema) } else { false }

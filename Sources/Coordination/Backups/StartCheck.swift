@@ -100,6 +100,9 @@ package struct StartCheck: Sendable {
     /// The same for tables that a connector feeds.
     package var sources: [Int64: String] { state.holdableSources }
 
+    /// See ``ControlState/holdableTargets``.
+    package var targets: [String: [String]] { state.holdableTargets }
+
     /// See ``ControlState/holdableCaptures``.
     package var captures: [String: [String]] { state.holdableCaptures }
 

@@ -57,6 +57,9 @@ extension Coordinator {
     /// Whether this node creates the sources of new tables.
     package var followsTables: Bool { drives && served.isReady && !sourceTasks.holds.isDrill }
 
+    /// Why a source stays stopped in a restored or copied log. nil if it does not.
+    package func hold(of source: SourceGroup) -> String? { sourceTasks.hold(of: source) }
+
     /// Says among the status's warnings why new tables have no sources.
     package func show(newTables problems: [String]) { sourceTasks.newTableProblems = problems }
 

@@ -97,6 +97,20 @@ internal import Logging
         bell.ring()
     }
 
+    /// Why an operator must let a source begin. nil if nobody need.
+    func hold(of group: SourceGroup) -> String? {
+        if holds.isDrill,
+            group.members.contains(where: {
+                context.connectors.kind(named: $0.schema.connector) is any ConsumingConnector
+            })
+        {
+            return
+                "this log is a test restore, so no source reads a database or a bus; to go on with it, restore without --test"
+        }
+        let reasons: [String] = group.tables.compactMap { state.catalog[$0].flatMap { holds.reasons[$0.sequence] } }
+        return reasons.first ?? holds.captures[group.id]
+    }
+
     /// Starts the tasks that this node is to run, and stops all others.
     func update() {
         (isOutdated, elsewhere) = (false, [])
@@ -111,18 +125,7 @@ internal import Logging
             guard state.tables(of: group).contains(where: { served.serving?.activeSince[$0.id] != nil }) else {
                 continue
             }
-            var hold: String? = group.tables.lazy.compactMap { [state, holds] in
-                state.catalog[$0].flatMap { holds.reasons[$0.sequence] }
-            }.first
-            hold = hold ?? holds.captures[group.id]
-            if holds.isDrill,
-                group.members.contains(where: {
-                    context.connectors.kind(named: $0.schema.connector) is any ConsumingConnector
-                })
-            {
-                hold =
-                    "this log is a test restore, so no source reads a database or a bus; to go on with it, restore without --test"
-            }
+            var hold: String? = self.hold(of: group)
             let lack: String? = hold == nil ? reasonToPause(group) : nil
             hold = hold ?? lack
             if hold == nil, !group.isPaused, own?.contains(group.name(ofTask: 0)) == false, copiesTables(group) {

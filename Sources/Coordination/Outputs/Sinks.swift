@@ -267,7 +267,7 @@ internal import Logging
     }
 
     /// Why an operator must let the sink begin. nil if nobody need.
-    private func hold(of sink: SinkDefinition) -> String? { holds.allSinks ?? holds.reasons[sink.id] }
+    private func hold(of sink: SinkDefinition) -> String? { holds.reason(for: sink) }
 
     /// Why the sink does not go on by itself. nil if it does.
     private func failure(of sink: SinkDefinition) -> String? {

@@ -110,7 +110,10 @@ struct OrderSource: OwnStatement {
             let rows: String =
                 source.key.isEmpty
                 ? "The rows that it has stay, so they may come twice" : "Its rows stay until they are replaced"
-            return "source \"\(source.name)\" begins again\(when). \(rows)"
+            guard let hold: String = await context.services.hold(of: group) else {
+                return "source \"\(source.name)\" begins again\(when). \(rows)"
+            }
+            return "source \"\(source.name)\" will begin again, but is still held: \(hold). \(rows)"
         }
     }
 }

@@ -15,6 +15,8 @@ struct LogHome: Codable, Equatable {
         /// Their names, by their places in the order of creation.
         var sinks: [Int64: String]
         var sources: [Int64: String]
+        /// See ``ControlState/holdableTargets``.
+        var targets: [String: [String]]?
         /// See ``ControlState/holdableCaptures``.
         var captures: [String: [String]]?
         var logIns: HeldLogIns?
@@ -22,7 +24,10 @@ struct LogHome: Codable, Equatable {
         var isCopy: Bool?
 
         /// All that `backup resume` can name.
-        var names: [String] { Set(sinks.values).union(sourceNames).sorted() + (logIns?.names ?? []) }
+        var names: [String] {
+            Set(sinks.values).union((targets ?? [:]).values.joined()).union(sourceNames).sorted()
+                + (logIns?.names ?? [])
+        }
         var sourceNames: [String] { Set(sources.values).union((captures ?? [:]).values.joined()).sorted() }
 
         /// What a log of this kind holds when its first node starts. nil if that is nothing.
@@ -36,6 +41,7 @@ struct LogHome: Codable, Equatable {
             if kind != .drill {
                 held.epoch = check.epoch
                 held.sinks = check.sinks
+                held.targets = check.targets.merging(held.targets ?? [:]) { present, _ in present }
                 held.captures = check.captures.merging(held.captures ?? [:]) { present, _ in present }
                 held.isCopy = kind == .copied ? true : nil
             }
@@ -43,10 +49,11 @@ struct LogHome: Codable, Equatable {
             return held.names.isEmpty ? nil : held
         }
 
-        /// Follows the renames and drops since. A dropped capture stays, because its slot is still the original's.
+        /// Follows the renames and drops since. A dropped capture or target stays, because it is still the original's.
         mutating func refresh(from now: StartCheck) {
             sinks = now.sinks.filter { sinks[$0.key] != nil }
             sources = now.sources.filter { sources[$0.key] != nil }
+            for (place, names) in now.targets where targets?[place] != nil { targets?[place] = names }
             for (id, names) in now.captures where captures?[id] != nil { captures?[id] = names }
             logIns = logIns?.remaining(among: now.logIns)
         }
@@ -159,6 +166,7 @@ struct LogHome: Codable, Equatable {
         guard var rest = held else { return }
         rest.sinks = rest.sinks.filter { !names.contains($0.value) }
         rest.sources = rest.sources.filter { !names.contains($0.value) }
+        rest.targets = rest.targets?.filter { !$0.value.contains(where: names.contains) }
         rest.captures = rest.captures?.filter { !$0.value.contains(where: names.contains) }
         rest.logIns = rest.logIns?.without(names)
         held = rest.names.isEmpty ? nil : rest
@@ -179,6 +187,9 @@ struct LogHome: Codable, Equatable {
             : "the log was restored, and its original may still be in use. If that has stopped for good"
         holds.captures = (held.captures ?? [:]).mapValues { _ in
             "\(origin), run: \(resume). Until then, this source leaves its slot or queue alone. To run both, create the source with a new connection"
+        }
+        holds.targets = (held.targets ?? [:]).mapValues { _ in
+            "\(origin), run: \(resume). Until then, no sink writes to this target. To run both, give the sink another target"
         }
         for (id, name) in held.sinks {
             holds.reasons[id] =

@@ -12,6 +12,7 @@ from users import User
 
 from testbed.databases import capture, database, same, says, status
 from testbed.node import binary
+from testbed.postgres_client import connect
 from testbed.support import Bare, run, succeed, until
 
 pytestmark = pytest.mark.seconds(15)
@@ -57,6 +58,11 @@ def test_a_copy_holds_its_sinks_and_captures(bare: Bare, folder: Path, how: str)
         copy.start().sql("DELETE FROM own")
         for name in "t", "out":
             says(copy, name, "dataprism backup resume")
+        db, notices = connect(copy), []
+        db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        for statement in "ALTER SOURCE t RESET", "ALTER SINK out RESYNC":
+            db.execute(statement)
+            assert "is still held" in notices.pop()
         copy.sql("DROP SOURCE t")
         copy.stop()
         says(copy.start(), "out", "dataprism backup resume")
@@ -66,6 +72,29 @@ def test_a_copy_holds_its_sinks_and_captures(bare: Bare, folder: Path, how: str)
         same(bare, pg, "SELECT id FROM t ORDER BY id")
         until("the original's next row", lambda: pg("SELECT id FROM own ORDER BY id") == [(1,), (3,)])
         assert "copied again" not in str(status(bare, "t"))
+
+
+@pytest.mark.parametrize("how", ["release", "drop"])
+def test_a_copy_holds_later_sinks_to_the_same_target(bare: Bare, folder: Path, how: str) -> None:
+    def sink(name: str, target: str, form: str) -> str:
+        return f"CREATE SINK {name} FROM t WITH (connector = 'file', path = '{folder / target}', format = '{form}')"
+
+    for target in "production", "own":
+        (folder / target).mkdir()
+    bare.start().sql(f"CREATE TABLE t (id int); {sink('out', 'production', 'json')}")
+    bare.stop()
+    copy = beside(folder, "copy")
+    shutil.copytree(bare.data, copy.data, ignore=shutil.ignore_patterns("notify"))
+    copy.start().sql("INSERT INTO t VALUES (1)")
+    name = "out" if how == "release" else "other"
+    changed = sink(name, "production", "csv")
+    copy.sql(f"APPLY RELEASE $${changed}$$ WITH (accept = 'sink:out')" if how == "release" else f"DROP SINK out; {changed}")
+    copy.sql(sink("mine", "own", "csv"))
+    until("the file of a sink with its own target", lambda: list((folder / "own").rglob("*.csv")))
+    says(copy, name, "dataprism backup resume")
+    assert not list((folder / "production").rglob("*.csv"))
+    assert copy.command("backup", "resume", "--data", copy.data) == f"resumed {name}\n"
+    until("the file of the resumed sink", lambda: list((folder / "production").rglob("*.csv")))
 
 
 @pytest.mark.parametrize("how", ["rename", "rename of an earlier release", "link", "mv to another disk"])
