@@ -39,7 +39,7 @@ package protocol BuildService: Sendable {
     @NodeActor func giveUp(withoutPlugins replaced: Set<RelationID>) async throws(CoordinationError) -> Bool
     @NodeActor func tryBuilding(_ graph: [GraphNode], tables: [OperatorID: (schema: TableSchema, like: RelationID)])
         async throws(CoordinationError) -> BuildTrial
-    @NodeActor func tryReading(_ id: RelationID, as schemas: [TableSchema], atMost most: Int64)
+    @NodeActor func tryReading(_ id: RelationID, as schemas: [TableSchema], atMost most: Int64, findsReplaced: Bool)
         async throws(CoordinationError) -> (trials: [TableTrial], records: Int64)?
 }
 

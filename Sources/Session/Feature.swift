@@ -44,6 +44,19 @@ package protocol DraftFeature: Feature {
     func tryViews(of operations: [CatalogOperation], after version: Int64, _ platform: Platform)
         async throws(SessionError)
 
+    /// Makes a transaction's change of the catalog, so that it loses neither rows nor views. Returns what to tell the client.
+    ///
+    /// - Parameters:
+    ///   - session: the one that commits. It holds back the writers of the tables that the change alters.
+    ///   - checkConsent: refuses the change if it has harmful effects. It is called again if later records could add some.
+    func commit(
+        _ operations: [CatalogOperation], access: [AccessOperation], after version: Int64, in session: SQLSession,
+        _ platform: Platform, checkConsent: @Sendable () async throws(SessionError) -> Void
+    ) async throws(SessionError) -> [String]
+
+    /// Called when a transaction's rows have reached the relations that it has created. Returns what to tell the client.
+    func didCommit(creating created: Set<RelationID>, _ platform: Platform) async -> [String]
+
     /// Returns what to tell the client, once queries see the new versions. nil if it changes nothing.
     func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]?
 

@@ -28,7 +28,8 @@ extension SQLSession {
         let draft: ReleaseDraft = moved
         try await checkRows(for: draft, catalog)
         let feature: any DraftFeature = try platform.sessions.features.first((any DraftFeature).self)
-        if let transaction, !transaction.isImplicit || !transaction.work.isEmpty {
+        // A release of its own would wait for the locks that the transaction has.
+        if let transaction, !transaction.isImplicit || !transaction.work.isEmpty || transaction.turn != nil {
             guard let operations: [CatalogOperation] = try await feature.operations(of: draft, catalog, platform) else {
                 return .nothing(notice: "nothing changes, skipping")
             }

@@ -1,4 +1,5 @@
 package import Actors
+package import Dataflow
 package import Log
 
 /// The result of an append: where each record is.
@@ -16,6 +17,9 @@ package struct AppendReceipt: Sendable, Equatable {
     package var parsed: ParsedPush?
     /// The records as the log has them, if a ``PushScreen`` has refused some. Otherwise nil.
     package var screened: RecordSet?
+    /// The tables that served when the records were appended. A push may have waited for a switch, so these can be other
+    /// versions than those with which it began.
+    package var tables: [TableSchema] = []
 
     package struct Location: Sendable, Hashable, BitwiseCopyable {
         package var partition: Int

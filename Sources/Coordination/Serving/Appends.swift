@@ -134,6 +134,7 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
         if let screen, let catalog: CatalogState = target.constraints { screened = try screen(records, catalog) }
         var receipt: AppendReceipt = try await append(screened ?? records, to: name, target, idempotency, start: start)
         receipt.screened = screened
+        receipt.tables = target.tables
         return receipt
     }
 
@@ -187,6 +188,8 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
         var tag: String?
         /// The catalog, if a table of the topic may have constraints. Otherwise nil.
         var constraints: CatalogState?
+        /// See ``AppendReceipt/tables``.
+        var tables: [TableSchema] = []
 
         private var hasOrigins: Bool { requests.contains { $0.origin != nil } }
 
@@ -230,6 +233,7 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
         var target = AppendTarget(
             writer: writer, partitionCount: topic.partitionCount, partition: 0, requests: requests)
         target.tag = topic.tag
+        target.tables = topic.tables.map(\.schema)
         if topic.tables.contains(where: { !control.state.catalog.rules(of: $0.schema.id).isEmpty }) {
             target.constraints = control.state.catalog
         }

@@ -8,7 +8,7 @@ extension Coordinator {
     /// Reads the newest records of a table's topic as each of these tables would. They need not be in the catalog.
     /// Returns also how many records the topic has. nil if no epoch says that yet.
     package func tryReading(
-        _ id: RelationID, as schemas: [TableSchema], atMost most: Int64
+        _ id: RelationID, as schemas: [TableSchema], atMost most: Int64, findsReplaced: Bool
     ) async throws(CoordinationError) -> (trials: [TableTrial], records: Int64)? {
         try served.check()
         guard let frontier: Frontier = served.serving?.frontier else { return nil }
@@ -29,7 +29,9 @@ extension Coordinator {
             var source: TableLog = held.log(as: schema.endingEras(of: held.topic))
             // A generator refuses nothing.
             source.parts = held.topic.plan.origin.computed == nil ? parts : []
-            do throws(QueryError) { trials.append(try await TableTrial(of: source)) } catch { failure = error }
+            do throws(QueryError) {
+                trials.append(try await TableTrial(of: source, findsReplaced: findsReplaced))
+            } catch { failure = error }
         }
         await held.release()
         if let failure { throw CoordinationError(.sourceFailed, failure.message) }

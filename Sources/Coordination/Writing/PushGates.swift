@@ -51,7 +51,7 @@ final class PushGates: Sendable {
         let drained: Doorbell = Doorbell()
         gates.withLock { gates in
             // The former closer no longer has the topic's lock.
-            gates[topic, default: Gate()].open()
+            if gates[topic]?.closer?.holder != holder { gates[topic, default: Gate()].open() }
             gates[topic]?.closer = (holder, drained)
             if gates[topic]?.running == 0 { drained.ring() }
         }

@@ -53,7 +53,7 @@ package final class TableTurn: Sendable {
     }
 
     /// Holds back the pushes of all nodes to these topics. Returns a frontier that covers the earlier ones, and
-    /// whether every node has answered.
+    /// whether every node has answered. The topics of earlier calls stay held. An empty list lets all pushes go on.
     package func holdPushes(to topics: [String]) async -> (end: Frontier, isComplete: Bool) {
         await turns.holdPushes(to: topics, for: number)
     }
@@ -92,8 +92,8 @@ package final class TableTurn: Sendable {
     /// This node's transactions that have asked for a turn.
     private var open: [UInt64: OpenTurn] = [:]
     nonisolated let gates: PushGates = PushGates()
-    /// For each transaction that holds back pushes, the task that lets them go on when it ends.
-    private var holding: [UInt64: Task<Void, Never>] = [:]
+    /// For each transaction that holds back pushes, the tasks that let them go on when it ends.
+    private var holding: [UInt64: [Task<Void, Never>]] = [:]
 
     /// Opening a writer of Kafka may take this long. A call to a node that is removed ends at once.
     private static let askLimit: Duration = .seconds(30)
@@ -159,15 +159,23 @@ package final class TableTurn: Sendable {
     }
 
     private func closeGates(of topics: [String], for holder: LockTable.Holder) async -> Frontier {
-        holding[holder.number]?.cancel()
-        guard !topics.isEmpty else { return Frontier() }
+        guard !topics.isEmpty else {
+            for task in holding.removeValue(forKey: holder.number) ?? [] {
+                task.cancel()
+                await task.value
+            }
+            return Frontier()
+        }
         let drained: [Doorbell] = topics.map { gates.close($0, for: holder.number) }
-        holding[holder.number] = Task {
+        let opener: Task<Void, Never> = Task {
             repeat { await Doorbell().wait(atMost: Self.reachTime) } while await needsGates(of: topics, holder)
-            if !Task.isCancelled { await learnOfNewConstraints() }
-            holding[holder.number] = nil
+            if !Task.isCancelled {
+                await learnOfNewConstraints()
+                holding[holder.number] = nil
+            }
             for topic in topics { gates.open(topic, for: holder.number) }
         }
+        holding[holder.number, default: []].append(opener)
         for bell in drained { await bell.wait() }
         return topics.reduce(Frontier()) { $0.merging(gates.end(of: $1)) }
     }

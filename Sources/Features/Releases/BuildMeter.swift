@@ -154,7 +154,9 @@ struct BuildMeter {
         let topic: String = schemas[0].topic
         guard let table: Relation = reader(of: topic) else { return [] }
         do throws(CoordinationError) {
-            guard let (trials, records) = try await services.tryReading(table.id, as: schemas, atMost: most)
+            guard
+                let (trials, records) = try await services.tryReading(
+                    table.id, as: schemas, atMost: most, findsReplaced: false)
             else { return [] }
             topics[topic] = (records, trials[0].time / .seconds(1) / Double(max(trials[0].read, 1)) * Double(records))
             return trials

@@ -40,6 +40,18 @@ package struct ReleaseFeature: DraftFeature {
         try await Releaser(platform).tryViews(of: operations, after: version)
     }
 
+    package func commit(
+        _ operations: [CatalogOperation], access: [AccessOperation], after version: Int64, in session: SQLSession,
+        _ platform: Platform, checkConsent: @Sendable () async throws(SessionError) -> Void
+    ) async throws(SessionError) -> [String] {
+        try await Releaser(platform).commit(
+            operations, access: access, after: version, in: session, checkConsent: checkConsent)
+    }
+
+    package func didCommit(creating created: Set<RelationID>, _ platform: Platform) async -> [String] {
+        await Releaser(platform.sessions, for: .node).didCommit(creating: created)
+    }
+
     package func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]? {
         let (release, notes): (Release?, [String]) = try await context.releaser.runWithNotes(draft)
         return release == nil ? nil : notes
@@ -60,8 +72,8 @@ package struct ReleaseFeature: DraftFeature {
     }
 }
 
-typealias ReleaseServices = any AccessService & AppendService & BuildService & CatalogService & ReplayService
-    & RowService & SnapshotService & SourceService & StatusService
+typealias ReleaseServices = any AccessService & AppendService & BuildService & CatalogService & ErasureService
+    & ReplayService & RowService & SnapshotService & SourceService & StatusService
 
 extension Sessions {
     var services: ReleaseServices { allServices }

@@ -16,6 +16,7 @@ package import Session
 /// | staged, without rivals | the same | ``Step/switchOver``, or a user's `SWITCH` if it is not automatic |
 /// | blocked by the gate | the same | a user's `SWITCH` or `DISCARD` |
 /// | switched, rolled back | both versions | ``Step/end``, when the time is over |
+/// | switched by a transaction | both versions | none, until the new versions run |
 /// | any of these, with a dropped relation | its other versions | ``Step/end`` |
 /// | any of these, outdated | only the version that serves | ``Step/rebuild`` |
 ///
@@ -44,11 +45,13 @@ package struct ReleaseWorkflow: Workflow {
         var isBuilt: Bool
         /// Whether queries get the versions that serve. Until then, these may need the state of the others.
         var isInEffect: Bool
+        /// Whether a transaction has switched to new versions that do not run yet. Only the former ones have the rows then.
+        var awaitsNewVersions: Bool = false
     }
 
     /// nil if nothing is due.
     static func step(of release: Release, in catalog: Catalog, _ facts: Facts) -> Step? {
-        guard release.isKept else { return nil }
+        guard release.isKept, !facts.awaitsNewVersions else { return nil }
         if let until: Int64 = release.keptUntil {
             let newer: Int = catalog.releases.all.count { $0.keptUntil != nil && $0.number > release.number }
             if until <= facts.now || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
@@ -125,6 +128,7 @@ package struct ReleaseWorkflow: Workflow {
     /// - Throws: if a new version will get no rows. Only the driver knows all builds that have failed.
     private func facts(of release: Release, _ catalog: Catalog) async throws(SessionError) -> Facts {
         var facts: Facts = Facts(now: WallClock.microseconds, isBuilt: false, isInEffect: false)
+        if release.isOfTransaction { facts.awaitsNewVersions = await !releaser.newVersionsRun(of: release) }
         if release.isOpen {
             guard try await releaser.progress(of: release) == nil, release.isAutomatic else { return facts }
             facts.isBuilt = await releaser.awaitedCopy(of: release, catalog) == nil

@@ -4,22 +4,32 @@ internal import SQL
 internal import Session
 
 extension Releaser {
-    /// Runs `change` unless a row breaks a constraint that these operations add. Those constraints' tables and the `others` are
-    /// locked until it returns.
+    /// Runs `change` unless a row breaks a constraint that these operations add. Those constraints' tables are locked until it
+    /// returns.
     func checkingRows(
-        of release: Release, _ operations: [CatalogOperation], _ catalog: Catalog, alsoLocking others: [Relation] = [],
+        of release: Release, _ operations: [CatalogOperation], _ catalog: Catalog,
         _ change: () async throws(SessionError) -> Void
     ) async throws(SessionError) {
         let added: [NewConstraint] = NewConstraint.all(of: release, operations, catalog)
-        guard !added.isEmpty || !others.isEmpty else { return try await change() }
+        guard !added.isEmpty else { return try await change() }
+        try await locking([], checking: added) { _ async throws(SessionError) in try await change() }
+    }
+
+    /// Runs `body` while the writers of these tables, and of those of the `added` constraints, wait. It gets the session that
+    /// has the locks.
+    ///
+    /// - Throws: if a row breaks one of the constraints.
+    func locking(
+        _ tables: [Relation], checking added: [NewConstraint], _ body: (SQLSession) async throws(SessionError) -> Void
+    ) async throws(SessionError) {
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = .seconds(86_400)
         // No policy may hide a row from the check.
         let session: SQLSession = platform.sessions.open(settings, for: .node)
         var failure: SessionError?
         do throws(SessionError) {
-            try await session.lockAndCheck(added, alsoLocking: others)
-            try await change()
+            try await session.lockAndCheck(added, alsoLocking: tables)
+            try await body(session)
         } catch {
             failure = error
         }

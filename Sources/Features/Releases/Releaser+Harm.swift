@@ -29,6 +29,7 @@ extension Releaser {
             let reason: Datum = try await rows(of: "SELECT min(message) FROM \(seed.deadRows)")[0][0]
             if !reason.isNull { effects.append(Self.misfit(ofSeed: member.name, TextFormat.string(reason))) }
         }
+        if !isRollback { effects += try await returningRows(of: release, catalog) }
         return consent(to: release, isRollback: isRollback).judge(effects)
     }
 
@@ -48,6 +49,7 @@ extension Releaser {
                 if error.code.text.hasPrefix("22") { effects.append(Self.misfit(ofSeed: member.name, error.message)) }
             }
         }
+        effects += try await returningRows(of: plan.release, plan.after)
         return consent(to: plan.release).judge(effects)
     }
 
@@ -124,16 +126,8 @@ extension Releaser {
         guard change.inheritedRows == nil else { return 0 }
         var schema: TableSchema = change.nextSchema
         schema.amendments = schema.amendments ?? change.servingSchema.amendments
-        let trial: TableTrial = try await readRecords(of: change.serving, as: schema)
-        var lost: Int64 = trial.refused == 0 ? 0 : try await countRows(of: change.serving, where: trial.isRefused)
-        let key: [String] = change.nextKey.compactMap { $0.map { SQLText.typed($0) } }
-        if change.changesKey, !key.isEmpty, key.count == change.next.key.count {
-            let groups: String =
-                "SELECT count(*) AS n FROM \(SQLText.typed(change.serving)) "
-                + "WHERE \(key.map { "\($0) IS NOT NULL" }.joined(separator: " AND ")) GROUP BY \(key.joined(separator: ", "))"
-            lost += try await number(of: "SELECT sum(n - 1)::bigint FROM (\(groups)) AS groups")
-        }
-        return lost
+        let trial: TableTrial = try await readRecords(of: change.serving, as: schema, findsReplaced: change.changesKey)
+        return trial.refused + trial.replaced == 0 ? 0 : try await countRows(of: change.serving, where: trial.isLost)
     }
 
     /// Refuses a next version that must convert the present rows, if some of them do not fit. It could not be built.
@@ -214,9 +208,12 @@ extension Releaser {
     }
 
     /// Reads all records of a table as a version with this schema would.
-    func readRecords(of table: Relation, as schema: TableSchema) async throws(SessionError) -> TableTrial {
+    func readRecords(of table: Relation, as schema: TableSchema, findsReplaced: Bool = false) async throws(SessionError)
+        -> TableTrial
+    {
         do throws(CoordinationError) {
-            return try await services.tryReading(table.id, as: [schema], atMost: .max)?.trials.first ?? TableTrial()
+            return try await services.tryReading(table.id, as: [schema], atMost: .max, findsReplaced: findsReplaced)?
+                .trials.first ?? TableTrial()
         } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
     }
 
@@ -240,12 +237,20 @@ extension Releaser {
         while let batch: Delta = try await result?.rows?.pull() { body(batch) }
     }
 
-    private func rows(of query: String) async throws(SessionError) -> [[Datum]] {
+    func rows(of query: String) async throws(SessionError) -> [[Datum]] {
         try await platform.sessions.open(.patient).rows(of: query)
     }
 
     /// The `bigint` that a query gives, or 0 for NULL.
     private func number(of query: String) async throws(SessionError) -> Int64 {
         if case .bigint(let number)? = try await rows(of: query).first?.first { number } else { 0 }
+    }
+}
+
+extension SessionError {
+    /// The error of a pass over the records of a topic.
+    init(reading error: any Error) {
+        let known: CoordinationError = error as? CoordinationError ?? CoordinationError(.log, "\(error)")
+        self = Task.isCancelled ? .cancelled : SessionError(known)
     }
 }

@@ -11,9 +11,6 @@ internal import Session
 /// replaced row may differ from its successor in the new key. Both rows would come back. So a key may change only while every
 /// record that the table has accepted is one of its rows.
 extension Releaser {
-    /// How long the writers of a table wait for the other nodes to learn its new key.
-    private static let keyChangeLimit: Duration = .seconds(60)
-
     /// Refuses a change of the key that would bring rows back. No consent allows that.
     func checkKey(of change: TableChange) async throws(SessionError) {
         guard change.changesKey else { return }
@@ -48,23 +45,46 @@ extension Releaser {
         return max(trial.changes - rows, 0)
     }
 
-    /// Makes a switch or a rollback with `exchange`, unless rows break a new constraint or a new key. The writers of a table
-    /// whose key changes wait from the last check until all nodes place their records by the new key.
-    func checkingKeys(
-        of release: Release, _ catalog: Catalog, _ operations: [CatalogOperation], toNew: Bool,
-        _ exchange: () async throws(SessionError) -> Void
-    ) async throws(SessionError) {
-        let changes: [TableChange] = TableChange.all(of: release, in: catalog).filter(\.changesKey)
-        guard !changes.isEmpty else { return try await checkingRows(of: release, operations, catalog, exchange) }
-        try await checkingRows(of: release, operations, catalog, alsoLocking: changes.map(\.serving)) {
-            () async throws(SessionError) in
-            try consent(to: release, isRollback: !toNew).check(try await effects(onRowsOf: release))
-            try await exchange()
-            _ = await services.spread(Frontier(), created: changes.map(\.next.id), until: .now + Self.keyChangeLimit)
+    /// Whether an earlier release may have changed the key of a table that had records. Nothing stores the former key itself,
+    /// so nothing says whether that has brought rows back.
+    func hasHadAnotherKey(_ table: Relation) async throws(SessionError) -> Bool {
+        guard let schema: TableSchema = table.schema, let topic: ControlState.Topic = await services.topic(of: schema),
+            let own: ControlState.Topic.Table = topic.tables.first(where: { $0.schema.id == table.id })
+        else { return false }
+        // A version takes the rows of the one before it, unless it has another key or cannot convert them.
+        if let last: Inheritance = table.inheritance, last.values == nil { return true }
+        // The ends of a topic with several partitions were noted whenever its tables differed in the names of their keys.
+        let isRenamed: Bool = table.key.contains { schema.lineage?.firstNames?[table.columns[$0].name] != nil }
+        let isOnlyTable: Bool = await services.tables(of: schema.topic).count == 1
+        let hadRecords: Bool = topic.keyChanges.contains { ends in
+            ends.indices.contains { ends[$0] > own.start[$0] ?? 0 }
         }
+        if hadRecords, isOnlyTable, !isRenamed { return true }
+        return try await hasRefusedDeletion(table, schema)
     }
 
-    private func isPushed(_ table: TableSchema) -> Bool {
+    /// A deletion names only the key under which it was written, so a version with another key mostly refuses it.
+    private func hasRefusedDeletion(_ table: Relation, _ schema: TableSchema) async throws(SessionError) -> Bool {
+        guard isStored(schema) else { return false }
+        var refused: [Int: [Int64]] = [:]
+        for row in try await rows(of: "SELECT _partition, _offset FROM \(table.deadRows) LIMIT 100000") {
+            guard case .integer(let partition) = row[0], case .bigint(let offset) = row[1] else { continue }
+            refused[Int(partition), default: []].append(offset)
+        }
+        let offsets = OffsetSet(offsets: refused)
+        var isFound: Bool = false
+        do {
+            try await services.forEachBatch(of: schema.topic, at: offsets) { batch, partition in
+                for (place, lengths) in batch.records.lengths.enumerated() where lengths.value < 0 {
+                    let offset: Int64 = batch.firstOffset + Int64(place)
+                    isFound = isFound || offsets.ranges[partition]?.contains { $0.contains(offset) } == true
+                }
+            }
+        } catch { throw SessionError(reading: error) }
+        return isFound
+    }
+
+    func isPushed(_ table: TableSchema) -> Bool {
         services.connectors.descriptions.contains { $0.name == table.connector && $0.source?.isPushed == true }
     }
 }

@@ -57,7 +57,8 @@ extension Releaser {
             }
             if isAutomatic {
                 // The other effects of a single statement are judged at its switch.
-                try consent(to: plan.release).check(step?.effects ?? Self.lostHistory(of: plan, draft))
+                let returning: [ReleaseEffect] = try await returningRows(of: plan.release, plan.after)
+                try consent(to: plan.release).check((step?.effects ?? Self.lostHistory(of: plan, draft)) + returning)
             }
             for change in TableChange.all(of: plan) {
                 try await checkKey(of: change)

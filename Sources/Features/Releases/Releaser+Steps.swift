@@ -233,6 +233,7 @@ extension Releaser {
     package func switchOver(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
         let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
         try await wait(for: release.number, withCopies: !isForced)
+        let counted: Frontier = try await ends(of: release)
         let effects: [ReleaseEffect] = try await effects(of: release)
         let passes: Bool =
             (isForced || release.rules.isEmpty)
@@ -246,7 +247,7 @@ extension Releaser {
             outcome.message = "release \(release.number) is blocked: \(broken.rule): \(broken.finding)"
             return outcome
         }
-        _ = try await exchange(release.number, toNew: true, note: isForced ? "it was forced" : nil)
+        _ = try await exchange(release.number, toNew: true, note: isForced ? "it was forced" : nil, counted: counted)
         var outcome: ReleaseOutcome = try await outcome(
             release.number, notes: await sinkNotes(of: release) + failureNotes(of: release))
         outcome.diff = diff
@@ -260,9 +261,10 @@ extension Releaser {
             $0.state == .switched
         }
         try await wait(for: release.number, withCopies: false, withFormer: true)
+        let counted: Frontier = try await ends(of: release)
         let effects: [ReleaseEffect] = release.keep > 0 ? try await effects(of: release) : []
         try consent(to: release, isRollback: true).check(effects)
-        _ = try await exchange(release.number, toNew: false)
+        _ = try await exchange(release.number, toNew: false, counted: counted)
         var outcome: ReleaseOutcome = try await outcome(
             release.number, notes: await sinkNotes(of: release) + Self.notes(onReturningColumnsOf: release, catalog))
         outcome.effects = effects

@@ -8,7 +8,11 @@ internal import Session
 /// The changes that switch, roll back, block and end a release.
 extension Releaser {
     /// Lets the other version serve, which must have its rows. It asks no gate.
-    func exchange(_ number: Int, toNew: Bool, note: String? = nil) async throws(SessionError) -> Release {
+    ///
+    /// - Parameter counted: the ends of its tables before the caller counted their lost rows. nil if it has not counted them.
+    func exchange(_ number: Int, toNew: Bool, note: String? = nil, counted: Frontier? = nil) async throws(SessionError)
+        -> Release
+    {
         let release: Release = try await retrying { catalog, version async throws(SessionError) in
             let release: Release = try Self.release(number, in: catalog)
             // Another has made the change.
@@ -31,10 +35,7 @@ extension Releaser {
                 return nil
             }
             let step: ReleaseStep = try await checked(release, toNew: toNew, note: note, catalog)
-            try await checkingKeys(of: release, catalog, step.exchange.operations, toNew: toNew) {
-                () async throws(SessionError) in
-                try await change(step.exchange.operations, access: step.access, after: version)
-            }
+            try await exchange(release, by: step, counted: counted, catalog, after: version)
             return await platform.catalog().0.releases[number] ?? release
         }
         if platform.caller.client.identity != .node || !release.isAutomatic {
@@ -46,6 +47,7 @@ extension Releaser {
     /// That may take time, and the switch must not. Nobody gives way to a release that would be refused.
     func makeWay(for release: Release, toNew: Bool, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
         let step: ReleaseStep = try await checked(release, toNew: toNew, note: nil, catalog)
+        if release.isRunning { try await checkRows(of: release) }
         _ = try await platform.followPolicies(step.exchange.operations, step.access, catalog)
         try await drop(catalog.makingWay(for: release), after: version)
     }
@@ -59,8 +61,9 @@ extension Releaser {
         // An amendment or a replay changes no definition. The history that it loses was judged when it began.
         guard !release.isOfStatement || !release.onlyRebuilds else { return ReleaseStep(exchange: exchange) }
         let step: ReleaseStep = try await step(exchange)
-        // A user's switch or rollback has just counted the rows.
-        let ofRows: [ReleaseEffect] = release.isRunning ? try await effects(onRowsOf: release) : []
+        // An automatic release is refused with all its effects at once. Otherwise the rows are counted last.
+        let isRefused: Bool = release.isRunning && step.effects.contains { $0.verdict == .blocked }
+        let ofRows: [ReleaseEffect] = isRefused ? try await effects(onRowsOf: release) : []
         try consent(to: release, isRollback: !toNew).check(step.effects + ofRows)
         return step
     }

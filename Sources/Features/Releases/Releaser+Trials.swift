@@ -6,11 +6,13 @@ internal import Session
 /// A transaction's change of the catalog is final once it is in the control log, and its new views are built only afterwards.
 /// If the change also drops or replaces materialized views, a new view that cannot be built would leave neither. So COMMIT first
 /// stages the new views as a release of their own, waits for their rows, and discards that release.
+///
+/// The real build can still fail, above all over the transaction's own rows. So the former views stay as the previous versions
+/// of a release until the new ones run: see ``Catalog/keepingDroppedViews(of:by:)``.
 extension Releaser {
     /// - Throws: why a new view cannot be built. Nothing of the transaction has happened then.
     func tryViews(of operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
-        let (catalog, present): (Catalog, Int64) = await platform.catalog()
-        guard present == version else { throw SessionError(CoordinationError(.conflict, "the catalog has changed")) }
+        let catalog: Catalog = try await catalog(at: version)
         guard Self.takesViewsAway(operations, catalog) else { return }
         var trial = Release(
             number: catalog.releases.nextNumber, source: "a trial of a transaction's views",
@@ -36,6 +38,43 @@ extension Releaser {
             try await end(trial.number, note: failure?.message ?? "the views can be built")
         }.result
         if let failure { throw failure }
+    }
+
+    /// Drops the views that a transaction has kept, if those that it has created run. Otherwise it says how to get them back.
+    func didCommit(creating created: Set<RelationID>) async -> [String] {
+        var notices: [String] = []
+        for release in await platform.catalog().0.releases.kept
+        where release.isOfTransaction && !created.isDisjoint(with: release.ids) {
+            let troubles: [String] = await services.troubles(of: release.members.compactMap(\.new?.id))
+            if !troubles.isEmpty {
+                notices += troubles
+                notices.append(
+                    "The transaction is committed. The views that it drops or replaces are kept until the new ones run, "
+                        + "and ROLLBACK RELEASE \(release.number) brings them back.")
+            } else if release.source == Release.sourceOfDroppedViews, await newVersionsRun(of: release) {
+                // If this fails, the driver drops them when their time is over.
+                _ = await Task { try await end(release.number) }.result
+            }
+        }
+        return notices
+    }
+
+    /// Whether the new versions of a release have their rows, also those that its transaction has written.
+    func newVersionsRun(of release: Release) async -> Bool {
+        let catalog: Catalog = await platform.catalog().0
+        for case let id? in release.members.map(\.new?.id) where catalog[id]?.hasShards == true {
+            do throws(CoordinationError) {
+                guard !catalog.state.awaitsCommit(id), try await !services.isBeingBuilt(id) else { return false }
+            } catch { return false }
+        }
+        return true
+    }
+
+    /// - Throws: a conflict if the catalog has another version by now.
+    func catalog(at version: Int64) async throws(SessionError) -> Catalog {
+        let (catalog, present): (Catalog, Int64) = await platform.catalog()
+        guard present == version else { throw SessionError(CoordinationError(.conflict, "the catalog has changed")) }
+        return catalog
     }
 
     private static func takesViewsAway(_ operations: [CatalogOperation], _ catalog: Catalog) -> Bool {

@@ -67,10 +67,16 @@ struct TableChange {
     var inheritedRows: Inheritance.Rows? { serving.cut == nil ? nil : next.inheritance?.rows }
 
     /// The columns of the next version's key, by their names in the version that serves. nil stands for a new column.
-    var nextKey: [String?] {
+    private var nextKey: [String?] {
         guard !next.key.isEmpty else { return [] }
         let names: [String: String] = next.columnNames(in: serving)
         return next.key.map { names[next.columns[$0].name] }
+    }
+
+    /// Whether the next version may judge a record in another way than the one that serves.
+    var changesReading: Bool {
+        changesKey || changesNewestBy || servingSchema.columns != nextSchema.columns
+            || servingSchema.eventTime != nextSchema.eventTime || servingSchema.options != nextSchema.options
     }
 
     /// Whether the table gets a primary key, loses it, or gets one of other columns.

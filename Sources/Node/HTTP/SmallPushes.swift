@@ -92,13 +92,13 @@ final class SmallPushes: Sendable {
             return Self.send(taken.map { ($0.push, .failed(Failure(error))) })
         }
         let answer: @Sendable () -> Void = { [taken, forecast = coordinator.lateForecast] in
-            Self.answer(taken, receipt.screened ?? records, receipt, topic, tables) {
+            Self.answer(taken, receipt.screened ?? records, receipt, topic, receipt.tables) {
                 $0.outlook(forecast, receipt, requests)
             }
         }
         // The next group is written meanwhile, unless the forecast must see this one first.
         let isAlone: Bool = group.count == 1 && waiting.withLock { $0[topic]?.isEmpty != false }
-        if isAlone || tables.contains(where: { $0.lateTime != nil }) { answer() } else { Task { answer() } }
+        if isAlone || receipt.tables.contains(where: { $0.lateTime != nil }) { answer() } else { Task { answer() } }
     }
 
     /// nil unless the body is plain text with records, each of which goes to one partition.

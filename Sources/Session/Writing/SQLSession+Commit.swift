@@ -30,7 +30,7 @@ extension SQLSession {
         }
         try checkRows(of: ended, newest)
         var holder: TableTurn?
-        defer { holder?.releasePushes() }
+        defer { (ended.work.operations.isEmpty ? holder : ended.turn)?.releasePushes() }
         if gate == nil { try await checkAgainstOtherInput(ended, newest, holder: &holder) }
         let context: Action.Context = try await platform.context()
         if !ended.work.grants.isEmpty {
@@ -74,7 +74,7 @@ extension SQLSession {
         if !ended.work.addedRules.isEmpty {
             _ = await platform.coordinator.spread(Frontier(), created: [], until: deadline)
         }
-        holder.take()?.releasePushes()
+        (holder.take() ?? (work.operations.isEmpty ? nil : ended.turn))?.releasePushes()
         for new in work.created.values {
             notices.append(await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true))
         }
@@ -84,6 +84,9 @@ extension SQLSession {
             result.frontier ?? Frontier(), created: Array(work.created.keys), until: deadline)
         {
             notices.append("The transaction is committed, but other sessions may not see it yet.")
+        } else if !work.created.isEmpty, let drafts {
+            let more: [String] = await drafts.didCommit(creating: Set(work.created.keys), platform)
+            notices += more.filter { !notices.contains($0) }
         }
         if let written: Frontier = result.frontier, !written.isEmpty {
             let point: Frontier = await platform.coordinator.lasting(written, isOneAppend: true)
@@ -156,7 +159,7 @@ extension SQLSession {
         let refreshed: Set<RelationID> = work.refreshed
         let first: TransactionWork = work
         var attempt: Int = 0
-        var isChecked: Bool = false
+        var isTried: Bool = false
         while true {
             attempt += 1
             let (newest, version): (Catalog, Int64) = await platform.catalog()
@@ -169,17 +172,20 @@ extension SQLSession {
                 if let commit, let turn { try await platform.coordinator.confirm(turn, for: commit) }
             } catch { throw SessionError(error) }
             do throws(SessionError) {
-                // Work that was bound for another version of the catalog is refused below, and bound again.
-                if !isChecked, work.catalog != nil, work.version == version {
-                    try await checkConsent(to: operations, newest)
-                    for case let drafts as any DraftFeature in platform.sessions.features.list {
-                        try await drafts.tryViews(of: work.operations.awaiting(refreshed), after: version, platform)
-                    }
-                    isChecked = true
+                let all: [CatalogOperation] = operations + (commit.map { [.commit($0)] } ?? [])
+                let access: [AccessOperation] = grantsOfSameMoment(first, work.catalog)
+                // Work that was bound for another version of the catalog is refused, and bound again.
+                guard work.catalog != nil, work.version == version, let drafts else {
+                    let expected: Int64 = work.catalog == nil ? version : work.version
+                    return notices + (try await platform.change(all, access: access, after: expected))
                 }
-                let troubles: [String] = try await platform.change(
-                    operations + (commit.map { [.commit($0)] } ?? []), access: grantsOfSameMoment(first, work.catalog),
-                    after: work.catalog == nil ? version : work.version)
+                if !isTried {
+                    try await drafts.tryViews(of: work.operations.awaiting(refreshed), after: version, platform)
+                    isTried = true
+                }
+                let troubles: [String] = try await drafts.commit(
+                    all, access: access, after: version, in: self, platform
+                ) { () async throws(SessionError) in try await self.checkConsent(to: operations, newest) }
                 return notices + troubles
             } catch {
                 guard error.origin == .node(.conflict), attempt < Self.commitsMax else { throw error }
@@ -215,6 +221,10 @@ extension SQLSession {
             tables[place].table = present
         }
         return try await amender.operations(amending: tables, acceptsLoss: settings.acceptsLoss, catalog, context)
+    }
+
+    private var drafts: (any DraftFeature)? {
+        platform.sessions.features.list.lazy.compactMap { $0 as? any DraftFeature }.first
     }
 
     private var amender: any AmendingFeature {

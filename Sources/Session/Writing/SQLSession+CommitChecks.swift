@@ -1,9 +1,9 @@
 internal import Coordination
-internal import Dataflow
+package import Dataflow
 internal import Log
 internal import SQL
 
-/// Pushes and `ALTER TABLE` wait for no transaction. So COMMIT checks that its rows still fit.
+/// Pushes wait for no transaction, and `ALTER TABLE` waits only for those that have a lock. So COMMIT checks that its rows still fit.
 extension SQLSession {
     func checkRows(of ended: Transaction, _ catalog: Catalog) throws(SessionError) {
         for (id, known) in ended.work.rules {
@@ -27,8 +27,10 @@ extension SQLSession {
     private func checkVersions(of rows: TransactionWork.Rows, _ topic: String, _ catalog: Catalog) throws(SessionError)
     {
         let coming: [RelationID] = catalog.releases.open.filter(\.isAutomatic).flatMap(\.ids)
+        // A rollback may have brought back a first version, which inherits nothing.
+        let successors: [RelationID] = rows.tables.map(catalog.serving(for:))
         for table in catalog.relations(with: .topic(topic))
-        where table.inheritance != nil && !rows.tables.contains(table.id)
+        where (table.inheritance != nil || successors.contains(table.id)) && !rows.tables.contains(table.id)
             && (table.standby == nil || coming.contains(table.id))
         {
             guard var schema: TableSchema = table.schema else { continue }
@@ -104,6 +106,23 @@ extension SQLSession {
             if turn.frontier(of: table.topic)?.covers(end) != true { ends[table.topic] = end }
         }
         return ends
+    }
+
+    /// Makes the statements and pushes that write to these tables wait, until the open transaction ends.
+    package func holdWriters(of tables: [Relation]) async throws(SessionError) {
+        guard let open: Transaction = transaction else { preconditionFailure("only a transaction holds locks") }
+        let pushed: [TableSchema] = tables.compactMap(\.schema).filter(isPushed)
+        for table in pushed { try await takeTurn(on: table, in: open, readsRows: false) }
+        _ = try await holdInput(of: pushed, in: open, onEveryNode: true)
+    }
+
+    /// Lets others write again once all nodes have the open transaction's change of the catalog. It keeps what its own rows need.
+    package func releaseWriters() async {
+        guard let open: Transaction = transaction,
+            open.work.topics.values.allSatisfy({ $0.updated.isEmpty && $0.earliestTime == nil })
+        else { return }
+        _ = await open.turn?.holdPushes(to: [])
+        if open.work.topics.isEmpty { await open.turn?.release() }
     }
 
     /// Outside `BEGIN`, a statement leaves the pushed rows as they are, as if it had come first. A transaction fails.

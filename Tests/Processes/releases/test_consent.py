@@ -2,7 +2,10 @@
 
 import json
 import re
+import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 from pathlib import Path
 
 import psycopg
@@ -11,9 +14,10 @@ from test_harm import project
 from test_releases import step
 from test_sharing import forget, rows
 
-from testbed.node import Refused
+from testbed.clock import Clock
+from testbed.node import Refused, binary
 from testbed.postgres_client import connect
-from testbed.support import Bare
+from testbed.support import Bare, until
 
 SHUFFLED_TIMES = "INSERT INTO t SELECT n, timestamp '2026-01-01' + n * 37 % 100 * interval '1 minute' FROM generate_series(1, 100) n"
 
@@ -77,6 +81,8 @@ def test_a_statement_is_consent_for_what_it_names(db: psycopg.Connection, folder
     ("a int, b int", "a int PRIMARY KEY, b int", [{"a": 1}, {"a": 1}, {"a": 1}, {"a": 2}], 2),
     ("a int PRIMARY KEY, b int", "a int, b int PRIMARY KEY", [{"a": 1, "b": 1}, {"a": 2, "b": 1}, {"a": 3}], 2),
     ("a int PRIMARY KEY, b int", "a int, b int PRIMARY KEY", [{"a": 1, "b": 1}, {"a": 2, "b": 2}], 0),
+    ("a int PRIMARY KEY", "a int, b int PRIMARY KEY", [{"a": 1, "b": 1}, {"a": 2, "b": 1}, {"a": 3, "b": 3}, {"a": 4}], 2),
+    ("a int", "a int, b int DEFAULT 0, PRIMARY KEY (a, b)", [{"a": 1}, {"a": 1, "b": 0}, {"a": 1, "b": 1}], 1),
 ])
 def test_plan_and_apply_count_the_same_lost_rows(bare: Bare, old: str, new: str, records: list[dict], lost: int) -> None:
     bare.start().sql(f"CREATE TABLE t ({old})")
@@ -257,6 +263,127 @@ def test_a_transaction_keeps_a_view_whose_successor_cannot_be_built(bare: Bare, 
     assert bare.sql("SELECT name FROM dataprism.relations ORDER BY 1") == relations
     db.execute(f"BEGIN; {statements.replace('1KB', '100MB')}; COMMIT")
     assert len(rows(db, "v")) == len(rows(db, "t"))
+
+
+@pytest.mark.parametrize("statements", [
+    "DROP MATERIALIZED VIEW v CASCADE; CREATE {}",
+    "DROP MATERIALIZED VIEW v CASCADE; ALTER TABLE t ADD note text; CREATE {}",
+    "ALTER MATERIALIZED VIEW v RENAME TO former; CREATE {}; DROP MATERIALIZED VIEW former CASCADE",
+    "CREATE OR REPLACE {}",
+], ids=["drop", "alter", "rename", "replace"])
+def test_a_view_is_kept_while_its_successor_fails_over_the_rows_of_its_transaction(bare: Bare, folder: Path, statements: str) -> None:
+    clock = Clock(folder)
+    bare.environment = {**bare.environment, **clock.environment}
+    db = connect(bare.start())
+    db.execute("CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v AS SELECT max(id) AS id FROM t; CREATE VIEW reader AS SELECT id FROM v")
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute(f"BEGIN; {statements.format(TOO_LARGE.replace('1KB', '500KB'))}; INSERT INTO t SELECT generate_series(1, 9000); COMMIT")
+    way_back = re.search(r"ROLLBACK RELEASE \d+", " ".join(notices))[0]
+
+    # The release of `other` shows that the driver has ended what was due.
+    db.execute("CREATE TABLE other (id int)")
+    db.execute("ALTER TABLE other ADD note text")
+    clock.shift(120)
+    bare.kill()
+    db = connect(bare.start())
+    until("the end of a later release", lambda: len(bare.sql("SELECT schema FROM dataprism.relations WHERE name = 'other'")) == 1, 30)
+    db.execute(f"{way_back} WITH (accept = 'drop:t.note')")
+    assert (rows(db, "v"), rows(db, "reader"), len(rows(db, "t"))) == ([(9000,)], [(9000,)], 9000)
+
+
+def test_a_dropped_view_goes_with_its_grants_when_its_successors_run(bare: Bare, db: psycopg.Connection) -> None:
+    view = "CREATE MATERIALIZED VIEW {} AS SELECT id, count(*) AS n FROM t GROUP BY id"
+    db.execute("CREATE ROLE analyst")
+    db.execute(f"CREATE TABLE t (id int); {view.format('v')}; GRANT SELECT ON v TO analyst")
+    db.execute(f"BEGIN; DROP MATERIALIZED VIEW v; {view.format('v')}; {view.format('w')}; INSERT INTO t VALUES (1), (1); COMMIT")
+    assert (rows(db, "v"), rows(db, "w")) == ([(1, 2)], [(1, 2)])
+    assert [row["name"] for row in bare.sql("SELECT name FROM dataprism.relations ORDER BY 1")] == ["t", "v", "w"]
+    assert db.execute("SELECT has_table_privilege('analyst', 'v', 'SELECT')").fetchone() == (False,)
+
+
+LOOSE, STRICT = "CREATE TABLE t (id int, amount bigint)", "CREATE TABLE t (id int, amount int)"
+TOO_MUCH = 2**40
+# What prepares each way to the strict version, and what takes it.
+TIGHTENINGS = {
+    "switch": ([LOOSE, f"STAGE RELEASE '{STRICT}'"], "SWITCH RELEASE"),
+    "rollback": ([STRICT, f"APPLY RELEASE '{LOOSE}'"], "ROLLBACK RELEASE"),
+    "statement": ([LOOSE], "ALTER TABLE t ALTER amount TYPE int"),
+    "transaction": ([LOOSE], "BEGIN; ALTER TABLE t ALTER amount TYPE int; COMMIT"),
+}
+
+
+@pytest.mark.parametrize("way", TIGHTENINGS)
+@pytest.mark.parametrize("amount", [1, TOO_MUCH], ids=["fits", "lost"])
+def test_a_row_that_comes_after_the_count_needs_consent_too(bare: Bare, db: psycopg.Connection, way: str, amount: int) -> None:
+    """The lock keeps the switch waiting after it has counted."""
+    preparation, switch = TIGHTENINGS[way]
+    for statement in preparation:
+        db.execute(statement)
+    db.execute("BEGIN; LOCK TABLE t")
+    with ThreadPoolExecutor() as pool:
+        switching = pool.submit(connect(bare).execute, switch)
+        assert not wait([switching], timeout=1).done
+        pushed = bare.append("t", [{"id": 1, "amount": amount}, {"id": "refused by both"}])
+        db.execute("COMMIT")
+    assert "would lose 1 of them" in str(switching.exception()) if amount == TOO_MUCH else switching.exception() is None
+    assert (pushed["accepted"], bare.sql("TABLE t", after=pushed["token"])) == (1, [{"id": 1, "amount": amount}])
+
+
+@pytest.mark.parametrize("way", TIGHTENINGS)
+def test_no_accepted_row_is_lost_under_steady_writes(bare: Bare, db: psycopg.Connection, way: str) -> None:
+    """The records stop fitting later in each round, so that in some rounds this happens during the switch."""
+    preparation, switch = TIGHTENINGS[way]
+    for fitting in (1, 2, 4, 8, 16, 32):
+        for statement in preparation:
+            db.execute(statement)
+        answers = []
+        with ThreadPoolExecutor() as pool:
+            switching = pool.submit(connect(bare).execute, switch)
+            while not switching.done():
+                answers.append(bare.append("t", [{"id": len(answers), "amount": 1 if len(answers) < fitting else TOO_MUCH}]))
+        assert switching.exception() is None or re.search("rows:t|out of range", str(switching.exception()))
+        found = bare.sql("SELECT id FROM t ORDER BY id", after=[answer["token"] for answer in answers[-4:]])
+        assert [row["id"] for row in found] == [number for number, answer in enumerate(answers) if answer["accepted"]]
+        with suppress(psycopg.Error):
+            db.execute("DISCARD RELEASE")
+        db.execute("DROP TABLE t")
+        db.execute("DROP TOPIC t")
+
+
+@pytest.mark.parametrize("gate", ["true", "false"])
+@pytest.mark.parametrize("dropped_by", ["statement", "release"])
+def test_a_file_needs_consent_to_bring_a_dropped_table_back(bare: Bare, dropped_by: str, gate: str) -> None:
+    other = "CREATE TABLE other (id int)"
+    both = f"{other}; CREATE TABLE t (id int)"
+    step(bare.start(), "apply", both, file="shop")
+    bare.sql("INSERT INTO t VALUES (1)")
+    if dropped_by == "statement":
+        bare.sql("DROP TABLE t, other")
+    else:
+        step(bare, "apply", other, file="shop", accept="drop:t")
+    assert list(harmful(step(bare, "plan", both, file="shop"))) == ["restore:t"]
+    assert harmful(step(bare, "plan", f"{both} WITH (topic = 't')", file="shop")) == {}
+    assert "restore:t" in json.dumps(step(bare, "apply", both, 409, file="shop", gate=gate))
+    with pytest.raises(Refused):
+        bare.sql("TABLE t")
+    step(bare, "apply", both, file="shop", gate=gate, accept="restore:t")
+    assert bare.sql("TABLE t") == [{"id": 1}]
+
+
+def test_the_consent_of_a_watch_counts_only_for_its_start(bare: Bare, folder: Path) -> None:
+    file = folder / "shop.sql"
+    file.write_text("CREATE TABLE t (a int NOT NULL, b int)")
+    bare.start().sql("CREATE TABLE t (a int, b int); INSERT INTO t VALUES (NULL, 1), (2, NULL), (3, 3)")
+    bare.stop()
+    with open(bare.log_path, "ab") as log:
+        bare.process = subprocess.Popen([binary(), "dev", file, "--watch", "--accept", "rows:t", "--data", bare.data, "--http", f"127.0.0.1:{bare.port}"],
+                                        stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=bare.environment)
+    bare.wait_ready()
+    until("the first release", lambda: len(bare.sql("TABLE t")) == 2)
+    file.write_text("CREATE TABLE t (a int NOT NULL, b int NOT NULL)")
+    until("an answer to the edit", lambda: re.search("the last version goes on|is switched", Path(bare.log_path).read_text()))
+    assert len(bare.sql("TABLE t")) == 2
 
 
 def test_a_refusal_over_http_says_how_to_accept(bare: Bare) -> None:

@@ -81,14 +81,15 @@ struct RecordRoutes {
             throw Failure(error)
         }
         var verdict = Verdict(
-            receipt.screened ?? ingest.records, tables: tables,
+            receipt.screened ?? ingest.records, tables: receipt.tables,
             appendTime: receipt.appendTime ?? WallClock.microseconds,
             parsed: receipt.parsed)
         let outlook: Verdict.Outlook = verdict.outlook(coordinator.lateForecast, receipt, requests)
         var notice: JSON = [:]
         if isJudged {
             do throws(SessionError) {
-                verdict = try await sessions.open(settings).judged(verdict, receipt, topic: topic, tables: tables)
+                verdict = try await sessions.open(settings).judged(
+                    verdict, receipt, topic: topic, tables: receipt.tables)
             } catch {
                 // The records are stored. An error would make the client send them again.
                 notice = ["notice": JSON("not judged yet: \(error.message)")]

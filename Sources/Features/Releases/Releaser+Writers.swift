@@ -1,0 +1,152 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// Switches tables that are being written to.
+///
+/// Counting a table's lost rows may take long, so writers go on meanwhile. Then they wait, and only the records that have come
+/// since the count are checked. They go on when all nodes know the next version, which judges their records from then on.
+extension Releaser {
+    /// How long the writers of a table wait for the other nodes to learn its next version.
+    private static let spreadLimit: Duration = .seconds(60)
+
+    /// Makes a switch or a rollback, unless it would break a new constraint, or lose rows without consent.
+    ///
+    /// - Parameter counted: as for ``exchange(_:toNew:note:counted:)``.
+    func exchange(
+        _ release: Release, by step: ReleaseStep, counted: Frontier?, _ catalog: Catalog, after version: Int64
+    ) async throws(SessionError) {
+        let changes: [TableChange] = written(TableChange.all(of: release, in: catalog))
+        let ends: Frontier = if let counted { counted } else { try await self.ends(of: changes) }
+        if counted == nil { try await checkRows(of: release) }
+        let operations: [CatalogOperation] = step.exchange.operations
+        let added: [NewConstraint] = NewConstraint.all(of: release, operations, catalog)
+        guard !changes.isEmpty || !added.isEmpty else {
+            return try await change(operations, access: step.access, after: version)
+        }
+        try await locking(changes.map(\.serving), checking: added) { session async throws(SessionError) in
+            if try await mayLoseRows(changes, behind: ends) { try await checkRows(of: release) }
+            try await releasingWriters(of: changes, in: session, after: version) { () async throws(SessionError) in
+                try await change(operations, access: step.access, after: version)
+            }
+        }
+    }
+
+    /// The same for the change of a transaction. See ``DraftFeature/commit(_:access:after:in:_:checkConsent:)``.
+    func commit(
+        _ operations: [CatalogOperation], access: [AccessOperation], after version: Int64, in session: SQLSession,
+        checkConsent: () async throws(SessionError) -> Void
+    ) async throws(SessionError) -> [String] {
+        let catalog: Catalog = try await catalog(at: version)
+        let changes: [TableChange] = written(TableChange.all(of: operations, catalog))
+        let counted: Frontier = try await ends(of: changes)
+        try await checkConsent()
+        let all: [CatalogOperation] = catalog.keepingDroppedViews(of: operations, by: try await platform.caller.act())
+        guard !changes.isEmpty else { return try await platform.change(all, access: access, after: version) }
+        try await session.holdWriters(of: changes.map(\.serving))
+        if try await mayLoseRows(changes, behind: counted) { try await checkConsent() }
+        var troubles: [String] = []
+        try await releasingWriters(of: changes, in: session, after: version) { () async throws(SessionError) in
+            troubles = try await platform.change(all, access: access, after: version)
+        }
+        return troubles
+    }
+
+    /// Refuses the next switch or rollback of a release if it would lose rows without consent.
+    func checkRows(of release: Release) async throws(SessionError) {
+        // An amendment or a replay changes no definition.
+        guard !release.isOfStatement || !release.onlyRebuilds else { return }
+        try consent(to: release, isRollback: release.state == .switched).check(try await effects(onRowsOf: release))
+    }
+
+    /// Where the topics end whose writers must wait for the next switch or rollback of a release.
+    func ends(of release: Release) async throws(SessionError) -> Frontier {
+        try await ends(of: written(TableChange.all(of: release, in: await platform.catalog().0)))
+    }
+
+    private func ends(of changes: [TableChange]) async throws(SessionError) -> Frontier {
+        var ends = Frontier()
+        do throws(CoordinationError) {
+            for change in changes { ends = ends.merging(try await services.end(of: change.servingSchema)) }
+        } catch { throw SessionError(error) }
+        return ends
+    }
+
+    /// The changes that clients must not write across. A source cannot be held back, but it is paused for a new key.
+    private func written(_ changes: [TableChange]) -> [TableChange] {
+        changes.filter {
+            isStored($0.servingSchema) && ($0.changesKey || $0.changesReading && isPushed($0.servingSchema))
+        }
+    }
+
+    /// Whether the records behind `counted` may have added to the lost rows.
+    private func mayLoseRows(_ changes: [TableChange], behind counted: Frontier) async throws(SessionError) -> Bool {
+        for change in changes {
+            let end: Frontier = try await ends(of: [change])
+            guard !counted.covers(end) else { continue }
+            guard change.judgesRecordsSingly,
+                let topic: ControlState.Topic = await services.topic(of: change.servingSchema)
+            else { return true }
+            var later: [Int: [Range<Int64>]] = [:]
+            for partition in topic.partitions where counted[partition] < end[partition] {
+                later[partition.partition] = [counted[partition]..<end[partition]]
+            }
+            var isLost: Bool = false
+            do {
+                try await services.forEachBatch(of: topic.plan.name, at: OffsetSet(later)) { batch, _ in
+                    isLost = isLost || change.losesRecords(of: batch)
+                }
+            } catch { throw SessionError(reading: error) }
+            if isLost { return true }
+        }
+        return false
+    }
+
+    /// Runs `change`, which returns only when all that follows it is built. The writers need not wait for that.
+    private func releasingWriters(
+        of changes: [TableChange], in session: SQLSession, after version: Int64,
+        _ change: () async throws(SessionError) -> Void
+    ) async throws(SessionError) {
+        let next: [RelationID] = changes.map(\.next.id)
+        let watcher: Task<Void, Never> = Task {
+            let news: News = services.news(of: .catalog)
+            while await platform.catalog().version == version {
+                guard await news.next(within: .seconds(1)) else { return }
+            }
+            // Another change may have come first.
+            let catalog: Catalog = await platform.catalog().0
+            guard next.allSatisfy({ catalog.entry($0) != nil }) else { return }
+            _ = await services.spread(Frontier(), created: next, until: .now + Self.spreadLimit)
+            await session.releaseWriters()
+        }
+        do throws(SessionError) { try await change() } catch {
+            watcher.cancel()
+            await watcher.value
+            throw error
+        }
+        await watcher.value
+    }
+}
+
+extension TableChange {
+    /// Whether a record that is appended now tells by itself if the next version loses its row. Otherwise that depends on
+    /// earlier records, or the record is read by the former columns and then converted.
+    fileprivate var judgesRecordsSingly: Bool {
+        !changesKey && !changesNewestBy && nextSchema.lineage?.eras.contains { $0.ends == nil } != true
+            && zip(serving.key, next.key).allSatisfy { serving.columns[$0].type == next.columns[$1].type }
+            && (nextSchema.lateTime == nil || nextSchema.lateTime == servingSchema.lateTime)
+    }
+
+    /// Whether the next version refuses a record that the version that serves accepts.
+    fileprivate func losesRecords(of batch: RecordBatch) -> Bool {
+        func refused(by table: TableSchema) -> Set<Int> {
+            Set(Verdict(batch.records, tables: [table], appendTime: batch.appendTime).problems.map(\.record))
+        }
+        let byNext: Set<Int> = refused(by: nextSchema)
+        return byNext.count >= Verdict.problemsMax
+            || !byNext.isEmpty && !byNext.isSubset(of: refused(by: servingSchema))
+    }
+}
