@@ -7,7 +7,7 @@ package struct FaultReview: Hashable, Sendable, Codable {
     package var revision: Int
     /// Set while the plan's faults would only show in a row that fails, and no row has failed. The rows are right meanwhile.
     package var isDormant: Bool?
-    /// Why the node cannot compute the relation again by itself. nil unless it waits for the owner's decision.
+    /// Why the node cannot compute the relation again by itself. nil unless it waits for the owner's decision, or ``isKept``.
     package var obstacle: Obstacle?
 
     package struct Obstacle: Hashable, Sendable, Codable, CustomStringConvertible {
@@ -26,11 +26,22 @@ package struct FaultReview: Hashable, Sendable, Codable {
     /// The review of a relation that has none of the faults that this release knows. A release that corrects further faults
     /// raises its revision.
     package static let passed = FaultReview(revision: 1)
+
+    /// The review of a relation whose owner chooses at this time to keep its rows and its faulty plan.
+    package static func kept(at time: Int64) -> FaultReview {
+        var review: FaultReview = passed
+        review.obstacle = Obstacle("its owner has chosen to keep its rows", time: time)
+        return review
+    }
+
+    /// Whether the owner has chosen to keep the relation's rows and its faulty plan.
+    package var isKept: Bool { revision >= Self.passed.revision && obstacle != nil }
 }
 
 extension Relation {
-    /// Whether a corrected fault can affect its rows. Of the tables, those are only the ones that have misread Debezium.
-    package var isReviewable: Bool { isMaintained || hasMisreadDebezium }
+    /// Whether a corrected fault can affect its rows. Of the tables, those are the ones that have misread Debezium, and later
+    /// versions, which may have another key than the first.
+    package var isReviewable: Bool { isMaintained || hasMisreadDebezium || schema?.lineage != nil }
 
     /// Whether it is a table of Debezium's records whose reading rules did not decode the values.
     package var hasMisreadDebezium: Bool {

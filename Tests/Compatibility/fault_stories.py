@@ -121,4 +121,45 @@ def faults(story: Story) -> None:
     waits("refund_parts")
 
 
-FAULT_STORIES = {"lookups": lookups, "faults": faults}
+# MARK: Rows that came back
+
+def changed_keys(story: Story) -> None:
+    """Each table of `suspects` has a row again that was deleted or replaced, and shows that by another sign."""
+    def table(name: str, key: str) -> str:
+        return f"CREATE TABLE {name} (id integer, tenant text NOT NULL, PRIMARY KEY ({key})) WITH (partitions = {1 if name in single else 4})"
+
+    def waits(*names: str) -> None:
+        story.note("becomes", (ALERTS, lines(*({"relation": name} for name in names))))
+
+    suspects, single = ("last_changed", "altered_since", "deleted"), ("last_changed", "deleted")
+    harmless = ("only_altered", "renamed_key", "changed_when_empty")
+    story.open("CREATE TABLE unchanged (id integer);")
+    for name in (*suspects, *harmless):
+        story.do("execute", table(name, "id"))
+        if name != "changed_when_empty":
+            story.push(name, [{"id": 1, "tenant": "a"}, {"id": 1, "_deleted": True} if name == "deleted" else {"id": 1, "tenant": "b"}])
+        if name in (*suspects, "changed_when_empty"):
+            story.do("execute", f"APPLY RELEASE '{table(name, 'tenant, id')}' WITH (keep = '0', force = true)")
+        if name != "last_changed":
+            story.do("execute", f"ALTER TABLE {name} {'RENAME id TO number' if name == 'renamed_key' else 'ADD note text'}")
+            story.do("execute", "FINISH RELEASE")
+    for name in suspects:
+        expect(story, lines({"n": 1}), "query", f"SELECT count(*) AS n FROM {name} WHERE tenant = 'a'")
+    story.do("execute", "CREATE MATERIALIZED VIEW tenants AS SELECT DISTINCT tenant FROM deleted")
+    story.queries = []
+    story.player.kill()
+    story.keep()
+
+    waits(*suspects)
+    story.note("becomes", (STATES, lines({"name": "tenants", "state": "stale"})))
+    # A later version takes the doubt over. A key that this release changes raises none.
+    story.note("execute", ("ALTER TABLE last_changed ADD note text",))
+    story.note("execute", (f"APPLY RELEASE '{table('unchanged', 'id').replace(', tenant text NOT NULL', '')}'",))
+    story.note("restart", ("kill", 0))
+    waits(*suspects)
+    story.note("execute", ("DELETE FROM deleted; CORRECT deleted KEEP ROWS",))
+    waits("last_changed", "altered_since")
+    story.note("becomes", (STATES, []))
+
+
+FAULT_STORIES = {"lookups": lookups, "faults": faults, "changed_keys": changed_keys}

@@ -18,6 +18,7 @@ package enum KnownFault: CaseIterable, Sendable {
     case failedRowAsAbsent
     case unescapedKeys
     case undecodedDebezium
+    case returnedRows
 
     /// Releases that have corrected faults are numbered from 1. Release 0.7.0 is the first, and also takes those of 0.6.0.
     var revision: Int { 1 }
@@ -38,6 +39,8 @@ package enum KnownFault: CaseIterable, Sendable {
         case .failedRowAsAbsent: "it takes the rows that have failed for absent"
         case .unescapedKeys: "its target may have keys that several rows have shared"
         case .undecodedDebezium: "its old records were read without decoding Debezium's dates, times and decimals"
+        case .returnedRows:
+            "a change of its primary key may have brought back rows that were deleted or replaced before"
         }
     }
 
@@ -68,6 +71,7 @@ package enum KnownFault: CaseIterable, Sendable {
                     || plan.catalog.mayPassOverFailures(plan.relation))
         case .unescapedKeys: plan.mayHaveMergedKeys
         case .undecodedDebezium: plan.relation.hasMisreadDebezium
+        case .returnedRows: plan.relation.schema?.lineage != nil && !plan.relation.hasMisreadDebezium
         }
     }
 }

@@ -3,8 +3,9 @@ package struct OutdatedRelation: Sendable {
     package let relation: Relation
     package let faults: [KnownFault]
 
-    /// Whether its rows may be wrong now, so that answers must be marked as stale.
-    package var isStale: Bool { relation.review?.isDormant != true }
+    /// Whether its rows may be wrong now, so that answers must be marked as stale. Few tables with several versions have had
+    /// another key, so such a table is not marked before the driver has looked at its topic.
+    package var isStale: Bool { relation.review.map { $0.isDormant != true } ?? (faults != [.returnedRows]) }
 
     /// Whether the rows may be wrong, and only a decision of the owner can change that.
     package var waitsForOwner: Bool { isStale && relation.review?.obstacle != nil && relation.standby == nil }
@@ -14,6 +15,9 @@ package struct OutdatedRelation: Sendable {
         let cause: String = "it comes from an earlier release, and " + faults.map(\.effect).joined(separator: ", and ")
         guard let obstacle: FaultReview.Obstacle = relation.review?.obstacle else {
             return "\(cause). The node is computing it again"
+        }
+        if faults == [.returnedRows] {
+            return "\(cause). Delete the rows that should not be there, and then run CORRECT \(relation.name) KEEP ROWS"
         }
         guard relation.isMaintained else {
             return
@@ -25,13 +29,18 @@ package struct OutdatedRelation: Sendable {
     }
 }
 
+extension KnownFault {
+    /// Whether it is in the rows of tables, and not in views or sinks.
+    fileprivate var isOfTables: Bool { self == .undecodedDebezium || self == .returnedRows }
+}
+
 extension CatalogState {
     /// The corrected faults whose signs the stored plan of a relation shows.
     package func faults(of relation: Relation) -> [KnownFault] {
         let open: [KnownFault] = KnownFault.allCases.filter { $0.revision > relation.review?.revision ?? 0 }
         guard !open.isEmpty, relation.isReviewable else { return [] }
         let plan = StoredOperators(of: relation, self)
-        return open.filter { $0.shows(in: plan) }
+        return open.filter { $0.isOfTables != relation.isMaintained && $0.shows(in: plan) }
     }
 
     /// The relations that show the signs of a corrected fault, in order of creation. Some may be versions that stand by.
@@ -45,13 +54,17 @@ extension CatalogState {
     /// A relation that takes over the state of an earlier one, or shares operators whose state may be wrong, also takes over
     /// the doubt.
     package func review(ofNew deployment: Deployment) -> FaultReview? {
-        guard deployment.relation.isMaintained else { return deployment.succeeds.flatMap { self[$0]?.review } }
+        guard deployment.relation.isMaintained else {
+            let former: Relation? = (deployment.relation.inheritance?.from ?? deployment.succeeds).flatMap { self[$0] }
+            return former?.isReviewable == true || deployment.relation.hasMisreadDebezium ? former?.review : .passed
+        }
         let inputs: Set<OperatorID> = Set(deployment.graph.nodes.flatMap(\.inputs))
         let lenders: [Relation] = relations(among: Set(operators(upTo: inputs).map(\.owner))).filter {
             faults(of: $0).contains(where: \.isInState)
         }
         let former: [Relation] = [deployment.relation.inheritance.flatMap { self[$0.from] }].compactMap(\.self)
-        return FaultReview(
-            revision: (lenders + former).map { $0.review?.revision ?? 0 }.min() ?? FaultReview.passed.revision)
+        let revision: Int = (lenders + former).map { $0.review?.revision ?? 0 }.min() ?? FaultReview.passed.revision
+        return former.first?.review.flatMap { $0.isKept && $0.revision == revision ? $0 : nil }
+            ?? FaultReview(revision: revision)
     }
 }

@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Dataflow
+internal import Log
 internal import SQL
 internal import Session
 
@@ -30,7 +31,7 @@ struct Correct: OwnStatement {
                         notice: "no corrected fault affects \"\(relation.name)\", so nothing changes")
                 }
                 if keepsRows {
-                    try await context.releaser.store(.passed, of: relation.id)
+                    try await context.releaser.store(.kept(at: WallClock.microseconds), of: relation.id)
                 } else {
                     try await context.releaser.correct(outdated, acceptsLoss: acceptsLoss)
                 }

@@ -55,6 +55,9 @@ struct UpgradeCorrections: Job {
     private func newReview(of outdated: OutdatedRelation, _ catalog: Catalog) async throws -> FaultReview? {
         let old: FaultReview? = outdated.relation.review
         if old == nil, await releaser.isRight(outdated, catalog) { return .passed }
+        if old == nil, outdated.faults == [.returnedRows], try await !releaser.hasHadAnotherKey(outdated.relation) {
+            return .passed
+        }
         var review: FaultReview = old ?? FaultReview(revision: 0)
         if outdated.faults.allSatisfy(\.needsFailedRow) {
             review.isDormant = try await hasFailedRows(outdated.relation, catalog) ? nil : true
@@ -87,7 +90,9 @@ extension Releaser {
         }
         guard outdated.relation.isMaintained else {
             throw SessionError.refusal(
-                "the log has only the values that table \"\(outdated.relation.name)\" has misread")
+                outdated.faults == [.returnedRows]
+                    ? "the log does not say which rows of table \"\(outdated.relation.name)\" its former key had replaced"
+                    : "the log has only the values that table \"\(outdated.relation.name)\" has misread")
         }
         if !outdated.faults.allSatisfy(\.isInTarget) {
             var draft = ReleaseDraft(correcting: outdated)

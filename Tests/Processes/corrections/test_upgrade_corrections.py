@@ -79,6 +79,16 @@ def test_a_view_that_would_lose_history_waits_and_says_so_everywhere(folder):
         assert answer(node, "TABLE fresh") == (['{"id":1}'], None)
 
 
+def test_a_kept_plan_is_not_said_to_hold_results_back(folder):
+    with upgraded("0f35608c/faults", folder) as node:
+        node.change("INSERT INTO refunds (id, parts) VALUES (1, 'many')")
+        until("the alert", lambda: node.sql("SELECT 1 FROM dataprism.alerts WHERE labels->>'relation' = 'refund_parts'"))
+        node.sql("CORRECT refund_parts KEEP ROWS")
+        assert answer(node, "TABLE refund_parts") == (['{"id":1,"parts":2}', '{"id":2,"parts":3}'], None)
+        [view] = node.sql("SELECT error FROM dataprism.views WHERE name = 'refund_parts'")
+        assert "may take 1 failed row for absent" in view["error"]
+
+
 def test_an_iceberg_sink_rewrites_the_files_that_do_not_count_their_nulls(folder):
     def null_counts(objects):
         """Of each data file that the table `stock` has now."""
