@@ -116,22 +116,14 @@ extension Releaser {
         return operations
     }
 
-    /// A grant on a whole relation also opens its new columns and rows.
+    /// A grant also opens what a new version shows besides: more rows, other values and, on a whole relation, new columns.
     private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>, _ rights: Rights?)
         async throws(SessionError) -> [ReleaseEffect]
     {
-        var readers: [RelationID: [String]] = [:]
-        for case .grant(let grant, let role) in kept where grant == Grant(.select, on: grant.object) {
-            readers[RelationID(grant.object ?? ""), default: []].append(role)
-        }
-        let granted = Set(readers.keys)
-        let widened: Set<RelationID>
-        do throws(SQLError) {
-            widened = try await SQLCompiler.binding { exchange.viewsThatLoseConditions(among: granted) }
-        } catch { throw SessionError(error) }
         var effects: [ReleaseEffect] = []
+        let audiences: [RelationID: [Audience]] = Audience.all(kept)
         for case (_, let old?, let new?) in exchange.versions {
-            guard let roles: String = readers[new.id]?.sorted().joined(separator: ", ") else { continue }
+            guard let readers: [Audience] = audiences[new.id] else { continue }
             let first: Int = effects.count
             defer {
                 if effects.count > first, rights?.allows(.see(old.id), in: exchange.before) == false {
@@ -140,17 +132,10 @@ extension Releaser {
                     ]
                 }
             }
-            if case let tables = exchange.newTables(of: new, after: old), !tables.isEmpty {
-                effects.append(
-                    ReleaseEffect(
-                        "show:\(new.name)", "\"\(new.name)\" shows \(roles) what comes of \(tables)", .blocked))
-            } else if widened.contains(new.id) {
-                effects.append(
-                    ReleaseEffect(
-                        "show:\(new.name)", "\"\(new.name)\" loses a condition, so it may show \(roles) more rows",
-                        .blocked
-                    ))
+            if let text: String = try await widening(from: old, to: new, for: readers, exchange) {
+                effects.append(ReleaseEffect("show:\(new.name)", text, .blocked))
             }
+            guard let roles: String = readers.first(where: { $0.columns == nil })?.roles else { continue }
             let known: [String: String] = new.columnNames(in: old)
             for name in new.columns.map(\.name) where known[name] == nil {
                 effects.append(
@@ -160,6 +145,27 @@ extension Releaser {
             }
         }
         return effects
+    }
+
+    /// Says what the new version of a view shows to these readers that the old one did not. nil if there is nothing.
+    private static func widening(
+        from old: Relation, to new: Relation, for readers: [Audience], _ exchange: ReleaseExchange
+    ) async throws(SessionError) -> String? {
+        let tables: String = exchange.newTables(of: new, after: old)
+        for audience in readers {
+            if !tables.isEmpty { return "\"\(new.name)\" shows \(audience.roles) what comes of \(tables)" }
+            let found: Widening?
+            do throws(SQLError) {
+                found = try await SQLCompiler.binding { exchange.widening(of: new.id, in: audience.columns) }
+            } catch { throw SessionError(error) }
+            switch found {
+            case .rows: return "\"\(new.name)\" loses a condition, so it may show \(audience.roles) more rows"
+            case .values(let column, let origin):
+                return "column \"\(column)\" of \"\(new.name)\" shows \(audience.roles) more of \(origin) than before"
+            case nil: continue
+            }
+        }
+        return nil
     }
 
     /// The statements that give the old versions their rights back. They leave alone what others grant or revoke meanwhile.
@@ -179,5 +185,30 @@ extension Releaser {
         }
         return extra.compactMap { $0.statement(holds: false, exchange.before) }.sorted()
             + missing.compactMap { $0.statement(holds: true, exchange.before) }.sorted()
+    }
+}
+
+/// The roles that may select the same columns of a relation.
+private struct Audience {
+    /// nil for all.
+    let columns: Set<String>?
+    /// Their names, for a message.
+    let roles: String
+
+    /// By relation. Those who may read all of a relation come first.
+    static func all(_ facts: Set<RightsFact>) -> [RelationID: [Audience]] {
+        // For each relation and role, its columns. nil among them stands for the whole relation.
+        var granted: [RelationID: [String: Set<String?>]] = [:]
+        for case .grant(let grant, let role) in facts where grant.right == .select && grant.isOption == nil {
+            granted[RelationID(grant.object ?? ""), default: [:]][role, default: []].insert(grant.column)
+        }
+        return granted.mapValues { byRole in
+            let groups: [Set<String>?: [String]] = Dictionary(grouping: byRole.keys.sorted()) { role in
+                byRole[role].flatMap { $0.contains(nil) ? nil : Set($0.compactMap(\.self)) }
+            }
+            return groups.map { Audience(columns: $0, roles: $1.joined(separator: ", ")) }.sorted {
+                ($0.columns == nil ? 0 : 1, $0.roles) < ($1.columns == nil ? 0 : 1, $1.roles)
+            }
+        }
     }
 }

@@ -99,17 +99,16 @@ extension ReleaseExchange {
             .map { "\"\($0.name)\"" }.joined(separator: ", ")
     }
 
-    /// Those of these views that lose a condition, of their own or of what they read. Call it on a compiler's thread.
-    package func viewsThatLoseConditions(among wanted: Set<RelationID>) -> Set<RelationID> {
+    /// How the new version of a view shows more than the old one, through a change of its own or of what it reads. nil if
+    /// it does not. Call it on a compiler's thread.
+    ///
+    /// - Parameter columns: those that the readers in question may select. nil for all.
+    package func widening(of view: RelationID, in columns: Set<String>?) -> Widening? {
         let changed = Set(versions.filter { $0.member.change == .changed && $0.to?.schema == nil }.compactMap(\.to?.id))
-        var found: Set<RelationID> = []
-        for case (_, let old?, let new?) in versions where wanted.contains(new.id) && old.schema == nil {
-            guard new.schema == nil, ([new] + catalog.below(new)).contains(where: { changed.contains($0.id) }),
-                ViewConditions.areLost(from: old, in: before, to: new, in: catalog)
-            else { continue }
-            found.insert(new.id)
-        }
-        return found
+        guard case (_, let old?, let new?)? = versions.first(where: { $0.to?.id == view }), old.schema == nil,
+            new.schema == nil, ([new] + catalog.below(new)).contains(where: { changed.contains($0.id) })
+        else { return nil }
+        return ViewExposure.widening(from: old, in: before, to: new, in: catalog, columns: columns)
     }
 
     /// The effect on a table that goes back to the topic which `ADD PRIMARY KEY` has copied.
