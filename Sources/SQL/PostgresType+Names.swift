@@ -40,35 +40,6 @@ extension PostgresType {
         default: return nil
         }
     }
-
-    private static let spellings: [String: String] = [
-        "int": "int4", "decimal": "numeric", "dec": "numeric", "float": "float8", "char": "bpchar",
-        "char varying": "varchar",
-    ]
-
-    /// The OID of a type as a person writes it, such as `INT[]` or `pg_catalog."timestamp"(3)`.
-    package static func oid(written text: String) -> UInt32? {
-        let bytes: [UInt8] = Array(text.utf8)
-        var (words, depth, isArray, isQuoted): ([String], Int, Bool, Bool) = ([], 0, false, false)
-        for token in Lexer.tokens(bytes) {
-            if token.isSymbol("(") || token.isSymbol("[") {
-                (depth, isArray) = (depth + 1, isArray || token.isSymbol("["))
-            } else if token.isSymbol(")") || token.isSymbol("]") {
-                depth -= 1
-            } else if token.isSymbol("."), words == ["pg_catalog"] {
-                (words, isQuoted) = ([], true)
-            } else if depth == 0 {
-                guard token.range.count > 2, let word: String = token.identifier(in: bytes) else { return nil }
-                if case .quotedIdentifier = token.kind { isQuoted = true }
-                words.append(word)
-            }
-        }
-        var name: String = words.joined(separator: " ")
-        if name.hasPrefix("_"), !isArray { (name, isArray) = (String(name.dropFirst()), true) }
-        if !isQuoted { name = spellings[name] ?? all.first { $0.title == name }?.name ?? name }
-        guard depth == 0, let found: PostgresType = PostgresType[named: name] else { return nil }
-        return !isArray ? found.oid : found.arrayOID == 0 ? nil : found.arrayOID
-    }
 }
 
 extension SQLText {
@@ -93,18 +64,9 @@ extension Relation {
     /// The columns of a table that were declared as `varchar` without a length. They are texts, so only the statement
     /// tells. Tools that compare a table with its model must find the type that they asked for.
     package var varcharColumns: Set<String> {
-        guard schema != nil, columns.contains(where: { ($0.type.element ?? $0.type) == .text }) else { return [] }
-        let text: [UInt8] = Array(statement.utf8)
-        let tokens: [Token] = Lexer.tokens(text)
-        return Set(
-            tokens.indices.dropFirst(3).compactMap { place in
-                let isLong: Bool = tokens[place].isWord("varying", in: text)
-                let name: Int = place - (isLong ? 2 : 1)
-                guard isLong || tokens[place].isWord("varchar", in: text),
-                    tokens[name - 1].isSymbol("(") || tokens[name - 1].isSymbol(",")
-                else { return nil }
-                return tokens[name].identifier(in: text)
-            })
+        // Most statements need not be parsed.
+        guard schema != nil, statement.lowercased().contains("var") else { return [] }
+        return Set(DefinitionSyntax(statement)?.table?.columns.filter { $0.type.name == "varchar" }.map(\.name) ?? [])
     }
 }
 

@@ -37,7 +37,7 @@ package struct RowQuery: Sendable {
         let map = SourceMap(original: Array((condition ?? "").utf8), charactersBefore: 0)
         if condition != nil {
             do throws(Failure) {
-                conditions.append(try DeepStack.run { () throws(Failure) in try Self.parse(map.original) })
+                conditions.append(try DeepStack.run { () throws(Failure) in try Self.parse(condition ?? "") })
             } catch {
                 throw map.error(error)
             }
@@ -65,8 +65,8 @@ package struct RowQuery: Sendable {
     }
 
     /// Parses the text as one expression, as it could follow WHERE.
-    private static func parse(_ text: [UInt8]) throws(Failure) -> ExpressionSyntax {
-        var parser = try StatementParser(text, Lexer.tokens(text))
+    private static func parse(_ text: String) throws(Failure) -> ExpressionSyntax {
+        var parser = try StatementParser(text)
         let condition = try parser.expression()
         guard parser.rest.isEmpty else { throw parser.unexpected() }
         return condition
@@ -101,34 +101,13 @@ package enum SQLText {
 
     /// A CREATE statement with another name for what it creates.
     package static func definition(_ statement: String, named name: String, in schema: String = "public") -> String {
-        let text: [UInt8] = Array(statement.utf8)
-        var rest: ArraySlice<Token> = Lexer.tokens(text).drop { token in
-            !["function", "table", "source", "view", "sink", "expectation", "alert", "type"].contains {
-                token.isWord($0, in: text)
-            }
-        }.dropFirst()
-        if rest.count > 3, zip(["if", "not", "exists"], rest).allSatisfy({ $1.isWord($0, in: text) }) {
-            rest.removeFirst(3)
-        }
-        guard let start: Int = rest.first?.range.lowerBound else { return statement }
-        while rest.count > 2, rest.dropFirst().first?.isSymbol(".") == true { rest = rest.dropFirst(2) }
-        let end: Int = rest.first?.range.upperBound ?? start
-        if Lexer.tokens(text).dropFirst().first?.isWord("function", in: text) == true {
-            // Its own search path may begin with another schema than `public`.
-            let isQualified: Bool = rest.first?.range.lowerBound != start || schema != Namespace.standard
-            let whole: String = (isQualified ? typed(schema) + "." : "") + typed(String(name.prefix { $0 != "(" }))
-            return String(decoding: text[..<start] + whole.utf8 + text[end...], as: UTF8.self)
-        }
-        return String(decoding: text[..<start] + typed(name, in: schema).utf8 + text[end...], as: UTF8.self)
-    }
-
-    /// A name as a person types it: in quotes it stays as it is, otherwise it becomes lower case. nil if the text is
-    /// not a single name.
-    package static func name(typed text: String) -> String? {
-        let bytes = Array(text.utf8)
-        let tokens = Lexer.tokens(bytes)
-        guard tokens.count == 1, tokens[0].range == 0..<bytes.count else { return nil }
-        if case .quotedIdentifier = tokens[0].kind, bytes.count < 2 || bytes.last != UInt8(ascii: "\"") { return nil }
-        return tokens[0].identifier(in: bytes)
+        let source = SourceText(statement)
+        guard let header = CreateHeader(statement), let range: Range<Int> = source.rangeOfName(at: header.name.location)
+        else { return statement }
+        guard header.kind == .function else { return source.applying([TextEdit(range, with: typed(name, in: schema))]) }
+        // Its own search path may begin with another schema than `public`.
+        let isQualified: Bool = header.name.qualifier != nil || schema != Namespace.standard
+        let whole: String = (isQualified ? typed(schema) + "." : "") + typed(String(name.prefix { $0 != "(" }))
+        return source.applying([TextEdit(range, with: whole)])
     }
 }

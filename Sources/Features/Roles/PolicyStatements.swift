@@ -23,9 +23,11 @@ struct CreatePolicy: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         try binder.secure(relation, tag: "CREATE POLICY") {
-            [catalog = binder.catalog] (relation, policies) throws(Failure) in
+            [catalog = binder.catalog, style = TextStyle.current ?? .standard] (relation, policies) throws(Failure) in
             try policies.checkFree(policy.name, on: relation)
-            return [.policy(relation.id, name: policy.name, try clauses.applied(to: policy, on: relation, catalog))]
+            return [
+                .policy(relation.id, name: policy.name, try clauses.applied(to: policy, on: relation, catalog, style))
+            ]
         }
     }
 }
@@ -47,11 +49,14 @@ struct AlterPolicy: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         try binder.secure(relation, tag: "ALTER POLICY") {
-            [catalog = binder.catalog] (relation, policies) throws(Failure) in
+            [catalog = binder.catalog, style = TextStyle.current ?? .standard] (relation, policies) throws(Failure) in
             var policy: RowPolicy = try policies.named(name, on: relation)
             if let newName { try policies.checkFree(newName, on: relation) }
             policy.name = newName ?? name
-            return [.policy(relation.id, name: name, try clauses?.applied(to: policy, on: relation, catalog) ?? policy)]
+            return [
+                .policy(
+                    relation.id, name: name, try clauses?.applied(to: policy, on: relation, catalog, style) ?? policy)
+            ]
         }
     }
 }
@@ -131,11 +136,13 @@ private struct PolicyClauses: Sendable {
         throw Failure(.programLimitExceeded, "the conditions of a policy can have \(Self.bytesMax) bytes at most")
     }
 
-    func applied(to given: RowPolicy, on relation: Relation, _ catalog: Catalog) throws(Failure) -> RowPolicy {
+    func applied(to given: RowPolicy, on relation: Relation, _ catalog: Catalog, _ style: TextStyle) throws(Failure)
+        -> RowPolicy
+    {
         var policy: RowPolicy = given
         policy.roles = roles ?? given.roles
-        if let using { policy.using = try RowCondition(using, on: relation, catalog) }
-        if let check { policy.check = try RowCondition(check, on: relation, catalog) }
+        if let using { policy.using = try RowCondition(using, on: relation, catalog, style: style) }
+        if let check { policy.check = try RowCondition(check, on: relation, catalog, style: style) }
         if check != nil, policy.command == .select || policy.command == .delete {
             throw Failure(.syntaxError, "WITH CHECK cannot be applied to SELECT or DELETE")
         }

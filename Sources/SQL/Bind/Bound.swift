@@ -66,9 +66,13 @@ enum Coercion {
         }
         if type == .text { return .literal(.text(text), type: .text) }
         let style: TextStyle = literalStyle ?? TextStyle.current ?? .standard
-        return .literal(
-            try style.apply { () throws(Failure) in try parse(text, as: type, modifier, at: bound.location) },
-            type: type)
+        let value: Datum = try style.apply { () throws(Failure) in
+            try parse(text, as: type, modifier, at: bound.location)
+        }
+        if literalStyle == nil {
+            ConstantRecorder.current?.note(text, readAs: value, type, in: style, at: bound.location)
+        }
+        return .literal(value, type: type)
     }
 
     static func parse(

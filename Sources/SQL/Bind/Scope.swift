@@ -29,6 +29,8 @@ struct Scope {
         var rank: Int = 0
         /// Set if the system columns of its element are computed from it.
         var anchor: SystemColumns.Anchor?
+        /// The relation's column that this one is. Set only while a ``ReferenceRecorder`` listens.
+        var origin: ColumnOrigin?
 
         func check(at location: Int?) throws(Failure) {
             if let refusal { throw Failure(.insufficientPrivilege, "permission denied: \(refusal)", at: location) }
@@ -58,12 +60,9 @@ struct Scope {
         return names
     }
 
-    func find(qualifier: String?, name: String, at location: Int) throws(Failure) -> Int {
-        let matches = columns.indices.filter { index in
-            let column = columns[index]
-            guard column.name == name else { return false }
-            return qualifier.map(column.belongs) ?? !column.isMerged
-        }
+    /// - Parameter namesakes: the indexes of all columns that have this name.
+    func find(qualifier: String?, name: String, among namesakes: [Int], at location: Int) throws(Failure) -> Int {
+        let matches: [Int] = namesakes.filter { qualifier.map(columns[$0].belongs) ?? !columns[$0].isMerged }
         if matches.count == 1 {
             try columns[matches[0]].check(at: location)
             return matches[0]

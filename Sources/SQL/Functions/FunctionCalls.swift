@@ -92,6 +92,7 @@ extension ExpressionBinder {
         var arguments: [Expression?] = (found.function.function?.parameters ?? []).map { _ in nil }
         for (place, value) in zip(found.places, try converted(operands, to: found.types)) { arguments[place] = value }
         queries?.note(found.function, calledAs: call)
+        recorder?.note(.function(found.function.id), at: location)
         return (found.function, arguments)
     }
 
@@ -148,7 +149,7 @@ extension QueryBinder {
     /// What serves under the name of a relation that a release has set aside, or else the relation itself.
     func heir(of former: Relation) -> Relation? {
         guard former.standby != nil else { return former }
-        guard var name: NameSyntax = CreateText(former.statement)?.name else { return nil }
+        guard var name: NameSyntax = CreateHeader(former.statement)?.name else { return nil }
         name.qualifier = name.qualifier ?? former.function?.schema
         return catalog.relation(name.name, in: name.qualifier)
     }

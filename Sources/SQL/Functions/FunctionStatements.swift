@@ -125,7 +125,7 @@ struct ReplaceFunction: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         if binder.isExplained { return try create.bind(binder) }
-        let plain: String = CreateText(binder.text)?.plain ?? binder.text
+        let plain: String = CreateHeader(binder.text)?.plain ?? binder.text
         var catalog: Catalog = binder.catalog
         if create.syntax.recorded != nil {
             if let old: Relation = catalog[named: try catalog.placed(create.syntax.name.name).text], old.recorded != nil

@@ -143,8 +143,9 @@ struct FunctionSyntax: Sendable {
             guard parser.isAtEnd else { throw Failure(.invalidFunctionDefinition, "duplicate function body specified") }
             guard hasLanguage else { throw Failure(.invalidFunctionDefinition, "no language specified") }
             // The blanks give each token its place in the statement.
-            let bytes: [UInt8] = [UInt8](repeating: 0x20, count: text.start) + text.value.utf8
-            (source, body) = (text.value, try Self.query(Lexer.tokens(bytes)[...], in: bytes))
+            let inner = try StatementParser(String(repeating: " ", count: text.start) + text.value)
+            source = text.value
+            body = try Self.query(inner.rest, in: inner.text)
             return
         }
         source = SQLText.text(of: parser.rest, in: parser.text)

@@ -45,7 +45,7 @@ extension ExpressionBinder {
         )
         .map { Scope.Column(name: $0, type: $1.type, isNullable: true) }
         func bound(_ text: String) throws(Failure) -> Expression {
-            var parser: StatementParser = try StatementParser(Array(text.utf8), Lexer.tokens(Array(text.utf8)))
+            var parser = try StatementParser(text)
             return try TextStyle.standard.apply { () throws(Failure) in
                 try ExpressionBinder(scope: Scope(columns: columns), clause: "a call").bind(try parser.expression())
                     .expression

@@ -42,7 +42,7 @@ struct Excerpt {
         }
     }
 
-    /// `[NOT] ENFORCED` behind a foreign key, if it ends with this token. ``ConstraintBinder`` reads it from the text.
+    /// `[NOT] ENFORCED` behind a foreign key, if it ends with this token. ``SourceText`` reads it from the text.
     private func enforcement(at index: Int) -> Range<Int>? {
         guard tokens[index].isWord("enforced", in: text),
             let start: Int = tokens[..<index].lastIndex(where: { $0.isWord("references", in: text) }),

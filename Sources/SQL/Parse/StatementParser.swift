@@ -17,6 +17,12 @@ package struct StatementParser {
         (self.text, rest, self.arguments) = (text, tokens[...], arguments)
     }
 
+    /// A parser at the start of a text that has no parameters.
+    init(_ text: String) throws(Failure) {
+        let bytes: [UInt8] = Array(text.utf8)
+        try self.init(bytes, Lexer.tokens(bytes))
+    }
+
     // MARK: Words
 
     /// Where the next token begins, for errors.

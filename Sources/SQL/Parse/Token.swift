@@ -265,3 +265,31 @@ struct Lexer {
         byte | 0x20 >= 0x61 && byte | 0x20 <= 0x7A || byte == 0x5F || byte >= 0x80
     }
 }
+
+extension SQLText {
+    static func text(of tokens: ArraySlice<Token>, in text: [UInt8]) -> String {
+        guard let first: Token = tokens.first, let last: Token = tokens.last else { return "" }
+        return String(decoding: text[first.range.lowerBound..<last.range.upperBound], as: UTF8.self)
+    }
+}
+
+extension ArraySlice<Token> {
+    /// What is inside the bracket that it begins with.
+    var bracketed: ArraySlice<Token> {
+        var depth: Int = 0
+        return prefix { token in
+            depth += token.isSymbol("(") ? 1 : token.isSymbol(")") ? -1 : 0
+            return depth > 0
+        }.dropFirst()
+    }
+
+    /// The parts between commas that are not in brackets.
+    var items: [ArraySlice<Token>] {
+        var depth: Int = 0
+        return split { token in
+            if token.isSymbol("(") || token.isSymbol("[") { depth += 1 }
+            if token.isSymbol(")") || token.isSymbol("]") { depth -= 1 }
+            return depth == 0 && token.isSymbol(",")
+        }
+    }
+}

@@ -74,7 +74,8 @@ extension Catalog {
             var new: [String: String] = other.schema?.options ?? [:]
             for name in changed { new[name] = options[name] }
             let statement: String = SQLText.orWritten(other) { () throws(Failure) in
-                try Definition(other, self).table(named: SQLText.typed(other), setting: changed.map { ($0, new[$0]) })
+                try DefinitionPrinter(other, self).table(
+                    named: SQLText.typed(other), setting: changed.map { ($0, new[$0]) })
             }
             return .setOptions(other.id, new, statement: statement)
         default: return nil
@@ -107,7 +108,7 @@ extension Constraint {
         guard let places: [Int] = moved(columns) else { return nil }
         var constraint: Constraint = self
         constraint.columns = places
-        constraint.check = check.map { ReadingView.renaming($0, names) }
+        constraint.check = check.map { RowExpression($0).renamingColumns(names) }
         guard target == old.id else { return constraint }
         guard let targets: [Int] = moved(targetColumns) else { return nil }
         constraint.target = new.id

@@ -74,12 +74,11 @@ extension Relation {
 }
 
 extension Constraint {
-    private var words: [String]? {
-        check.map { Array($0.utf8) }.map { CreateText.words(Lexer.tokens($0)[...], in: $0) }
-    }
-
     fileprivate func demandsTheSame(as other: Constraint) -> Bool {
-        kind == other.kind && words == other.words && (kind == .check || columns == other.columns)
-            && targetColumns == other.targetColumns && isEnforced == other.isEnforced
+        if let check, let otherCheck: String = other.check {
+            return check == otherCheck || RowExpression(check).hasSameTree(as: RowExpression(otherCheck))
+        }
+        return kind == other.kind && columns == other.columns && targetColumns == other.targetColumns
+            && isEnforced == other.isEnforced
     }
 }

@@ -27,7 +27,8 @@ package struct OtherVersion: Sendable {
         for (_, version, relation, serving) in members {
             var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(version.statement, replaces: serving)
             // With a position, they are compiled in this order.
-            (statement.style, statement.position) = (relation.style, 1)
+            statement.position = 1
+            statement.style = relation.definitionStyle(in: catalog)
             draft.statements.append(statement)
             if let serving { draft.rebuilt.insert(serving) }
         }

@@ -11,12 +11,43 @@ struct ReleaseChanges {
         var name: NameSyntax
     }
 
+    /// A statement of the draft.
+    private struct Written {
+        let statement: ReleaseDraft.Statement
+        let kind: DefinitionKind
+        /// With its schema.
+        let name: NameSyntax
+        /// nil if it has a syntax error, which is reported when it is compiled.
+        var syntax: DefinitionSyntax?
+        /// The relation that it is the next version of.
+        var old: Relation?
+
+        var topic: String? { syntax?.option("topic") }
+
+        /// Whether it defines the relation as that is now, apart from the name.
+        func defines(_ relation: Relation, in catalog: Catalog) -> Bool {
+            guard let syntax else { return false }
+            return relation.isDefined(by: syntax.source.text, in: statement.scoped(catalog), style: statement.style)
+        }
+
+        /// Whether it has the tree that the relation was created with. No name needs to be resolved for that.
+        func hasTree(of relation: Relation) -> Bool {
+            guard let syntax, kind == DefinitionKind(relation.kind) else { return false }
+            return DefinitionSyntax(relation.statement)?.hasSameTree(as: syntax) == true
+        }
+
+        func hasMostColumns(of table: Relation) -> Bool {
+            let names = Set(syntax?.table?.columns.map(\.name) ?? [])
+            return table.columns.count { names.contains($0.name) } * 2 > table.columns.count
+        }
+    }
+
     /// Those of the draft in its order, and then the others in the order of their creation.
     private(set) var items: [Item] = []
     private(set) var file: Release.File?
     private(set) var formerFile: Release.File?
     private(set) var notes: [String] = []
-    private var written: [(statement: ReleaseDraft.Statement, text: CreateText, name: NameSyntax, old: Relation?)] = []
+    private var written: [Written] = []
     private let catalog: Catalog
     private let terms: Release.Terms
 
@@ -43,7 +74,7 @@ struct ReleaseChanges {
     var saidRenames: [String] {
         written.compactMap { new in
             guard let old: Relation = new.old, old.name != new.name.text, let topic: String = old.schema?.topic,
-                new.text.option("topic") == topic
+                new.topic == topic
             else { return nil }
             return "rename:\(old.name)=\(new.name.text)"
         }
@@ -52,13 +83,13 @@ struct ReleaseChanges {
     private mutating func read(_ draft: ReleaseDraft) throws(SQLError) {
         var seen: Set<String> = []
         for statement in draft.statements {
-            guard let text: CreateText = CreateText(statement.text) else {
+            guard let header = CreateHeader(statement.text), !header.isTemporary else {
                 throw statement.error(.featureNotSupported, "this is no CREATE statement of a table, a view or a sink")
             }
-            var own: Catalog = catalog
-            own.searchPath = statement.searchPath ?? [Namespace.standard]
             let name: NameSyntax
-            do { name = try own.placed(text.name) } catch { throw statement.error(error.code, error.message) }
+            do { name = try statement.scoped(catalog).placed(header.name) } catch {
+                throw statement.error(error.code, error.message)
+            }
             guard seen.insert(name.text).inserted else {
                 throw statement.error(.duplicateTable, "relation \"\(name.name)\" already exists")
             }
@@ -66,18 +97,24 @@ struct ReleaseChanges {
             guard old?.standby == nil else { throw statement.error(.wrongObjectType, Standby.refusal(of: name.text)) }
             guard
                 old == nil
-                    || (old?.kind == .sink) == (text.kind == "SINK") && (old?.kind == .type) == (text.kind == "TYPE")
+                    || (old?.kind == .sink) == (header.kind == .sink) && (old?.kind == .type) == (header.kind == .type)
             else {
                 throw statement.error(
                     .duplicateTable, "relation \"\(name.name)\" already exists, and is of another kind")
             }
-            written.append((statement, text, name, old))
+            written.append(
+                Written(
+                    statement: statement, kind: header.kind, name: name, syntax: DefinitionSyntax(statement.text),
+                    old: old))
         }
     }
 
     /// A table is stored with the columns that its `LIKE` stood for, so it is compared in that form.
     private mutating func writeOutLikes(_ connectors: [ConnectorDescription]) {
-        guard let last: Int = written.lastIndex(where: { $0.old?.schema != nil && $0.text.body.contains("like") })
+        guard
+            let last: Int = written.lastIndex(where: {
+                $0.old?.schema != nil && $0.syntax?.table?.likes.isEmpty == false
+            })
         else { return }
         var fresh: Catalog = catalog
         fresh.remove(Set(DropBinder.withDependents(written.compactMap(\.old?.id), catalog)))
@@ -89,9 +126,7 @@ struct ReleaseChanges {
                 })
             else { continue }
             fresh.apply(new)
-            if new.relation.schema != nil, let text: CreateText = CreateText(new.relation.statement) {
-                written[place].text = text
-            }
+            if new.relation.schema != nil { written[place].syntax = DefinitionSyntax(new.relation.statement) }
         }
     }
 
@@ -177,50 +212,45 @@ struct ReleaseChanges {
 
     /// The new statements that are one of these relations under another name, by their places.
     private func renames(among gone: [Relation]) -> [Int: Relation] {
-        var (found, names): ([Int: Relation], [String: String]) = ([:], [:])
-        for (place, new) in written.enumerated() where new.old == nil && new.text.kind != "FUNCTION" {
+        var found: [Int: Relation] = [:]
+        // The catalog with the renames that were found so far, because later statements use the new names.
+        var named: Catalog = catalog
+        for (place, new) in written.enumerated() where new.old == nil && new.kind != .function {
             let fitting: [Relation] = gone.filter { old in
-                guard !found.values.contains(where: { $0.id == old.id }),
-                    let was: CreateText = CreateText(old.statement),
-                    was.kind == new.text.kind
-                else { return false }
+                guard DefinitionKind(old.kind) == new.kind, !found.values.contains(where: { $0.id == old.id }) else {
+                    return false
+                }
                 if let fate: String = terms.fate(of: old.name) { return fate == new.name.text }
                 if gone.contains(where: { terms.fate(of: $0.name) == new.name.text }) { return false }
-                if let topic: String = old.schema?.topic, new.text.option("topic") == topic { return true }
+                if let topic: String = old.schema?.topic, new.topic == topic { return true }
                 // The name of such a table says what it reads.
-                if old.schema?.connector == "kafka", new.text.option("topic") == nil { return false }
-                // Its inputs may have been renamed before.
-                var own: [String: String] = names
-                for input in old.dependencies.compactMap({ catalog[$0] }) {
-                    let present: String = SQLText.typed(input.localName)
-                    own[SQLText.typed(old.writtenName(of: input.id))] = names[present] ?? present
-                }
-                return was.body == new.text.body || was.body.map { own[$0] ?? $0 } == new.text.body
+                if old.schema?.connector == "kafka", new.topic == nil { return false }
+                let hasRenamedInput: Bool = old.dependencies.contains { named[$0]?.name != old.writtenName(of: $0) }
+                return new.hasTree(of: old) || hasRenamedInput && new.defines(old, in: named)
             }
             guard fitting.count == 1 else { continue }
-            (found[place], names[SQLText.typed(fitting[0].localName)]) = (fitting[0], SQLText.typed(new.name.name))
+            found[place] = fitting[0]
+            named.apply(fitting[0].taking(new.name))
         }
         return found
     }
 
     /// Tables that take each other's names are renamed, if each says the same as another did or names its topic.
     private mutating func findSwaps() {
-        var open: [Int: (old: Relation, body: [String])] = [:]
-        for (place, new) in written.enumerated() where new.text.kind == "TABLE" && new.statement.replaces == nil {
-            guard let old: Relation = new.old, old.schema != nil, let was: CreateText = CreateText(old.statement),
-                was.body != new.text.body, terms.fate(of: old.name) != ""
+        var open: [Int: Relation] = [:]
+        for (place, new) in written.enumerated() where new.kind == .table && new.statement.replaces == nil {
+            guard let old: Relation = new.old, case .table = old.kind, !new.hasTree(of: old),
+                terms.fate(of: old.name) != ""
             else { continue }
-            open[place] = (old, was.body)
+            open[place] = old
         }
         // For each place, the one whose table it stands for.
         var sources: [Int: Int] = [:]
         for (place, own) in open {
-            let (text, topic): (CreateText, String?) = (written[place].text, written[place].text.option("topic"))
+            let new: Written = written[place]
             let fitting: [Int] = open.filter { _, other in
-                guard let schema: TableSchema = other.old.schema, schema.topic != own.old.schema?.topic else {
-                    return false
-                }
-                return topic.map { $0 == schema.topic } ?? (other.body == text.body && schema.connector != "kafka")
+                guard let schema: TableSchema = other.schema, schema.topic != own.schema?.topic else { return false }
+                return new.topic.map { $0 == schema.topic } ?? (schema.connector != "kafka" && new.hasTree(of: other))
             }.map(\.key)
             if fitting.count == 1 { sources[place] = fitting[0] }
         }
@@ -232,11 +262,10 @@ struct ReleaseChanges {
             guard sources[ring[ring.count - 1]] == first else { continue }
             // One may have got the columns that the other has lost.
             let isDoubtful: Bool = ring.contains { place in
-                written[place].text.option("topic") == nil
-                    && open[place].map { Self.hasMostColumns(written[place].text, of: $0.old) } == true
+                written[place].topic == nil && open[place].map(written[place].hasMostColumns) == true
             }
             guard isDoubtful else {
-                for place in ring { written[place].old = sources[place].flatMap { open[$0]?.old } }
+                for place in ring { written[place].old = sources[place].flatMap { open[$0] } }
                 continue
             }
             let names: String = ring.map { "\"\(written[$0].name.text)\"" }.joined(separator: " and ")
@@ -246,16 +275,12 @@ struct ReleaseChanges {
         }
     }
 
-    private static func hasMostColumns(_ text: CreateText, of old: Relation) -> Bool {
-        old.columns.count { text.body.contains(SQLText.typed($0.name)) } * 2 > old.columns.count
-    }
-
     /// A table that is renamed and changed at once looks like two.
     private mutating func noteLookAlikes() {
         for gone in items where gone.change == .dropped {
             guard let old: Relation = gone.old, let topic: String = old.schema?.topic else { continue }
-            for new in written where new.old == nil && new.text.kind == "TABLE" {
-                guard terms.fate(of: old.name) == nil, Self.hasMostColumns(new.text, of: old) else { continue }
+            for new in written where new.old == nil && new.kind == .table {
+                guard terms.fate(of: old.name) == nil, new.hasMostColumns(of: old) else { continue }
                 notes.append(
                     "\"\(old.name)\" is dropped, and \"\(new.name.text)\" does not get its records. If that is a rename, add WITH (topic = '\(topic)')"
                 )
@@ -288,8 +313,7 @@ struct ReleaseChanges {
             guard let old: Relation = new.old else { continue }
             places[old.id] = place
             guard old.name != new.name.text else { continue }
-            named.apply(
-                .move(old.id, schema: new.name.qualifier ?? "", name: new.name.name, statement: old.statement))
+            named.apply(old.taking(new.name))
         }
         var (changes, others): ([Int: Release.Member.Change], [Item]) = ([:], [])
         var renewed: Set<RelationID> = []
@@ -303,15 +327,10 @@ struct ReleaseChanges {
             }
             var change: Release.Member.Change? = draft.rebuilt.contains(old.id) ? .rebuilt : input.map { _ in .follows }
             if let place: Int = places[old.id] {
-                let (text, isRenamed): (CreateText, Bool) = (written[place].text, old.name != written[place].name.text)
-                let isSame: Bool =
-                    (text.describes(old, in: named) || isUnchangedCopy(text, old, draft))
-                    && written[place].statement.style.map { $0 == old.style } != false
+                let isRenamed: Bool = old.name != written[place].name.text
                 let updates: [String] = written[place].statement.position == nil ? [] : old.pluginUpdates
                 notes += updates
-                if !updates.isEmpty
-                    || !isSame && (old.schema != nil || old.function != nil || !renamesOnly(text, old, named))
-                {
+                if !updates.isEmpty || !written[place].defines(old, in: named) {
                     change = written[place].statement.follows ? .follows : .changed
                 } else if isRenamed {
                     change = change == nil ? .renamed : .changed
@@ -344,46 +363,46 @@ struct ReleaseChanges {
     /// The relations whose readers get other rows, because an expectation with `EXCLUDE` comes, changes or is among those that `go`.
     private func refiltered(_ named: Catalog, _ going: Set<RelationID>) -> Set<RelationID> {
         var (ids, going): (Set<RelationID>, Set<RelationID>) = ([], going)
-        for (statement, text, name, old) in written where text.kind == "EXPECTATION" || old?.expectation != nil {
-            if let old, text.describes(old, in: named) || renamesOnly(text, old, named),
-                statement.style.map({ $0 == old.style }) != false || old.name != name.text
-            {
-                continue
+        for new in written where new.kind == .expectation || new.old?.expectation != nil {
+            if let old: Relation = new.old {
+                if new.defines(old, in: named) { continue }
+                going.insert(old.id)
             }
-            if let old { going.insert(old.id) }
-            if let target: Relation = statement.excluded(in: named) { ids.insert(target.id) }
+            if let target: Relation = new.statement.excluded(in: named) { ids.insert(target.id) }
         }
         let rules: [Expectation] = going.compactMap { catalog[$0]?.expectation }.filter { $0.action == .exclude }
         return ids.union(rules.flatMap(\.targets))
     }
-
-    /// In a copy, a name stands for the copy's own relation if there is one.
-    private func isUnchangedCopy(_ text: CreateText, _ old: Relation, _ draft: ReleaseDraft) -> Bool {
-        guard let schema: String = draft.copySchema, let was = CreateText(old.statement) else { return false }
-        return was.kind == text.kind && was.body == text.body
-            && old.dependencies.compactMap { catalog[$0] }.allSatisfy { input in
-                input.schemaName == schema || input.localName == old.localName
-                    || !written.contains { $0.name.name == input.localName }
-            }
-    }
-
-    /// Whether the statement differs from the relation's own only by the new names of its inputs.
-    private func renamesOnly(_ text: CreateText, _ old: Relation, _ named: Catalog) -> Bool {
-        guard let was: CreateText = CreateText(old.statement), was.kind == text.kind, was.body.count == text.body.count
-        else { return false }
-        let inputs: [Relation] = old.dependencies.compactMap { named[$0] }
-        let columns: Set<String> = Set((inputs.flatMap(\.columns) + old.columns).map { SQLText.typed($0.name) })
-        var names: [String: String] = [:]
-        for input in inputs where old.writtenName(of: input.id) != input.name && input.schemaName == Namespace.standard
-        {
-            names[SQLText.typed(old.writtenName(of: input.id))] = SQLText.typed(input.name)
-        }
-        return !names.isEmpty && columns.isDisjoint(with: Array(names.keys) + names.values)
-            && was.body.map { names[$0] ?? $0 } == text.body
-    }
 }
 
 extension ReleaseDraft.Statement {
+    /// nil if it creates no relation.
+    var kind: DefinitionKind? { CreateHeader(text)?.kind }
+
+    /// The catalog with the search path of this statement.
+    func scoped(_ catalog: Catalog) -> Catalog {
+        var scoped: Catalog = catalog
+        scoped.searchPath = searchPath ?? [Namespace.standard]
+        return scoped
+    }
+
+    var isExclusion: Bool { excludedName != nil }
+
+    /// For an expectation with `EXCLUDE`, the relation that it is on. nil while the catalog lacks that.
+    func excluded(in catalog: Catalog) -> Relation? { excludedName.flatMap { scoped(catalog)[$0] } }
+
+    private var excludedName: NameSyntax? {
+        guard kind == .expectation, case .expectation(let own)? = DefinitionSyntax(text)?.body, own.action == .exclude
+        else { return nil }
+        return own.targets.first
+    }
+
+    /// Whether its `WITH (…)` has this option.
+    func namesOption(_ name: String) -> Bool {
+        guard case .success(let parsed) = Result(catching: { try SQLCompiler.parse(text) }) else { return false }
+        return SyntaxShape.nodes(OptionSyntax.self, in: parsed.map(\.syntax)).contains { $0.name == name }
+    }
+
     func error(_ code: SQLState, _ message: String) -> SQLError {
         SQLError(code: code, message: message, position: position)
     }
@@ -392,13 +411,11 @@ extension ReleaseDraft.Statement {
     func bind(
         _ catalog: Catalog, _ connectors: [ConnectorDescription], style old: TextStyle? = nil, subject: String? = nil
     ) throws(SQLError) -> BoundStatement {
-        let plain: String = CreateText(text)?.plain ?? text
-        var catalog: Catalog = catalog
-        catalog.searchPath = searchPath ?? [Namespace.standard]
+        let plain: String = CreateHeader(text)?.plain ?? text
         do {
             guard var parsed: ParsedStatement = try SQLCompiler.parse(plain).first else { return .nothing(notice: "") }
             parsed.style = style ?? old ?? .standard
-            return try SQLCompiler.bind(parsed, catalog: catalog, connectors: connectors)
+            return try SQLCompiler.bind(parsed, catalog: scoped(catalog), connectors: connectors)
         } catch {
             var failure: SQLError = error
             let shift: Int = text.unicodeScalars.count - plain.unicodeScalars.count
@@ -412,6 +429,11 @@ extension ReleaseDraft.Statement {
 extension Relation {
     /// Gives it a name for the moment, so that another relation can take its own.
     var freeingName: CatalogOperation { .bind(id, name: "renamed.\(id.rawValue)", statement: statement) }
+
+    /// Gives it this name, and leaves its statement as it is.
+    fileprivate func taking(_ name: NameSyntax) -> CatalogOperation {
+        .move(id, schema: name.qualifier ?? Namespace.standard, name: name.name, statement: statement)
+    }
 }
 
 extension Catalog {

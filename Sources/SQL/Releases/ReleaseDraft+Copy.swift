@@ -17,14 +17,16 @@ extension ReleaseDraft {
                 hint: "Choose a new name, such as dev_ada.")
         }
         var plain = ReleaseDraft(source: source, tag: tag)
-        plain.statements = statements.filter { !["SINK", "ALERT", "EXPECTATION"].contains(CreateText($0.text)?.kind) }
+        plain.statements = statements.filter { ![.sink, .alert, .expectation].contains($0.kind) }
         let changed: Set<String> = Set(
             try ReleaseChanges(plain, withPrelude(catalog, connectors), connectors).items.map(\.name.text))
-        let all: [(statement: Statement, text: CreateText)] = plain.statements.compactMap { own in
-            CreateText(own.text).map { (own, $0) }
+        let all: [(statement: Statement, header: CreateHeader)] = plain.statements.compactMap { own in
+            CreateHeader(own.text).map { (own, $0) }
         }
-        let copied = all.filter { $0.text.kind.hasSuffix("VIEW") || changed.contains($0.text.name.text) }
-        let names: Set<String> = Set(copied.map { String($0.text.name.text.prefix { $0 != "(" }) })
+        let copied = all.filter {
+            [.view, .materializedView].contains($0.header.kind) || changed.contains($0.header.name.text)
+        }
+        let names: Set<String> = Set(copied.map { String($0.header.name.text.prefix { $0 != "(" }) })
         var copy = ReleaseDraft(source: name.name, tag: tag)
         copy.file = name.stored
         copy.copySchema = schema
@@ -34,29 +36,30 @@ extension ReleaseDraft {
         copy.terms = Release.Terms()
         copy.terms?.accepted = terms?.accepted ?? []
         copy.schemas = [Statement("CREATE SCHEMA \(SQLText.identifier(schema))")]
-        for (given, text) in copied {
+        for (given, header) in copied {
+            let syntax: DefinitionSyntax? = DefinitionSyntax(given.text)
             guard
-                text.kind != "TABLE"
-                    || catalog[named: text.name.text] == nil && text.option("topic") == nil
-                        && text.option("connection") == nil
-                        && [nil, "http", "file", "generator"].contains(text.option("connector"))
+                header.kind != .table
+                    || catalog[named: header.name.text] == nil && syntax?.option("topic") == nil
+                        && syntax?.option("connection") == nil
+                        && [nil, "http", "file", "generator"].contains(syntax?.option("connector"))
             else {
                 throw given.error(
                     .featureNotSupported,
-                    "a copy reads the project's tables and sources, and \"\(text.name.text)\" differs; release that first"
+                    "a copy reads the project's tables and sources, and \"\(header.name.text)\" differs; release that first"
                 )
             }
-            guard all.count(where: { $0.text.name.name == text.name.name }) == 1 else {
+            guard all.count(where: { $0.header.name.name == header.name.name }) == 1 else {
                 throw given.error(
-                    .duplicateTable, "a copy has one schema, and the project has \"\(text.name.name)\" in two")
+                    .duplicateTable, "a copy has one schema, and the project has \"\(header.name.name)\" in two")
             }
             var own: Statement = given
-            let local: String = SQLText.identifier(text.name.name)
-            let isClosed: Bool = catalog[named: text.name.text].map { !mayRead($0.id) } == true
+            let local: String = SQLText.identifier(header.name.name)
+            let isClosed: Bool = catalog[named: header.name.text].map { !mayRead($0.id) } == true
             own.text =
-                changed.contains(text.name.text) || isClosed
-                ? Self.moving(names, in: given.text, to: schema)
-                : "CREATE VIEW \(local) AS SELECT * FROM \(SQLText.identifier(text.name.qualifier ?? Namespace.standard)).\(local)"
+                changed.contains(header.name.text) || isClosed
+                ? syntax.map { Self.moving(names, in: $0, to: schema) } ?? given.text
+                : "CREATE VIEW \(local) AS SELECT * FROM \(SQLText.identifier(header.name.qualifier ?? Namespace.standard)).\(local)"
             own.searchPath = [schema, Namespace.standard]
             copy.statements.append(own)
         }
@@ -64,19 +67,20 @@ extension ReleaseDraft {
     }
 
     /// Gives these names another schema wherever they are written with one.
-    private static func moving(_ names: Set<String>, in statement: String, to schema: String) -> String {
-        var text = Array(statement.utf8)
-        let tokens: [Token] = Lexer.tokens(text)
-        let places: [Int] = tokens.indices.dropLast(2).filter { place in
-            guard tokens[place + 1].isSymbol("."), let first: String = tokens[place].identifier(in: text),
-                let second: String = tokens[place + 2].identifier(in: text)
-            else { return false }
-            return names.contains(Namespace.fullName(second, in: first))
+    private static func moving(_ names: Set<String>, in statement: DefinitionSyntax, to schema: String) -> String {
+        let source: SourceText = statement.source
+        // In `schema.table.column`, the first two parts name a relation.
+        let columns: [Int] = statement.nodes(ExpressionSyntax.self).map(\.location).filter {
+            source.name(at: $0).count > 2
         }
-        for place in places.reversed() {
-            text.replaceSubrange(tokens[place].range, with: SQLText.identifier(schema).utf8)
-        }
-        return String(decoding: text, as: UTF8.self)
+        let locations = Set(statement.mentions.map(\.name.location) + [statement.header.name.location] + columns)
+        return source.applying(
+            locations.map(source.name(at:)).compactMap { parts in
+                guard parts.count > 1, names.contains(Namespace.fullName(parts[1].name, in: parts[0].name)) else {
+                    return nil
+                }
+                return TextEdit(parts[0].range, with: SQLText.identifier(schema))
+            })
     }
 }
 

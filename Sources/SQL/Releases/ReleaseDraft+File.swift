@@ -15,7 +15,7 @@ extension ReleaseDraft {
                 [["create", "sources"], ["create", "sinks"]].contains(words)
             {
                 families.append(family)
-            } else if CreateText(parsed.text) != nil, !parsed.isWrite {
+            } else if CreateHeader(parsed.text)?.isTemporary == false, !parsed.isWrite {
                 if parsed.lacksColumns { lackingColumns[statements.count] = parsed }
                 statements.append(statement)
             } else if try parsed.isAboutRights {
@@ -42,15 +42,9 @@ extension ReleaseDraft {
         throw SQLError(code: .syntaxError, message: "the file has no statements that create a table, a view or a sink")
     }
 
-    /// The full name and the kind of what each statement creates, as in ``Release/Version/kind``.
-    package var created: [(name: String, kind: String)] {
-        statements.map { statement in
-            let text: CreateText? = CreateText(statement.text)
-            return (
-                text.map { Namespace.fullName($0.name.name, in: $0.name.qualifier ?? Namespace.standard) } ?? "",
-                text?.kind ?? ""
-            )
-        }
+    /// The full name and the kind of what each statement creates.
+    package var created: [(name: String, kind: DefinitionKind?)] {
+        statements.map { CreateHeader($0.text) }.map { ($0?.name.text ?? "", $0?.kind) }
     }
 
     /// Adds sources without columns, before all that may read them.
@@ -83,8 +77,7 @@ extension ReleaseDraft {
     /// Two drafts that say the same have the same one.
     package var digest: String {
         let texts: [String] = (schemas + statements + additions).map(\.text) + rules.map(\.text)
-        let bytes: [UInt8] = Array(texts.joined(separator: ";").utf8)
-        let hash: UInt64 = CreateText.words(Lexer.tokens(bytes)[...], in: bytes).joined(separator: " ").utf8
+        let hash: UInt64 = SourceText(texts.joined(separator: ";")).words.joined(separator: " ").utf8
             .reduce(14_695_981_039_346_656_037) { ($0 ^ UInt64($1)) &* 1_099_511_628_211 }
         return String(hash, radix: 16)
     }
@@ -184,7 +177,7 @@ struct ReplaceView: OwnStatement {
     }
 
     private func create(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let plain: String = CreateText(binder.text)?.plain ?? binder.text
+        let plain: String = CreateHeader(binder.text)?.plain ?? binder.text
         var inner: StatementBinder = StatementBinder(
             catalog: binder.catalog, connectors: binder.connectors, text: plain)
         inner.isExplained = binder.isExplained

@@ -8,9 +8,9 @@ extension Relation {
         if statement[start...].hasPrefix(Self.followingMark) {
             start = statement.index(start, offsetBy: Self.followingMark.count)
         }
-        let items: [ArraySlice<Token>] = Lexer.tokens(Array(("(" + statement[start...]).utf8))[...].bracketed.items
-        guard let last: Token = items.dropFirst(columns.count - 1).first?.last else { return statement }
-        let end: String.Index = statement.utf8.index(start, offsetBy: last.range.upperBound - 1)
+        let items: [Range<Int>] = SourceText("(" + statement[start...]).items(after: 0)
+        guard let last: Range<Int> = items.dropFirst(columns.count - 1).first else { return statement }
+        let end: String.Index = statement.utf8.index(start, offsetBy: last.upperBound - 1)
         var all: [ColumnSchema] = columns
         for change in changes {
             let place: Int? = all.firstIndex { $0.name == change.column.name }
@@ -102,7 +102,7 @@ extension Catalog {
     package func users(of column: String, in table: Relation) -> [RelationID] {
         guard let place: Int = table.columns.firstIndex(where: { $0.name == column }) else { return [] }
         let plain: [Relation] = readers(of: table.id).compactMap { entry($0) }.filter {
-            $0.isInlined && $0.function == nil && ReadingView($0, of: table, self).uses(column)
+            $0.isInlined && $0.function == nil && $0.uses(column: place, of: table, in: self)
         }
         let direct: Set<RelationID> = (state.columnReaders(of: table)[place] ?? []).union(plain.map(\.id))
         return relations(among: direct.union(state.dependents(of: direct))).filter { $0.standby == nil }.map(\.id)

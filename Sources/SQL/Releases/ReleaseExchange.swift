@@ -187,7 +187,7 @@ package struct ReleaseExchange: Sendable {
     /// The statement of a sink that was changed since the release was planned. nil if it was not.
     private func changedStatement(of version: Release.Version) -> String? {
         guard version.id == nil, let sink: Relation = before[named: version.name], sink.kind == .sink,
-            let known: CreateText = CreateText(version.statement), !known.describes(sink, in: before)
+            !sink.isDefined(by: version.statement, in: ReleaseDraft.Statement(version.statement).scoped(before))
         else { return nil }
         return sink.statementForRelease(in: before)
     }
@@ -246,7 +246,7 @@ package struct ReleaseExchange: Sendable {
                     throw refusal("\"\(from.name)\" was dropped or renamed meanwhile")
                 }
                 if let to, changedStatement(of: from) != nil,
-                    CreateText(to.statement)?.body != CreateText(from.statement)?.body
+                    !DefinitionSyntax.haveSameTree(to.statement, from.statement)
                 {
                     throw refusal("it changes sink \"\(from.name)\", which was changed meanwhile")
                 }
@@ -470,8 +470,8 @@ extension Catalog {
 extension ReleaseDraft.Statement {
     /// For a comment or an index: whether it is the latter.
     fileprivate var createsIndex: Bool {
-        let bytes: [UInt8] = Array(text.utf8)
-        return Lexer.tokens(bytes).first?.isWord("create", in: bytes) == true
+        guard case .success(let parsed) = Result(catching: { try SQLCompiler.parse(text) }) else { return false }
+        return parsed.contains { $0.own is CreateIndex || $0.own is CreateUniqueIndex }
     }
 }
 

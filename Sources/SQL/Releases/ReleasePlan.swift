@@ -69,8 +69,7 @@ package struct ReleasePlan: Sendable {
         }
         for item in changes.items { setAside(item) }
         var waiting: [ReleaseChanges.Item] = changes.items.filter { $0.change != .dropped && $0.change != .renamed }
-        let exclusions: Set<String> = Set(
-            waiting.filter { CreateText($0.statement?.text ?? "")?.body.last == "exclude" }.map(\.name.text))
+        let exclusions = Set(waiting.filter { $0.statement?.isExclusion == true }.map(\.name.text))
         while !waiting.isEmpty {
             // What the draft has comes in its order. What follows comes as soon as it can.
             let open: Set<RelationID> = Set(waiting.compactMap(\.old?.id))
@@ -83,7 +82,7 @@ package struct ReleasePlan: Sendable {
                     item.statement?.position == nil && item.old?.kind != .sink
                         && item.old?.dependencies.contains(where: open.contains) == false
                         && item.old?.refers(toOthersOf: open) == false
-                } ?? waiting.firstIndex { CreateText($0.statement?.text ?? "")?.kind != "SINK" } ?? 0
+                } ?? waiting.firstIndex { $0.statement?.kind != .sink } ?? 0
             try compile(waiting.remove(at: next), owner: owner, limit)
         }
         if draft.terms != nil { addAlerts(besides: changes) }
@@ -110,9 +109,11 @@ package struct ReleasePlan: Sendable {
         var taken = Set(changes.items.map(\.name.text) + (changes.file?.relations ?? []))
         for version in versions where version.new.relation.schema?.lineage?.renamed.isEmpty == false {
             guard let table: Relation = version.old, table.name == version.new.relation.name else { continue }
-            let names: [String: String] = table.columnNames(in: version.new.relation)
+            let change = RelationChange(
+                from: table, to: version.new.relation, names: table.columnNames(in: version.new.relation))
             for alert in before.entries where alert.alert.map(before.inputs)?.contains(table.id) == true {
-                guard let text: String = ReadingView(alert, of: table, before).statement(names, adding: []),
+                guard
+                    case .success(let text?) = Result(catching: { try alert.statement(following: change, in: before) }),
                     taken.insert(alert.name).inserted
                 else { continue }
                 let item = ReleaseChanges.Item(
@@ -129,12 +130,12 @@ package struct ReleasePlan: Sendable {
 
     /// A source that an earlier release has dropped and still keeps. The same statement brings it back.
     private func returning(_ item: ReleaseChanges.Item) -> Relation? {
-        guard item.old == nil, let text = item.statement.flatMap({ CreateText($0.text) }) else { return nil }
+        guard item.old == nil, let statement: ReleaseDraft.Statement = item.statement else { return nil }
         return before.releases.kept.filter { $0.state == .switched }.flatMap(\.members)
             .filter { $0.change == .dropped && $0.name == item.name.text }.compactMap {
                 $0.old?.id.flatMap { before[$0] }
             }
-            .last { $0.traits.contains(.connector) && CreateText($0.statement)?.body == text.body }
+            .last { $0.traits.contains(.connector) && DefinitionSyntax.haveSameTree($0.statement, statement.text) }
     }
 
     /// Where to query the staged versions, if that is not the usual place.
@@ -176,8 +177,7 @@ package struct ReleasePlan: Sendable {
             case .connection(let name, var new?)? = found.first, let old: Connection = after.connections[name]
         else { return }
         // The statement was bound as if the connection were new.
-        let text: [UInt8] = Array(statement.text.utf8)
-        if !Lexer.tokens(text).contains(where: { $0.identifier(in: text) == CertificateDefault.option }) {
+        if !statement.namesOption(CertificateDefault.option) {
             new.options[CertificateDefault.option] = nil
             new.options = CertificateDefault.completing(new.options, connector: new.connector, after: old.options)
         }
@@ -243,7 +243,8 @@ package struct ReleasePlan: Sendable {
         own.keepsPlugins = statement.position == nil || isSame
         draft.prepare?(old, &own)
         let subject: String = "\"\(item.name.text)\" \(isSame ? "cannot follow" : "cannot be changed so")"
-        guard case .create(var new, _) = try statement.bind(own, connectors, style: old?.style, subject: subject) else {
+        let style: TextStyle? = statement.style ?? old?.definitionStyle(in: before)
+        guard case .create(var new, _) = try statement.bind(own, connectors, style: style, subject: subject) else {
             throw statement.error(.duplicateTable, "relation \"\(item.name.text)\" already exists")
         }
         new.relation.owner = old == nil ? owner : old?.owner
@@ -388,12 +389,13 @@ extension Relation {
     mutating func inherit(from old: Relation, isSame: Bool) -> [String] {
         comment = old.comment
         columnComments = nil
-        for (former, name) in old.columnNames(in: self) where mayDerive(name, from: former, of: old) {
-            if let text: String = old.columnComments?[former] {
-                columnComments = (columnComments ?? [:]).merging([name: text]) { $1 }
+        for (former, name) in old.columnNames(in: self) {
+            guard let text: String = old.columnComments?[former], mayDerive(name, from: former, of: old) else {
+                continue
             }
+            columnComments = (columnComments ?? [:]).merging([name: text]) { $1 }
         }
-        if isQueryable, isSame || CreateText(old.statement)?.option("memory") == nil {
+        if isQueryable, isSame || DefinitionSyntax(old.statement)?.option("memory") == nil {
             memory = isSame ? old.memory : memory ?? old.memory
         }
         keepPromise(of: old)
@@ -421,11 +423,10 @@ extension RelationIndex {
         var index: RelationIndex = self
         let names: [String: String] = old.columnNames(in: new)
         // Its expressions and its WHERE name columns, too.
-        let named: [String] = ReadingView.identifiers(String(definition.drop { $0 != "(" }))
-        for column in old.columns where named.contains(column.name) && names[column.name] == nil && new.schema != nil {
-            guard new.columns.contains(where: { $0.name == column.name }) else { return nil }
-        }
-        index.definition = ReadingView.renaming(definition, names)
+        let expressions = RowExpression(index: definition)
+        let lost: Set<String> = expressions.columns.intersection(old.columns.map(\.name)).filter { names[$0] == nil }
+        guard new.schema == nil || lost.isSubset(of: new.columns.map(\.name)) else { return nil }
+        index.definition = expressions.renamingColumns(names)
         for (place, key) in keys.enumerated() {
             let former: String = old.columns[key.column].name
             let name: String = names[former] ?? former

@@ -74,15 +74,9 @@ struct AlterSink: OwnStatement {
 
     /// A `CREATE SINK` statement with another input.
     private static func statement(_ statement: String, from input: String) -> String {
-        let text = Array(statement.utf8)
-        let tokens = Lexer.tokens(text)
-        guard let from = tokens.firstIndex(where: { $0.isWord("from", in: text) }), from + 1 < tokens.count else {
-            return statement
-        }
-        var last = from + 1
-        while last + 2 < tokens.count, tokens[last + 1].isSymbol(".") { last += 2 }
-        let (head, tail) = (text[..<tokens[from + 1].range.lowerBound], text[tokens[last].range.upperBound...])
-        guard tokens[last].identifier(in: text) != input else { return statement }
-        return String(decoding: head + Array(SQLText.identifier(input).utf8) + tail, as: UTF8.self)
+        guard let written = DefinitionSyntax(statement), case .sink(let sink) = written.body, sink.input.name != input,
+            let range: Range<Int> = written.source.rangeOfName(at: sink.input.location)
+        else { return statement }
+        return written.source.applying([TextEdit(range, with: SQLText.identifier(input))])
     }
 }

@@ -2,52 +2,25 @@ internal import Dataflow
 
 /// The definition of a table while ALTER TABLE changes it.
 struct AlteredTable {
+    @dynamicMemberLookup
     private struct Column {
-        var name: String
-        var type: String
-        /// Such as `NOT NULL`, each with its first word.
-        var clauses: [(word: String, text: String)] = []
+        var definition: ColumnDefinition
+        /// Its index in the table as it is. nil if the statement adds it.
         var origin: Int?
         var using: String?
+        /// Whether the statement writes its default or its generation expression.
+        var hasNewExpression: Bool = false
 
-        init(_ name: String, definition: String, origin: Int?) {
-            let text: [UInt8] = Array(definition.utf8)
-            let tokens: [Token] = Lexer.tokens(text)
-            var (starts, depth): ([Int], Int) = ([], 0)
-            for (place, token) in tokens.enumerated() {
-                depth += token.isSymbol("(") ? 1 : token.isSymbol(")") ? -1 : 0
-                guard depth == 0, Self.openers.contains(where: { token.isWord($0, in: text) }), place > 0,
-                    !Self.joiners.contains(where: { tokens[place - 1].isWord($0, in: text) })
-                else { continue }
-                starts.append(place)
-            }
-            (self.name, self.origin) = (name, origin)
-            type = SQLText.text(of: tokens[..<(starts.first ?? tokens.count)], in: text)
-            for (start, end) in zip(starts, starts.dropFirst() + [tokens.count]) {
-                let word: String = String(decoding: text[tokens[start].range], as: UTF8.self).lowercased()
-                clauses.append((word == "null" ? "not" : word, SQLText.text(of: tokens[start..<end], in: text)))
-            }
+        subscript<Value>(dynamicMember path: WritableKeyPath<ColumnDefinition, Value>) -> Value {
+            get { definition[keyPath: path] }
+            set { definition[keyPath: path] = newValue }
         }
 
-        private static let openers: [String] = [
-            "not", "null", "default", "generated", "constraint", "primary", "unique", "check", "references", "collate",
-        ]
-        private static let joiners: [String] = ["not", "default", "by", "set", "is", "then", "else"]
+        var generation: String? { definition.expression(of: .generated) }
 
-        /// The expression of a generated column, in brackets.
-        var generation: String? {
-            guard let text: [UInt8] = clauses.first(where: { $0.word == "generated" }).map({ Array($0.text.utf8) }),
-                case let tokens:ArraySlice<Token> = Lexer.tokens(text).dropFirst(3), tokens.first?.isSymbol("(") == true
-            else { return nil }
-            return "(\(SQLText.text(of: tokens.bracketed, in: text)))"
+        mutating func replace(_ kind: ColumnDefinition.Clause.Kind, by clauses: [ColumnDefinition.Clause]) {
+            definition.clauses = definition.clauses.filter { $0.kind != kind } + clauses
         }
-
-        mutating func generate(_ expression: String) {
-            clauses.removeAll { $0.word == "generated" }
-            clauses.append(("generated", "GENERATED ALWAYS AS \(expression) STORED"))
-        }
-
-        var text: String { ([SQLText.typed(name), type] + clauses.map(\.text)).joined(separator: " ") }
     }
 
     private let table: Relation
@@ -59,22 +32,18 @@ struct AlteredTable {
     private var changesRows: Bool = false
     /// Whether a record may give other values than before.
     private var changesValues: Bool = false
-    /// Whether the statement writes a default or a generated column.
-    private var addsExpression: Bool = false
     private var skipped: [String] = []
     /// Options whose values name columns.
     private static let columnOptions: [String] = ["event_time", "newest_by"]
-    /// The first words of a column's clauses that have an expression.
-    private static let expressionWords: [String] = ["default", "generated"]
 
     init(_ table: Relation, _ binder: StatementBinder) throws(Failure) {
-        let definition: Definition = Definition(table, binder.catalog)
-        let syntax: CreateTableSyntax = try definition.tableSyntax()
-        (self.table, self.binder, options) = (table, binder, definition.options(syntax.options, topic: nil))
-        for (place, (column, written)) in zip(table.columns, definition.columns(syntax)).enumerated() {
-            let text: [UInt8] = Array(written.utf8)
-            let rest: String = SQLText.text(of: Lexer.tokens(text).dropFirst(), in: text)
-            columns.append(Column(column.name, definition: rest, origin: place))
+        let printer = DefinitionPrinter(table, binder.catalog)
+        let syntax: CreateTableSyntax = try printer.tableSyntax()
+        self.table = table
+        self.binder = binder
+        options = printer.options(syntax.options, topic: nil)
+        for (index, written) in printer.columns(syntax).enumerated() {
+            columns.append(Column(definition: try ColumnDefinition(parsing: written), origin: index))
         }
     }
 
@@ -83,9 +52,14 @@ struct AlteredTable {
         throw Failure(.undefinedColumn, "\(subject(name)) does not exist")
     }
 
-    /// For a text that begins with a type. The new version is compiled with another search path.
-    private func qualified(_ text: String) -> String {
-        String(binder.catalog.withQualifiedTypes("::" + text).unicodeScalars.dropFirst(2))
+    /// Parses a column of the statement. Its enums get their full names, because the new version has another search path.
+    private func parse(column name: String, _ rest: String) throws(Failure) -> ColumnDefinition {
+        do throws(Failure) {
+            return try ColumnDefinition(
+                parsing: "\(SQLText.typed(name)) \(rest)", renamingTypes: binder.catalog.qualifiedName(ofType:))
+        } catch {
+            throw error.withoutLocation
+        }
     }
 
     private func subject(_ name: String) -> String { "column \"\(name)\" of relation \"\(table.localName)\"" }
@@ -101,11 +75,8 @@ struct AlteredTable {
                 guard ifNotExists else { throw Failure(.duplicateColumn, "\(subject(name)) already exists") }
                 return skipped.append("\(subject(name)) already exists, skipping")
             }
-            columns.append(Column(name, definition: qualified(definition), origin: nil))
-            if columns[columns.count - 1].clauses.contains(where: { Self.expressionWords.contains($0.word) }) {
-                addsExpression = true
-            }
-            if columns[columns.count - 1].clauses.contains(where: { $0.word == "primary" }) {
+            columns.append(Column(definition: try parse(column: name, definition), hasNewExpression: true))
+            if columns[columns.count - 1].clauses.contains(where: { $0.kind == .primaryKey }) {
                 throw .unsupported(
                     "adding a column as a primary key", at: nil, hint: "Add the column, and then the key.")
             }
@@ -114,7 +85,7 @@ struct AlteredTable {
                 return skipped.append("\(subject(name)) does not exist, skipping")
             }
             let gone: Column = columns.remove(at: try place(of: name))
-            for user in columns where user.generation.map(ReadingView.identifiers)?.contains(name) == true {
+            for user in columns where user.generation.map({ RowExpression($0).columns.contains(name) }) == true {
                 guard cascades else { throw dependedOn(name, by: ["column \(user.name)"]) }
                 skipped.append("drop cascades to column \(user.name) of table \(table.localName)")
                 try apply(.drop(user.name, ifExists: false, cascades: true))
@@ -127,9 +98,8 @@ struct AlteredTable {
             }
             columns[place].name = new
             for (place, column) in columns.enumerated() {
-                if let text: String = column.generation {
-                    columns[place].generate(ReadingView.renaming(text, [old: new]))
-                }
+                guard let text: String = column.generation else { continue }
+                columns[place].replace(.generated, by: [.generating(RowExpression(text).renamingColumns([old: new]))])
             }
             options = options.map { ($0.0, $0.1 == old && namesColumn($0.0) ? new : $0.1) }
         case .type(let name, let type, let using):
@@ -138,17 +108,16 @@ struct AlteredTable {
             let serials: [String: String] = [
                 "bigint": "bigserial", "int8": "bigserial", "integer": "serial", "int": "serial",
             ]
-            (columns[place].type, columns[place].using) = (
-                isSerial ? serials[type.lowercased()] ?? type : qualified(type), using
-            )
-        case .clause(let name, let word, let text):
+            let parsed: ColumnDefinition = try parse(column: name, isSerial ? serials[type.lowercased()] ?? type : type)
+            columns[place].type = ([parsed.type] + parsed.clauses.map(\.text)).joined(separator: " ")
+            columns[place].using = using
+        case .clause(let name, let kind, let text):
             let place: Int = try place(of: name)
-            if word == "not", text == nil, columns[place].origin.map(table.key.contains) == true {
+            if kind == .nullability, text == nil, columns[place].origin.map(table.key.contains) == true {
                 throw Failure(.invalidTableDefinition, "column \"\(name)\" is in a primary key")
             }
-            columns[place].clauses.removeAll { $0.word == word }
-            if let text { columns[place].clauses.append((word, binder.catalog.withQualifiedTypes(text))) }
-            if text != nil, Self.expressionWords.contains(word) { addsExpression = true }
+            columns[place].replace(kind, by: try parse(column: name, "text \(text ?? "")").clauses)
+            if text != nil, kind != .nullability { columns[place].hasNewExpression = true }
         case .constraint(let text): constraints.append(text)
         case .set(let given):
             if copiesKafka, given.contains(where: { $0.name == "start" }) { seeks = true }
@@ -158,7 +127,7 @@ struct AlteredTable {
         }
         changesRows = true
         switch step {
-        case .type, .drop, .clause(_, "default", _), .clause(_, "generated", _): changesValues = true
+        case .type, .drop, .clause(_, .defaultValue, _), .clause(_, .generated, _): changesValues = true
         default: break
         }
     }
@@ -194,7 +163,7 @@ struct AlteredTable {
         guard !table.key.contains(origin) else {
             throw .unsupported("dropping a column of the primary key", at: nil, hint: "Create another table.")
         }
-        let users: [RelationID] = readers.filter { $0.uses(name) }.map(\.view.id)
+        let users: [RelationID] = readers.filter { $0.uses(column: origin, of: table, in: binder.catalog) }.map(\.id)
         guard users.isEmpty || cascades else { throw dependedOn(name, by: binder.catalog.names(of: users)) }
         dropped.formUnion(DropBinder.withDependents(users, binder.catalog))
     }
@@ -207,11 +176,11 @@ struct AlteredTable {
             detail: "These depend on it: \(users.joined(separator: ", ")).")
     }
 
-    private var readers: [ReadingView] {
+    private var readers: [Relation] {
         binder.catalog.entries.filter { reader in
             reader.kind != .sink && reader.dependencies.contains(table.id)
                 || reader.alert.map(binder.catalog.inputs)?.contains(table.id) == true
-        }.filter { $0.function == nil && !$0.isTemporary }.map { ReadingView($0, of: table, binder.catalog) }
+        }.filter { $0.function == nil && !$0.isTemporary }
     }
 
     /// The present names of the old columns that are left.
@@ -223,27 +192,26 @@ struct AlteredTable {
         var renamed: Relation = table
         let names: [String: String] = names
         for (place, column) in table.columns.enumerated() { renamed.columns[place].name = names[column.name] ?? "" }
-        var lines: [String] = columns.map(\.text)
+        let droppedNames: [String] = table.columns.map(\.name).filter { names[$0] == nil }
+        var lines: [String] = columns.map(\.definition.text)
         for var constraint in table.allConstraints {
-            let named: [String] = constraint.check.map(ReadingView.identifiers) ?? []
-            let read: [String] =
-                table.columns.map(\.name).filter(named.contains) + constraint.columns.map { table.columns[$0].name }
-            guard read.allSatisfy({ names[$0] != nil }) else { continue }
-            constraint.check = constraint.check.map { ReadingView.renaming($0, names) }
+            let check: RowExpression? = constraint.check.map { RowExpression($0) }
+            let read = Set(constraint.columns.map { table.columns[$0].name }).union(check?.columns ?? [])
+            guard read.isDisjoint(with: droppedNames) else { continue }
+            constraint.check = check?.renamingColumns(names)
             lines.append(
                 "CONSTRAINT \(constraint.typedName) " + constraint.definition(of: renamed, in: binder.catalog)
             )
         }
         return "CREATE TABLE \(SQLText.typed(table)) (\n    \((lines + constraints).joined(separator: ",\n    "))\n)"
-            + Definition.with(options)
+            + DefinitionPrinter.with(options)
     }
 
     func statement() throws(Failure) -> BoundStatement {
-        let text: String = create
         if !changesRows, !skipped.isEmpty { return .nothing(notice: skipped.joined(separator: "; ")) }
-        if table.isTemporary { return try binder.replace(temporary: table, by: text, values: columns.map(source)) }
-        let readsDayFirst: Bool = try newVersionReadsDayFirst()
-        let (version, new): (Relation, TableSchema) = try compile(text, readsDayFirst: readsDayFirst)
+        if table.isTemporary { return try binder.replace(temporary: table, by: create, values: columns.map(source)) }
+        let (text, style): (String, TextStyle) = try createWithSettings()
+        let (version, new): (Relation, TableSchema) = try style.apply { () throws(Failure) in try compile(text) }
         guard changesRows else {
             let keeps: [CatalogOperation] =
                 (new.retention == nil) == (table.schema?.retention == nil)
@@ -260,17 +228,17 @@ struct AlteredTable {
         var draft: ReleaseDraft = ReleaseDraft(source: "ALTER TABLE \(table.name)", tag: "ALTER TABLE")
         var changes: ColumnChanges = ColumnChanges(origins: columns.map(\.origin))
         for (place, column) in new.columns.enumerated() {
-            changes.values[place] = try convert(place, to: column, checks: &draft.checks)
+            changes.values[place] = try convert(place, to: column, under: style, checks: &draft.checks)
         }
         draft.checks += try checks(ofConstraintsIn: version)
-        let (id, fixed, names): (RelationID, ColumnChanges, [String: String]) = (table.id, changes, names)
-        draft.prepare = { old, catalog in if old?.id == id { catalog.columnChanges = fixed } }
+        let id: RelationID = table.id
+        draft.prepare = { [changes] old, catalog in if old?.id == id { catalog.columnChanges = changes } }
         draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
-        draft.statements[0].style = TextStyle(zone: table.style.zone, readsDayFirst: readsDayFirst)
-        for reader in readers where !dropped.contains(reader.view.id) {
-            guard let own: String = reader.statement(names, adding: columns.filter { $0.origin == nil }.map(\.name))
-            else { continue }
-            var statement = ReleaseDraft.Statement(own, replaces: reader.view.id)
+        draft.statements[0].style = style
+        let change = RelationChange(old: table, columns: columns.map { .init(name: $0.name, oldIndex: $0.origin) })
+        for reader in readers where !dropped.contains(reader.id) {
+            guard let text: String = try reader.statement(following: change, in: binder.catalog) else { continue }
+            var statement = ReleaseDraft.Statement(text, replaces: reader.id)
             statement.follows = true
             draft.statements.append(statement)
         }
@@ -293,7 +261,8 @@ struct AlteredTable {
     /// SQL for a column's value in an old row. nil for a new column.
     private func source(of column: Column) -> String? {
         if let text: String = column.generation {
-            return ReadingView.renaming(text, Dictionary(names.map { ($1, $0) }) { first, _ in first })
+            let oldNames = Dictionary(names.map { ($1, $0) }) { first, _ in first }
+            return "(\(RowExpression(text).renamingColumns(oldNames)))"
         }
         return column.origin.map { origin in column.using.map { "(\($0))" } ?? SQLText.typed(table.columns[origin].name)
         }
@@ -303,8 +272,7 @@ struct AlteredTable {
     private func checks(ofConstraintsIn version: Relation) throws(Failure) -> [ReleaseDraft.Check] {
         var (version, changed, list): (Relation, Set<Int>, [String]) = (version, [], [])
         for (place, (column, new)) in zip(columns, version.columns).enumerated() {
-            let standard: Substring? = column.clauses.first { $0.word == "default" }?.text.dropFirst("DEFAULT".count)
-            var value: String = source(of: column) ?? standard.map { String($0) } ?? "NULL"
+            var value: String = source(of: column) ?? column.definition.expression(of: .defaultValue) ?? "NULL"
             if column.using != nil || column.generation != nil
                 || column.origin.map({ table.columns[$0].declaredType }) != new.declaredType
             {
@@ -334,27 +302,51 @@ struct AlteredTable {
         }
     }
 
-    /// The order of day and month for the new definition, which is read as one text. What the table has must keep its
-    /// meaning, and what the statement adds must have that of the session.
-    private func newVersionReadsDayFirst() throws(Failure) -> Bool {
-        let stored: Bool = table.style.readsDayFirst
-        let session: Bool = TextStyle.current?.readsDayFirst == true
-        guard stored != session, addsExpression else { return stored }
-        let old = try AlteredTable(table, binder)
-        let kept: [ColumnSchema] = try old.compile(old.create, readsDayFirst: stored).1.columns
-        // A literal such as '25/04/2026' is a date in only one order.
-        let other = Result { () throws(Failure) in try old.compile(old.create, readsDayFirst: session).1.columns }
-        if case .success(kept) = other { return session }
-        let order: String = stored ? "DMY" : "MDY"
+    /// The new definition, and the settings under which it is read. What the table has must keep its meaning, and what the
+    /// statement adds must have the meaning that it has in the session.
+    private func createWithSettings() throws(Failure) -> (text: String, style: TextStyle) {
+        let stored: TextStyle = table.definitionStyle(in: binder.catalog)
+        let session: TextStyle = TextStyle.current ?? .standard
+        let text: String = create
+        guard stored != session, let written = DefinitionSyntax(text), let syntax: CreateTableSyntax = written.table,
+            syntax.columns.count == columns.count
+        else { return (text, stored) }
+        let expressions = TableExpressions(syntax, binder.catalog)
+        let knownConstraints = Set(table.allConstraints.map { DerivedName.fitting($0.name) })
+        func ownStyle(_ owner: TableExpressions.Owner) -> TextStyle? {
+            switch owner {
+            // The text of a stored check means the same under all settings, or else it is always read in UTC.
+            case .check(let name): return knownConstraints.contains(name) ? nil : session
+            case .column(let index):
+                guard let origin: Int = columns[index].origin, !columns[index].hasNewExpression else { return session }
+                // A default is converted to a new type as the column's values are.
+                let keepsType: Bool = table.columns[origin].type == expressions.columns[index].type
+                return keepsType || columns[index].generation != nil ? stored : session
+            }
+        }
+        let candidates: [TextStyle] = [
+            stored, session, TextStyle(zone: stored.zone, readsDayFirst: session.readsDayFirst),
+            TextStyle(zone: session.zone, readsDayFirst: stored.readsDayFirst),
+        ]
+        let edits: [TextEdit]
+        do throws(Failure) {
+            edits = try expressions.editsWritingOutConstants(in: written.source, ownStyle: ownStyle)
+        } catch { throw error.withoutLocation }
+        // The user's own text is kept if any settings allow that.
+        for attempt in [text, written.source.applying(edits)] {
+            let all = TableExpressions(DefinitionSyntax(attempt)?.table ?? syntax, binder.catalog)
+            if let style = candidates.first(where: { all.keepMeaning(under: $0, ownStyle: ownStyle) }) {
+                return (attempt, style)
+            }
+        }
+        let zone: String = stored.zone?.name ?? "UTC"
+        let order: String = stored.readsDayFirst ? "DMY" : "MDY"
         throw Failure(
             .objectNotInPrerequisiteState,
-            "table \"\(table.localName)\" reads dates in the order \(order), and this session in the other order",
-            hint: "Run SET DateStyle = 'ISO, \(order)' first. Use to_date for a text in the other order.")
-    }
-
-    private func compile(_ text: String, readsDayFirst: Bool) throws(Failure) -> (Relation, TableSchema) {
-        let style = TextStyle(zone: TextStyle.current?.zone, readsDayFirst: readsDayFirst)
-        return try style.apply { () throws(Failure) in try compile(text) }
+            "the defaults and generated columns of table \"\(table.localName)\" compute in time zone \(zone) and read dates in the order \(order), and the new expression would depend on this session's other settings",
+            hint:
+                "Run SET TimeZone = \(SQLText.literal(zone)) and SET DateStyle = 'ISO, \(order)' first. Use AT TIME ZONE for another zone, and to_date for another order."
+        )
     }
 
     private func compile(_ text: String) throws(Failure) -> (Relation, TableSchema) {
@@ -372,17 +364,15 @@ struct AlteredTable {
             }
             return (made, schema)
         } catch {
-            // Nobody has typed this text.
-            var failure: Failure = error
-            failure.location = nil
-            throw failure
+            throw error.withoutLocation
         }
     }
 
-    /// The value of `USING`. Adds the queries that find rows which do not fit.
-    private func convert(_ place: Int, to new: ColumnSchema, checks: inout [ReleaseDraft.Check]) throws(Failure)
-        -> Expression?
-    {
+    /// The new value of an old row. nil if that is the cast which the new version makes itself under `style`. Adds the
+    /// queries that find rows which do not fit.
+    private func convert(
+        _ place: Int, to new: ColumnSchema, under style: TextStyle, checks: inout [ReleaseDraft.Check]
+    ) throws(Failure) -> Expression? {
         let (from, nulls): (String, String) = (
             "FROM \(SQLText.qualified(table))", "\(subject(new.name)) contains null values"
         )
@@ -431,8 +421,11 @@ struct AlteredTable {
         }
         let value: Expression = Coercion.applying(new.modifier, to: assigned, isExplicit: false)
         let integers: [DataType] = [.smallint, .integer, .bigint]
-        let plain: Expression? = try Coercion.coerce(
-            Bound(expression: .column(origin, type: old.type), location: 0), to: new.type, .explicit, modifier: nil)
+        func plainCast() throws(Failure) -> Expression? {
+            try Coercion.coerce(
+                Bound(expression: .column(origin, type: old.type), location: 0), to: new.type, .explicit, modifier: nil)
+        }
+        let plain: Expression? = try plainCast()
         let keepsKey: Bool =
             old.type == new.type
             && (columns[place].using == nil
@@ -453,6 +446,17 @@ struct AlteredTable {
                     "SELECT 1 \(from) WHERE \(test) LIMIT 1", .stringDataRightTruncation,
                     "value too long for type \(new.declaredType)"))
         }
-        return columns[place].using == nil ? nil : value
+        // As in PostgreSQL, the values are converted in the session's time zone.
+        let castOfVersion: Expression? = try style.apply { () throws(Failure) in try plainCast() }
+        return columns[place].using == nil && castOfVersion == plain ? nil : value
+    }
+}
+
+extension Failure {
+    /// The same error, for a text that nobody has typed.
+    var withoutLocation: Failure {
+        var failure: Failure = self
+        failure.location = nil
+        return failure
     }
 }

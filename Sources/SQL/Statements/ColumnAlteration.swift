@@ -10,8 +10,8 @@ package struct ColumnAlteration: OwnStatement {
         case drop(String, ifExists: Bool, cascades: Bool)
         case rename(String, to: String)
         case type(String, String, using: String?)
-        /// Replaces the clause of a column that begins with this word.
-        case clause(String, word: String, text: String?)
+        /// Replaces a clause of a column. Without a text, it removes the clause.
+        case clause(String, ColumnDefinition.Clause.Kind, text: String?)
         case set([OptionSyntax])
         case reset([String])
         case constraint(String)
@@ -85,22 +85,22 @@ package struct ColumnAlteration: OwnStatement {
             let type: String = rest(&parser, before: "using")
             return .type(column, type, using: parser.take("USING") ? rest(&parser) : nil)
         }
-        if parser.take("SET DEFAULT") { return .clause(column, word: "default", text: "DEFAULT " + rest(&parser)) }
+        if parser.take("SET DEFAULT") { return .clause(column, .defaultValue, text: "DEFAULT " + rest(&parser)) }
         if parser.take("ADD GENERATED") {
-            return .clause(column, word: "generated", text: "GENERATED " + rest(&parser))
+            return .clause(column, .generated, text: "GENERATED " + rest(&parser))
         }
         if parser.take("SET EXPRESSION AS") {
-            return .clause(column, word: "generated", text: "GENERATED ALWAYS AS \(rest(&parser)) STORED")
+            return .clause(column, .generated, text: "GENERATED ALWAYS AS \(rest(&parser)) STORED")
         }
         if ["IDENTITY IF EXISTS", "IDENTITY", "EXPRESSION IF EXISTS", "EXPRESSION"].contains(where: {
             parser.take("DROP " + $0)
         }) {
-            return .clause(column, word: "generated", text: nil)
+            return .clause(column, .generated, text: nil)
         }
-        if parser.take("DROP DEFAULT") { return .clause(column, word: "default", text: nil) }
-        if parser.take("SET NOT NULL") { return .clause(column, word: "not", text: "NOT NULL") }
+        if parser.take("DROP DEFAULT") { return .clause(column, .defaultValue, text: nil) }
+        if parser.take("SET NOT NULL") { return .clause(column, .nullability, text: "NOT NULL") }
         try parser.expect("DROP NOT NULL")
-        return .clause(column, word: "not", text: nil)
+        return .clause(column, .nullability, text: nil)
     }
 
     package func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {

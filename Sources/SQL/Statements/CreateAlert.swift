@@ -13,8 +13,8 @@ struct CreateAlert: OwnStatement {
 
     private let ifNotExists: Bool
     private let name: NameSyntax
-    private var options: [OptionSyntax] = []
-    private let query: QuerySyntax
+    private(set) var options: [OptionSyntax] = []
+    let query: QuerySyntax
     private let queryText: String
 
     init(_ parser: inout StatementParser) throws(Failure) {
@@ -142,12 +142,9 @@ extension Catalog {
     package func watched(by alert: Alert) -> [Relation] {
         var ids: [RelationID] = inputs(of: alert)
         // Dead letters are not among its inputs: each run finds them by name.
-        let text: [UInt8] = Array(alert.query.utf8)
-        let words: String = CreateText.words(Lexer.tokens(text)[...], in: text).joined(separator: " ")
-        for word in words.replacing(" . ", with: ".").filter({ $0 != "\"" }).split(separator: " ") {
-            guard let owner: String = RelationID(String(word.trimmingPrefix("public."))).ownerOfDeadLetters else {
-                continue
-            }
+        let mayReadDeadLetters: Bool = alert.query.lowercased().contains("dead")
+        let query: DefinitionSyntax? = mayReadDeadLetters ? DefinitionSyntax("CREATE ALERT a AS \(alert.query)") : nil
+        for case let owner? in (query?.nodes(NameSyntax.self) ?? []).map(\.ownerOfDeadLetters?.text) {
             ids += (self[named: owner].map { [$0] } ?? relations(with: .topic(owner))).filter { $0.standby == nil }.map(
                 \.id)
         }

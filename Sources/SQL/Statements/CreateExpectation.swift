@@ -213,7 +213,7 @@ extension Relation {
         guard case .own(let written as CreateExpectation) = try StatementParser.stored(statement) else {
             return statement
         }
-        let options: String = Definition.with(written.options.map { ($0.name, $0.value) })
+        let options: String = DefinitionPrinter.with(written.options.map { ($0.name, $0.value) })
         return "\(head)\(written.targets.isEmpty ? "" : on)\(action)\(options) AS \(try query())"
     }
 }

@@ -92,8 +92,8 @@ struct CreateIndex: OwnStatement {
             name: chosen, keys: keys, isUnique: isUnique,
             coversKey: !target.key.isEmpty && Set(keys.map(\.column)).isSuperset(of: target.key),
             isKept: target.hasShards && !keys.isEmpty,
-            definition: binder.catalog.withQualifiedTypes(
-                "USING \(method) (\(list))" + (tail.isEmpty ? "" : " " + tail)))
+            definition: RowExpression(index: "USING \(method) (\(list))" + (tail.isEmpty ? "" : " " + tail))
+                .renamingTypes(binder.catalog.qualifiedName(ofType:)))
         if isUnique, target.schema == nil, !index.coversKey, !binder.catalog.mayLackStoredTables {
             let key: String = target.key.map { SQLText.typed(target.columns[$0].name) }.joined(separator: ", ")
             throw Failure(

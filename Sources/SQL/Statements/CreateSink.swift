@@ -8,6 +8,8 @@ struct CreateSink: OwnStatement {
     private let written: [OptionSyntax]
     private let promise: OptionSyntax?
 
+    var allOptions: [OptionSyntax] { written + [promise].compactMap(\.self) }
+
     init(_ parser: inout StatementParser) throws(Failure) {
         ifNotExists = parser.take("IF NOT EXISTS")
         sinkName = try parser.name(isNew: true)

@@ -15,7 +15,8 @@ package struct KeyedCopy: Codable, Sendable {
     }
 
     package func create(_ table: Relation, _ catalog: Catalog) throws(SQLError) -> String {
-        try definition(of: table, named: name, catalog)
+        let statement: String = try definition(of: table, named: name, catalog)
+        return SQLText.under(table.definitionStyle(in: catalog), statement).joined(separator: "; ")
     }
 
     /// Puts the copy in the table's place. nil if others depend on the table.
@@ -26,7 +27,7 @@ package struct KeyedCopy: Codable, Sendable {
         let renaming: [String] = [
             "DROP TABLE \(SQLText.typed(table))", "ALTER TABLE \(name) RENAME TO \(SQLText.typed(table.localName))",
         ]
-        return (renaming + Definition(table, catalog).others).joined(separator: "; ")
+        return (renaming + DefinitionPrinter(table, catalog).others).joined(separator: "; ")
     }
 
     /// Gives the table the topic of the copy instead.
@@ -38,7 +39,7 @@ package struct KeyedCopy: Codable, Sendable {
     }
 
     private func definition(of table: Relation, named name: String, _ catalog: Catalog) throws(SQLError) -> String {
-        do { return try Definition(table, catalog).table(named: name, key: clause, topic: topic) } catch {
+        do { return try DefinitionPrinter(table, catalog).table(named: name, key: clause, topic: topic) } catch {
             throw SQLError(code: error.code, message: error.message, position: nil, hint: error.hint)
         }
     }

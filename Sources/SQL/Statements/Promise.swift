@@ -17,7 +17,9 @@ enum Promise {
     /// The relation's option, if it has a promise. It is as the user wrote it, unless it was changed since.
     static func written(of relation: Relation) -> [(String, String)] {
         guard let length: Int64 = relation.freshness else { return [] }
-        if let text: String = CreateText(relation.statement)?.option(option), OptionType.microseconds(text) == length {
+        if let text: String = DefinitionSyntax(relation.statement)?.option(option),
+            OptionType.microseconds(text) == length
+        {
             return [(option, text)]
         }
         return [(option, length % 1_000_000 == 0 ? "\(length / 1_000_000) seconds" : "\(length) microseconds")]
@@ -27,8 +29,9 @@ enum Promise {
 extension Relation {
     /// What `ALTER` has made of the old version's promise holds, unless the new statement says something else.
     mutating func keepPromise(of old: Relation) {
-        guard kind == old.kind,
-            CreateText(statement)?.option(Promise.option) == CreateText(old.statement)?.option(Promise.option)
+        guard kind == old.kind, isMaintained,
+            DefinitionSyntax(statement)?.option(Promise.option)
+                == DefinitionSyntax(old.statement)?.option(Promise.option)
         else { return }
         freshness = old.freshness
     }

@@ -18,7 +18,7 @@ enum SinkPolicies {
         guard let relation: Relation = catalog[name], let refusal = catalog.refusal, refusal(.read, relation.id) != nil,
             let part: Restriction = catalog.restriction?(relation.id), part.columns == nil, let rows = part.rows
         else {
-            let binder = QueryBinder(catalog: catalog, mode: .maintained)
+            let binder = QueryBinder(forSinkIn: catalog)
             let (plan, columns) = try binder.relation(name)
             return Input(plan: plan, columns: columns, dependencies: binder.dependencies)
         }
@@ -31,9 +31,9 @@ enum SinkPolicies {
         try part.checkKept(on: relation)
         var open: Catalog = catalog
         open.refusal = { use, id in use == .read && id == relation.id ? nil : refusal(use, id) }
-        let reader = QueryBinder(catalog: open, mode: .maintained)
+        let reader = QueryBinder(forSinkIn: open)
         var (whole, columns) = try reader.relation(name)
-        let policies = QueryBinder(catalog: catalog, mode: .maintained)
+        let policies = QueryBinder(forSinkIn: catalog)
         let plan: Plan = try part.apply(to: whole, &columns, of: relation, policies)
         return Input(
             plan: plan, columns: columns, dependencies: Set(reader.dependencies + policies.dependencies).sorted(),
@@ -41,13 +41,23 @@ enum SinkPolicies {
     }
 }
 
+extension QueryBinder {
+    /// A sink has no query of its own, so a plain view that it reads computes in the view's own time zone.
+    fileprivate convenience init(forSinkIn catalog: Catalog) {
+        self.init(catalog: catalog, mode: .maintained)
+        passesStyleOn = false
+    }
+}
+
 extension Restriction {
     /// Refuses conditions that only a session can evaluate.
     func checkKept(on relation: Relation) throws(Failure) {
         let conditions: [RowCondition] = (rows?.any ?? []) + (rows?.all ?? [])
-        guard conditions.contains(where: { ReadingView.identifiers($0.text).contains("current_setting") }) else {
-            return
+        let calls: [CallSyntax] = try DeepStack.run { () throws(Failure) in
+            let trees = try conditions.map { condition throws(Failure) in try ExpressionSyntax(stored: condition.text) }
+            return SyntaxShape.nodes(CallSyntax.self, in: trees)
         }
+        guard calls.contains(where: { $0.plainName == "current_setting" }) else { return }
         throw Failure(
             .insufficientPrivilege,
             "permission denied: a policy on \(relation.name) reads a setting of the session, and a sink has no session",

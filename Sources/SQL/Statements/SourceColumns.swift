@@ -34,20 +34,21 @@ extension ParsedStatement {
 
     /// The text before and after the place of the columns.
     private var halves: (head: String, tail: String) {
-        let bytes: [UInt8] = Array(text.utf8)
-        let tokens: [Token] = Lexer.tokens(bytes)
-        guard let open: Int = tokens.firstIndex(where: { $0.isSymbol("(") }), open > 0 else { return (text, "") }
-        func part(_ range: Range<Int>) -> String { String(decoding: bytes[range], as: UTF8.self) }
-        if tokens[open - 1].isWord("with", in: bytes) {
-            let start: Int = tokens[open - 1].range.lowerBound
-            return (part(0..<start) + Relation.foundMark, "\n) " + part(start..<bytes.count))
+        let source = SourceText(text)
+        let end: Int = source.range.upperBound
+        guard let list: Range<Int> = source.brackets(after: 0), let table: CreateTableSyntax = tableSyntax else {
+            return (text, "")
+        }
+        // The first brackets are those of the options, so the statement has no list of columns at all.
+        if table.options.contains(where: { list.contains($0.location) }),
+            let name: Range<Int> = source.rangeOfName(at: table.name.location),
+            let keyword: Range<Int> = source.trimming(name.upperBound..<list.lowerBound)
+        {
+            return (source[0..<keyword.lowerBound] + Relation.foundMark, "\n) " + source[keyword.lowerBound..<end])
         }
         // The brackets have only constraints, or nothing.
-        let comma: String = tokens.dropFirst(open + 1).first?.isSymbol(")") == true ? "\n" : ",\n    "
-        return (
-            part(0..<tokens[open].range.lowerBound) + Relation.foundMark,
-            comma + part(tokens[open].range.upperBound..<bytes.count)
-        )
+        let comma: String = source.items(after: 0).isEmpty ? "\n" : ",\n    "
+        return (source[0..<list.lowerBound] + Relation.foundMark, comma + source[list.lowerBound + 1..<end])
     }
 
     /// Whether a stored statement is this one, with the columns that were found then.
@@ -115,8 +116,7 @@ extension StatementBinder {
             connection.map { [OptionSyntax(name: Connection.option, value: $0.text, location: $0.location)] } ?? []
         let last: Substring? = written.first { $0.name == "table" }?.value.split(separator: ".").last
         let name: String = written.first { $0.name == "topic" }?.value ?? last.map(String.init) ?? "records"
-        var parser: StatementParser = try StatementParser(
-            Array(SQLText.identifier(name).utf8), Lexer.tokens(Array(SQLText.identifier(name).utf8)))
+        var parser = try StatementParser(SQLText.identifier(name))
         return try draft(named: try parser.name(), named + written)
     }
 }

@@ -171,12 +171,10 @@ extension Catalog {
     package func check(renaming type: Relation, to name: NameSyntax) throws(Failure) {
         try checkNew(type: name)
         for table in relations(with: .reads(type.id)) where !isFormerVersion(table.id) {
-            let texts: [String] =
-                (table.allConstraints.map(\.check) + [table.expectation?.check]).compactMap { $0 }
-                + (table.indexes ?? []).map(\.definition)
-            guard texts.contains(where: { SQLText.retyped($0) { $0.name == type.localName ? "" : nil } != $0 }) else {
-                continue
-            }
+            let checks: [String] = (table.allConstraints.map(\.check) + [table.expectation?.check]).compactMap(\.self)
+            let expressions: [RowExpression] =
+                checks.map { RowExpression($0) } + (table.indexes ?? []).map { RowExpression(index: $0.definition) }
+            guard expressions.contains(where: { $0.names(type: type.localName) }) else { continue }
             throw Failure(
                 .dependentObjectsStillExist, "a check or an index of \"\(self.name(of: table.id))\" names the type",
                 hint: "Drop that first, and add it again afterwards.")

@@ -45,7 +45,11 @@ extension PolicyCheck {
             for (clause, path) in [("USING", \RowPolicy.using), ("WITH CHECK", \RowPolicy.check)] {
                 guard let condition: RowCondition = policy[keyPath: path], next?[keyPath: path]?.text == condition.text
                 else { continue }
-                followed[keyPath: path]?.columns = condition.columns.mapValues { new.names[$0] ?? $0 }
+                followed[keyPath: path] = following(condition, on: old, new)
+                // The condition must not go on listing a dropped column that it does not use.
+                if given == .none, followed[keyPath: path]?.columns.count != condition.columns.count {
+                    isRewritten = true
+                }
                 guard let reason: String = harm(to: condition, on: old, new) else { continue }
                 guard given == .none, let same: RowCondition = rewriting(condition, on: old, new) else {
                     throw Failure(

@@ -45,7 +45,9 @@ def test_definitions_keep_their_order(bare: Bare) -> None:
             assert own.execute(f"SELECT day, due FROM {name}").fetchall() == [(day, day)] * 2
             assert own.execute(f"SELECT day FROM {name}_days").fetchall() == [(day,)] * 2
             with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match=f"order {name.upper()}"):
-                own.execute(f"ALTER TABLE {name} ADD COLUMN paid date DEFAULT '03/04/2026'")
+                own.execute(f"ALTER TABLE {name} ADD COLUMN paid date GENERATED ALWAYS AS (written::date) STORED")
+            own.execute(f"ALTER TABLE {name} ADD COLUMN paid date DEFAULT '03/04/2026'")
+            assert own.execute(f"SELECT due, paid FROM {name}").fetchall() == [(day, MARCH if day == APRIL else APRIL)] * 2
 
 
 def test_a_table_without_dates_takes_the_order_of_what_is_added(db: psycopg.Connection) -> None:
@@ -61,8 +63,11 @@ def test_constraints_mean_the_same_for_all_writers(bare: Bare) -> None:
         own.execute("""CREATE TABLE t (id int, written text, day date CONSTRAINT late CHECK (day >= '03/04/2026'));
             CREATE UNIQUE INDEX once ON t ((written::date)) WHERE day < '04/05/2026'; INSERT INTO t VALUES (1, '01/02/2026', '2026-03-10')""")
         own.execute("SET DateStyle = 'ISO, DMY'")
-        for statement in ("ALTER TABLE t ADD CHECK (day > '01/02/2026')", "ALTER TABLE t ADD CHECK (day > '25/02/2026')",
-                          "ALTER TABLE t ADD CHECK (written::date < day)", "CREATE TABLE u (day date CHECK (day > '01/02/2026'))",
+        own.execute("CREATE TABLE u (day date CHECK (day > '01/02/2026')); ALTER TABLE u ADD CHECK (day < '25/02/2026'); INSERT INTO u VALUES ('2026-02-02')")
+        for day in ("2026-01-31", "2026-02-25"):
+            with pytest.raises(psycopg.errors.CheckViolation):
+                own.execute(f"INSERT INTO u VALUES ('{day}')")
+        for statement in ("ALTER TABLE t ADD CHECK (written::date < day)",
                           "CREATE UNIQUE INDEX ON t (id) WHERE day > '01/02/2026'", "CREATE UNIQUE INDEX ON t (id, (written::date))"):
             with pytest.raises(psycopg.errors.FeatureNotSupported, match="date style"):
                 own.execute(statement)

@@ -99,9 +99,9 @@ extension Releaser {
         for case let statement as CreateSinks in families {
             do throws(SQLError) { try await SQLCompiler.binding(statement.check) } catch { throw SessionError(error) }
             let family: Family = statement.family
-            let created: [(name: String, kind: String)] = draft.created
+            let created: [(name: String, kind: DefinitionKind?)] = draft.created
             let start: String = Namespace.fullName("", in: family.schema)
-            for (name, kind) in created where ["TABLE", "MATERIALIZED VIEW"].contains(kind) && name.hasPrefix(start) {
+            for (name, kind) in created where [.table, .materializedView].contains(kind) && name.hasPrefix(start) {
                 let input = String(name.dropFirst(start.count))
                 guard !input.contains(".") || catalog[named: name]?.schemaName == family.schema, family.takes(input),
                     !created.contains(where: { $0.name == start + family.sinkName(for: input) })

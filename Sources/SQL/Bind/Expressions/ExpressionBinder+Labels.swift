@@ -138,9 +138,8 @@ extension ExpressionBinder {
     }
 
     func label(ofColumn name: String, in qualifier: String?) -> TypeLabel {
-        let found: Scope.Column? = scope.columns.first { column in
-            guard let qualifier else { return column.name == name && !column.isMerged }
-            return column.name == name && column.belongs(to: qualifier)
+        let found: Scope.Column? = columns(named: name).map { scope.columns[$0] }.first { column in
+            qualifier.map(column.belongs) ?? !column.isMerged
         }
         if found == nil, qualifier == nil, let only: Int = scope.whole(name) { return scope.columns[only].label }
         return found?.label ?? SystemColumns.label(of: name, scope, qualifier) ?? outer?.label(

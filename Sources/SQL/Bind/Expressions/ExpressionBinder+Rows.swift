@@ -17,7 +17,6 @@ extension ExpressionBinder {
     func table(_ name: String) -> TableColumns? {
         let own = scope.columns.filter { $0.belongs(to: name) }
         guard !own.isEmpty else { return outer?.table(name) }
-        queries?.noteUseOfPlaces()
         return TableColumns(
             table: name, names: own.filter { !$0.isHidden || $0.isMerged }.sorted { $0.rank < $1.rank }.map(\.name),
             isOptional: own.contains(where: \.isOptional), firm: own.first(where: \.isFirm)?.name)

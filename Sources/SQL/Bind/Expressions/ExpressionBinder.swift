@@ -51,6 +51,12 @@ final class ExpressionBinder {
     let queries: QueryBinder?
     /// The query around this one.
     let outer: OuterFrame?
+    /// Is told which column each name stands for.
+    var recorder: ReferenceRecorder?
+    /// The indexes of the scope's columns by their names, so that a list of all columns of a wide table binds in linear time.
+    private lazy var indexesByName: [String: [Int]] = Dictionary(grouping: scope.columns.indices) {
+        scope.columns[$0].name
+    }
 
     init(
         scope: Scope, clause: String, allowsAggregates: Bool = false, allowsWindows: Bool = false,
@@ -58,6 +64,7 @@ final class ExpressionBinder {
     ) {
         self.queries = queries
         outer = queries?.frames.last
+        recorder = queries?.recorder
         self.scope = scope
         self.clause = clause
         self.allowsAggregates = allowsAggregates
@@ -161,11 +168,18 @@ final class ExpressionBinder {
         return Bound(expression: reference(index, at: location), location: location)
     }
 
+    /// The indexes of the scope's columns that have this name.
+    func columns(named name: String) -> [Int] {
+        // A narrow scope is searched faster than it is indexed.
+        guard scope.columns.count > 64 else { return scope.columns.indices.filter { scope.columns[$0].name == name } }
+        return indexesByName[name] ?? []
+    }
+
     /// A column with this name, in this query or an outer one.
     func named(_ qualifier: String?, _ name: String, _ location: Int) throws(Failure) -> Bound {
         let index: Int
         do throws(Failure) {
-            index = try scope.find(qualifier: qualifier, name: name, at: location)
+            index = try scope.find(qualifier: qualifier, name: name, among: columns(named: name), at: location)
         } catch {
             if error.code == .undefinedColumn, let own: Bound = try systemColumn(qualifier, name, location) {
                 return own
@@ -183,6 +197,7 @@ final class ExpressionBinder {
             }
             return found
         }
+        recorder?.note(scope.columns[index], at: location)
         return Bound(expression: reference(index, at: location), location: location)
     }
 

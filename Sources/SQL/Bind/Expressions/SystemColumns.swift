@@ -133,8 +133,7 @@ extension Expression {
 
 extension ExpressionSyntax {
     init(stored text: String) throws(Failure) {
-        let bytes: [UInt8] = Array(text.utf8)
-        var parser: StatementParser = try StatementParser(bytes, Lexer.tokens(bytes))
+        var parser = try StatementParser(text)
         self = try parser.expression()
     }
 }

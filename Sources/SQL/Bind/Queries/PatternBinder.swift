@@ -109,6 +109,7 @@ final class PatternBinder {
         let rest: [Int] = try input.scope.star(nil, at: syntax.location).filter {
             !keys.map(\.expression.columnIndex).contains($0)
         }
+        queries.recorder?.note(implied: rest.map { input.scope.columns[$0] })
         let first: [Int] = order.compactMap(\.columnIndex).filter(rest.contains)
         return first.map(own) + measures + rest.filter { !first.contains($0) }.map(own)
     }

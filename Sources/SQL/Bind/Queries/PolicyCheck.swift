@@ -43,35 +43,36 @@ package struct PolicyCheck {
         return after.entry(last.id).map { Successor(relation: $0, names: names) }
     }
 
+    /// The condition with the new names of its own relation's columns. It forgets the columns of a table that are dropped.
+    /// A view knows its columns only by name, so its policy refuses all readers while one is missing.
+    package func following(_ condition: RowCondition, on old: Relation, _ new: Successor) -> RowCondition {
+        var followed: RowCondition = condition
+        followed.columns = condition.columns.compactMapValues { new.names[$0] ?? (old.schema == nil ? $0 : nil) }
+        return followed
+    }
+
     /// What the change does to a condition, as the end of a sentence about its policy. nil if it does no harm.
     package func harm(to condition: RowCondition, on old: Relation, _ new: Successor) -> String? {
-        let hasSubqueries = condition.hasSubqueries
-        // A view knows its columns only by name. While one is missing, the policy refuses all readers.
-        guard hasSubqueries || old.schema != nil else { return nil }
-        for column in old.columns where condition.columns.values.contains(column.name) && new.names[column.name] == nil
-        {
-            return "uses column \"\(column.name)\" of \"\(old.name)\""
+        // A condition that cannot be bound refuses all readers already, and the change may mend it.
+        guard case .success(let former) = Result(catching: { try BoundCondition(condition, on: old, before) }),
+            former.hasSubqueries || old.schema != nil
+        else { return nil }
+        if let name: String = former.ownColumns(of: old).first(where: { new.names[$0] == nil }) {
+            return "uses column \"\(name)\" of \"\(old.name)\""
         }
-        guard hasSubqueries else { return nil }
-        let bound: QueryBinder?
-        do throws(Failure) { bound = try Self.binder(of: condition, on: old, before) } catch {
-            // It refuses all readers already, and the change may mend it.
-            return nil
+        guard former.hasSubqueries else { return nil }
+        for case let input? in Set(former.bindings.values).sorted().map({ before[$0] }) {
+            guard let change: RelationChange = change(of: input) else { return "uses \"\(input.name)\"" }
+            if let harm: String = harm(of: change, to: former, condition, on: old) { return harm }
         }
-        guard let former = bound else { return nil }
-        for id in former.dependencies {
-            if let input = before[id], let found = harm(through: input, condition.text, usesPlaces: former.usesPlaces) {
-                return found
-            }
-        }
-        var followed = condition
-        followed.columns = condition.columns.mapValues { new.names[$0] ?? $0 }
-        let present: QueryBinder?
-        do throws(Failure) { present = try Self.binder(of: followed, on: new.relation, after) } catch {
+        let present: BoundCondition
+        do throws(Failure) {
+            present = try BoundCondition(following(condition, on: old, new), on: new.relation, after)
+        } catch {
             return "would fail after this change: \(error.message)"
         }
         for (name, id) in former.bindings {
-            guard let input = before[id], present?.bindings[name] != replacement(of: input)?.relation.id else {
+            guard let input = before[id], present.bindings[name] != replacement(of: input)?.relation.id else {
                 continue
             }
             return "would read another relation in the place of \"\(input.name)\""
@@ -79,38 +80,69 @@ package struct PolicyCheck {
         return nil
     }
 
-    /// The condition with the same meaning after the change: its sub-queries see their relations as they were. nil if there is none.
-    ///
-    /// Queries may get the old versions for a while. So it has no name that stands for something else in those.
-    package func rewriting(_ condition: RowCondition, on old: Relation, _ new: Successor) -> RowCondition? {
-        guard case .success(let former?) = Result(catching: { try Self.binder(of: condition, on: old, before) }),
-            condition.columns.values.allSatisfy({ new.names[$0] != nil })
-        else { return nil }
-        var text = PolicyText(condition.text)
-        let usesAll: Bool = former.usesPlaces || text.words.contains("natural")
-        for (location, input) in former.policyMentions.sorted(by: { $0.key > $1.key }) {
-            guard let next: Successor = replacement(of: input),
-                harm(through: input, condition.text, usesPlaces: usesAll) != nil
-                    || next.relation.name != input.name
-            else { continue }
-            let used: [String] = input.columns.map(\.name).filter { usesAll || text.words.contains($0) }
-            let names: [(old: String, new: String)] = used.compactMap { name in next.names[name].map { (name, $0) } }
-            guard names.count == used.count, before[named: next.relation.name].map({ $0.id == input.id }) != false,
-                !names.contains(where: { own in own.new != own.old && input.columns.contains { $0.name == own.new } })
-            else { return nil }
-            let keepsColumns: Bool = harm(through: input, condition.text, usesPlaces: usesAll) == nil
-            text.replace(
-                at: location, by: next.relation, columns: keepsColumns ? nil : names,
-                alias: former.unaliased.contains(location) ? input.localName : nil)
+    /// Checks the columns of one relation that a sub-query reads.
+    private func harm(of change: RelationChange, to former: BoundCondition, _ condition: RowCondition, on old: Relation)
+        -> String?
+    {
+        guard !change.keepsColumns else { return nil }
+        let input: Relation = change.old
+        let newNames: [Int: String] = change.newNames
+        if let index: Int = former.neededColumns(of: input).first(where: { newNames[$0] != input.columns[$0].name }) {
+            return "uses column \"\(input.columns[index].name)\" of \"\(input.name)\""
         }
-        var rewritten = RowCondition(text: text.text, table: condition.table, columns: condition.columns)
-        rewritten.columns = condition.columns.mapValues { new.names[$0] ?? $0 }
-        guard
-            case .success(let present?) = Result(catching: { try Self.binder(of: rewritten, on: new.relation, after) }),
+        if former.takesColumnsByPosition(of: input) { return "uses all columns of \"\(input.name)\"" }
+        // The columns that it needs stay, so `*` can only get more.
+        guard case .success(let trial) = Result(catching: { try BoundCondition(condition, on: old, before, [change]) }),
+            former.references.withoutStars.resolvesAlike(trial.references.withoutStars)
+        else { return "could take a name for a new column of \"\(input.name)\"" }
+        return nil
+    }
+
+    /// The condition with the same meaning after the change. nil if there is none.
+    ///
+    /// Queries may get the old versions for a while. So it has no name that stands for something else in those: the new names
+    /// are qualified, and none of them may be taken by another column or relation before the change.
+    package func rewriting(_ condition: RowCondition, on old: Relation, _ new: Successor) -> RowCondition? {
+        guard case .success(let former) = Result(catching: { try BoundCondition(condition, on: old, before) }),
+            former.ownColumns(of: old).allSatisfy({ new.names[$0] != nil })
+        else { return nil }
+        let inputs: [Relation] = Set(former.references.reads.values.map(\.relation.id)).compactMap { before[$0] }
+        let changes: [RelationChange] = inputs.compactMap(change(of:))
+        guard changes.count == inputs.count, changes.allSatisfy({ isSafeInOldVersion($0, former) }) else { return nil }
+        var rewritten: RowCondition = condition
+        // A whole row or a list of aliases would follow the columns, unless a sub-query keeps these as they were.
+        let needsWrapping: Bool = changes.contains { !$0.keepsColumns && former.takesColumnsByPosition(of: $0.old) }
+        let edited: ColumnEditor.Edited? = ColumnEditor(SourceText(condition.text), former.references, changes)
+            .firstThatKeepsMeaning(of: needsWrapping ? [.wrapping] : [.qualifying, .wrapping]) { text throws(Failure) in
+                rewritten.text = text
+                return try BoundCondition(rewritten, on: old, before, changes).references
+            }
+        guard let edited else { return nil }
+        let source = SourceText(edited.text)
+        rewritten = following(condition, on: old, new)
+        rewritten.text = source.applying(
+            edited.references.editsRenamingRelations(in: source) { read in
+                guard let next: Relation = replacement(of: read.relation)?.relation, next.name != read.relation.name
+                else { return nil }
+                return (next, SQLText.typed(next))
+            })
+        guard case .success(let present) = Result(catching: { try BoundCondition(rewritten, on: new.relation, after) }),
             Set(present.bindings.values)
                 == Set(former.bindings.values.map { before[$0].flatMap(replacement)?.relation.id ?? $0 })
         else { return nil }
         return rewritten
+    }
+
+    /// Whether the needed columns stay, and no new name stands for something else before the change.
+    private func isSafeInOldVersion(_ change: RelationChange, _ former: BoundCondition) -> Bool {
+        let input: Relation = change.old
+        let newNames: [Int: String] = change.newNames
+        let oldNames = Set(input.columns.map(\.name))
+        let namesake: Relation? = replacement(of: input).flatMap { before[named: $0.relation.name] }
+        return (namesake?.id ?? input.id) == input.id
+            && former.neededColumns(of: input).allSatisfy { index in
+                newNames[index].map { $0 == input.columns[index].name || !oldNames.contains($0) } ?? false
+            }
     }
 
     /// One change may also drop a relation and give its name to another, as ADD PRIMARY KEY does.
@@ -119,40 +151,54 @@ package struct PolicyCheck {
         return after[named: old.name].map { Successor(relation: $0, names: $0.columnNames(in: $0)) }
     }
 
-    /// Checks the columns of a relation that a sub-query reads.
-    private func harm(through old: Relation, _ text: String, usesPlaces: Bool) -> String? {
-        guard let new = replacement(of: old) else { return "uses \"\(old.name)\"" }
-        let words: [String] = ReadingView.identifiers(text)
-        let usesAll = usesPlaces || words.contains("natural")
-        let former: [String] = old.columns.map(\.name)
-        let present: [String] = new.relation.columns.map(\.name)
-        for name in former where new.names[name] != name && (usesAll || words.contains(name)) {
-            return "uses column \"\(name)\" of \"\(old.name)\""
-        }
-        if usesAll, former != present { return "uses all columns of \"\(old.name)\"" }
-        for name in present where !former.contains(name) && Self.hasUnqualified(name, in: text) {
-            return "could take \"\(name)\" for the new column of \"\(old.name)\""
-        }
-        return nil
+    /// nil if the change drops the relation.
+    private func change(of old: Relation) -> RelationChange? {
+        replacement(of: old).map { RelationChange(from: old, to: $0.relation, names: $0.names) }
     }
+}
 
-    private static func hasUnqualified(_ name: String, in text: String) -> Bool {
-        let bytes = Array(text.utf8)
-        let tokens: [Token] = Lexer.tokens(bytes)
-        return tokens.indices.contains { place in
-            tokens[place].identifier(in: bytes) == name && (place == 0 || !tokens[place - 1].isSymbol("."))
-        }
-    }
+/// What the names in the condition of a policy stand for.
+private struct BoundCondition {
+    let references: References
+    /// What its sub-queries name, by these names.
+    let bindings: [String: RelationID]
+    let hasSubqueries: Bool
 
-    /// Binds the sub-queries. Their relations may get another owner one after the other.
-    private static func binder(of condition: RowCondition, on relation: Relation, _ catalog: Catalog) throws(Failure)
-        -> QueryBinder?
+    /// - Parameter changes: see ``ReferenceRecorder/init(_:assuming:)``.
+    init(_ condition: RowCondition, on relation: Relation, _ catalog: Catalog, _ changes: [RelationChange] = [])
+        throws(Failure)
     {
-        try condition.bind(
+        let recorder = ReferenceRecorder(SourceText(condition.text), assuming: changes)
+        // The relations of its sub-queries may get another owner one after the other.
+        let queries: QueryBinder? = try condition.bind(
             over: relation.columns.map(QueryBinder.scopeColumn), of: relation,
             for: Restriction(user: "", columns: nil, rows: nil), QueryBinder(catalog: catalog, mode: .adHoc),
-            checksOwners: false
+            checksOwners: false, recorder: recorder
         ).1.queries
+        references = recorder.references
+        bindings = queries?.bindings ?? [:]
+        hasSubqueries = queries != nil
+    }
+
+    /// The columns that it reads of the row that it judges.
+    func ownColumns(of relation: Relation) -> [String] {
+        references.usedColumns.filter { $0.read == ColumnOrigin.ownRow }.map(\.index).sorted().map {
+            relation.columns[$0].name
+        }
+    }
+
+    /// Whether a sub-query reads whole rows of the relation, or gives its columns a list of aliases.
+    func takesColumnsByPosition(of input: Relation) -> Bool {
+        references.reads(of: input.id).contains {
+            $0.hasAliasList || references.wholeRows.contains($0.range.lowerBound)
+        }
+    }
+
+    /// The indexes of the declared columns of a relation that its sub-queries cannot do without.
+    func neededColumns(of input: Relation) -> [Int] {
+        let used: Set<Int> = references.usedColumns(of: input.id)
+        return takesColumnsByPosition(of: input)
+            ? Array(input.columns.indices) : input.columns.indices.filter(used.contains)
     }
 }
 

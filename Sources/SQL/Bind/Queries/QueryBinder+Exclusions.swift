@@ -75,15 +75,3 @@ extension Catalog {
         }
     }
 }
-
-extension ReleaseDraft.Statement {
-    /// For an expectation with `EXCLUDE`, the relation that it is on. nil while the catalog lacks that.
-    func excluded(in catalog: Catalog) -> Relation? {
-        guard let written: CreateText = CreateText(text), written.kind == "EXPECTATION", written.body.last == "exclude",
-            case .success(.own(let own as CreateExpectation)) = Result(catching: {
-                try StatementParser.stored(written.plain)
-            }), own.action == .exclude, let name: NameSyntax = own.targets.first
-        else { return nil }
-        return catalog.relation(name.name, in: name.qualifier, path: searchPath ?? [Namespace.standard])
-    }
-}

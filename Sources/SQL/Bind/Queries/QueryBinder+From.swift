@@ -69,21 +69,23 @@ extension QueryBinder {
         case .relation(let name, let alias):
             if name.name.isEmpty, let given { return given }
             let (plan, columns) = try relation(name)
-            if alias?.columns.isEmpty == false { noteUseOfPlaces() }
+            recorder?.note(.item(alias), ofReadAt: name.location)
             var scope: Scope = try Self.scope(columns, alias, default: name.name, at: name.location)
             if alias == nil, name.qualifier != nil || commonTable(name.name) == nil {
                 let schema: String? = name.qualifier ?? (viewDepth > 0 ? Scope.anySchema : catalog[name]?.schemaName)
                 for index in scope.columns.indices { scope.columns[index].schema = schema }
-                if viewDepth == (guarded.isEmpty ? 1 : 0) { unaliased.insert(name.location) }
             }
             return (plan, scope)
         case .subquery(let query, let alias, _):
             let (plan, columns) = try subquery(query)
-            if alias?.columns.isEmpty == false { noteUseOfPlaces() }
             return (plan, try Self.scope(columns, alias, default: nil, at: nil))
         case .function(let function, let alias, let location):
-            if alias == nil, viewDepth == 1 { unaliased.insert(location) }
-            if Self.isWindow(function) { return try window(function, alias, location) }
+            if Self.isWindow(function) {
+                let rows: Source = try window(function, alias, location)
+                recorder?.note(
+                    .argument(callLocation: location, alias), ofReadAt: function.calls[0].arguments[0].location)
+                return rows
+            }
             return try expand((.values([[]], types: []), Scope()), function, alias, location, .inner, .cross)
         case .rows(let id, let columns): return rows(given: id, columns)
         case .pattern(let table, let pattern, let alias):

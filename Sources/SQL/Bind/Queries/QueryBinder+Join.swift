@@ -173,6 +173,7 @@ extension QueryBinder {
             _ = try Coercion.commonType(operands, in: "JOIN/USING")
             conditions.append(try binder.operation("=", operands, -1))
             pairs.append((first, second))
+            recorder?.note(implied: [scope.columns[first], scope.columns[second]])
         }
         return (conditions, pairs)
     }

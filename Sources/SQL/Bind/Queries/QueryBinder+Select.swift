@@ -59,6 +59,7 @@ extension QueryBinder {
         binder.namedWindows = select.windows
         binder.allowsSets = true
         var (columns, items) = try list(select.items, scope, binder)
+        recorder?.note(select, giving: columns)
         // This comes after the list, as in PostgreSQL. If both have an error, the list's is shown.
         if let condition = select.condition {
             let binder = ExpressionBinder(scope: scope, clause: "WHERE", queries: self)
@@ -190,6 +191,7 @@ extension QueryBinder {
         for (syntax, alias) in syntaxes {
             let location = syntax.location
             if case .star(let name?) = syntax.kind, !scope.has(name), let outer: TableColumns = binder.table(name) {
+                recorder?.note(starAt: location, for: binder.outerColumns(of: name), isQualified: true)
                 let own = try list(ExpressionBinder.fields(outer, location).map { ($0, nil) }, scope, binder)
                 columns += own.columns
                 items += own.items
@@ -206,7 +208,11 @@ extension QueryBinder {
                 continue
             }
             if case .star(let qualifier) = syntax.kind {
-                for index in try scope.star(qualifier, at: location) {
+                let indexes: [Int] = try scope.star(qualifier, at: location)
+                recorder?.note(
+                    starAt: location, for: indexes.map { scope.columns[$0] },
+                    isQualified: qualifier != nil || Set(scope.columns.map(\.table)).count > 1)
+                for index in indexes {
                     let column = scope.columns[index]
                     items.append(binder.reference(index, at: location))
                     columns.append(
@@ -251,6 +257,7 @@ extension QueryBinder {
                     throw Failure(.ambiguousColumn, "GROUP BY \"\(name)\" is ambiguous", at: syntax.location)
                 }
                 item = matches.first
+                if item != nil { recorder?.note(outputNamed: name, at: syntax.location) }
             }
             let found: Expression = if let item { items[item] } else { try binder.value(syntax) }
             try Resolution.checkEquality(of: found.type, at: syntax.location)
@@ -600,6 +607,7 @@ extension QueryBinder {
                 if Set(columns.indices.filter { columns[$0].name == name }.map { items[$0] }).count > 1 {
                     throw Failure(.ambiguousColumn, "\(clause) \"\(name)\" is ambiguous", at: location)
                 }
+                recorder?.note(outputNamed: name, at: location)
                 column = index
             } else {
                 let expression = try binder.value(syntax.expression)
@@ -631,6 +639,14 @@ extension QueryBinder {
 }
 
 extension ExpressionBinder {
+    /// The columns of `table.*` for a table of this query or an outer one.
+    fileprivate func outerColumns(of table: String) -> [Scope.Column] {
+        guard scope.has(table) else { return outer?.binder.outerColumns(of: table) ?? [] }
+        return scope.columns.filter { $0.belongs(to: table) && (!$0.isHidden || $0.isMerged) }.sorted {
+            $0.rank < $1.rank
+        }
+    }
+
     /// A column from `*`.
     func reference(_ index: Int, at location: Int) -> Expression {
         if let values { return values[index] }

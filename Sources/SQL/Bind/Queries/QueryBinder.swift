@@ -83,12 +83,10 @@ final class QueryBinder {
     var callPlace: Int = 0
     /// The items of plug-ins that the statement itself calls.
     var pluginKeys: Set<String> = []
-    /// The names in the query of the outermost of these.
-    private var mentions: [(name: NameSyntax, Relation)] = []
-    /// The places of the relations and functions that stand in its FROM without an alias.
-    var unaliased: Set<Int> = []
-    /// The relations that the sub-queries of a policy name, by the places of these names.
-    private(set) var policyMentions: [Int: Relation] = [:]
+    /// Is told what the names in the statement stand for. nil while the text of another definition is being bound.
+    var recorder: ReferenceRecorder?
+    /// Whether inlined views and functions compute in the time zone and date style of their reader.
+    var passesStyleOn: Bool
     /// The expectations that keep rows from the statement itself, unless it sees all rows.
     var exclusions: Set<RelationID> = []
     var seesAllRows: Bool = false
@@ -100,12 +98,11 @@ final class QueryBinder {
     var guarded: [RelationID] = []
     /// Where an UPDATE or DELETE names its table, and what restricts the rows there.
     var changed: (id: RelationID, location: Int, parts: [Restriction])?
-    /// Whether the statement itself takes columns by their places, or whole rows.
-    private(set) var usesPlaces = false
 
     init(catalog: Catalog, mode: Mode) {
         self.catalog = catalog
         self.mode = mode
+        passesStyleOn = mode == .adHoc || catalog.newViewPassesStyleOn
     }
 
     // MARK: Queries
@@ -149,7 +146,6 @@ final class QueryBinder {
             bound.relationCount = exchange(&relationCount, with: before) - before
             bound.plan = bound.visiblePlan
             bound.depth = frames.count
-            if !table.columns.isEmpty { noteUseOfPlaces() }
             try Self.rename(&bound.columns, table.columns, of: table.name, at: table.location)
             commonTables[commonTables.count - 1][table.name] = bound
         }
@@ -344,8 +340,9 @@ final class QueryBinder {
         if let relation = relation(named: name), relation.kind != .type {
             let parts: [Restriction] = readsAsClient ? try restrictions(on: relation, at: name.location) : []
             note(relation.id, as: bindingKey(name, relation))
-            if views.count == 1 { mentions.append((name, relation)) }
-            if views.isEmpty, !guarded.isEmpty { policyMentions[name.location] = relation }
+            // The conditions of expectations and policies are no part of the statement's text.
+            let listener: ReferenceRecorder? = recorder.take()
+            defer { recorder = listener }
             var (plan, columns): (Plan, [Scope.Column]) = try rows(of: relation, at: name.location)
             let oid: UInt32? = relation.numberedOID
             for place in relation.columns.indices where place < columns.count {
@@ -353,7 +350,7 @@ final class QueryBinder {
             }
             plan = try excluding(from: plan, columns, of: relation, in: views.last)
             for part in parts { plan = try part.apply(to: plan, &columns, of: relation, self) }
-            return (plan, columns)
+            return listener?.note(relation, named: name, plan, columns) ?? (plan, columns)
         }
         if let system = try systemRelation(name) { return system }
         let waiter: NameSyntax? = name.owner(of: "waiting").flatMap {
@@ -365,6 +362,7 @@ final class QueryBinder {
                 throw .unsupported("a view over dead letters", at: name.location, hint: "Query \(name.text) directly.")
             }
             scans.insert(dead.id)
+            recorder?.note(.deadLetters(of: dead.owner), at: name.location)
             let all: Plan = leaf(dead.id, dead.columns)
             return (
                 catalog[dead.owner]?.schema == nil ? all.rowErrors(waiting: waiter != nil) : all,
@@ -375,8 +373,6 @@ final class QueryBinder {
             .undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location,
             hint: Suggestion.hint(for: name.text, among: knownNames))
     }
-
-    func noteUseOfPlaces() { if views.isEmpty { usesPlaces = true } }
 
     /// Notes what the statement itself names.
     func note(_ id: RelationID, as name: String) { if views.isEmpty { bindings[name] = id } }
@@ -400,6 +396,7 @@ final class QueryBinder {
     func enumType(named name: NameSyntax) -> EnumType? {
         guard let found: Relation = relation(named: name), let type: EnumType = found.enumType else { return nil }
         note(found.id, as: bindingKey(name, found))
+        recorder?.note(.type(found.id), at: name.location)
         return type
     }
 
@@ -411,12 +408,8 @@ final class QueryBinder {
         return "\(schema).\(name.name)"
     }
 
-    /// The relations that a view's own query names, and where.
-    func mentions(in query: QuerySyntax, of view: Relation) throws(Failure) -> [(name: NameSyntax, Relation)] {
-        views = [view]
-        _ = try view.style.apply { () throws(Failure) in try bind(query, isTop: true) }
-        return mentions
-    }
+    /// From now on, names stand for what they did when this view was created.
+    func resolveNames(asIn view: Relation) { views = [view] }
 
     static func scopeColumn(_ column: ColumnSchema) -> Scope.Column {
         Scope.Column(name: column.name, type: column.type, isNullable: column.isNullable, label: TypeLabel(column))
@@ -506,8 +499,8 @@ final class QueryBinder {
         )
     }
 
-    /// Binds the statement of a view or a function with its own names and its own time zone. In a query, a plain view
-    /// or a function reads only its constants in that zone, and computes in its reader's.
+    /// Binds the statement of a view or a function with its own names and its own time zone. A plain view or a function
+    /// reads only its constants in that zone, and computes in its reader's if the reader ``passesStyleOn``.
     func inlining<Result>(_ relation: Relation, at location: Int, _ body: () throws(Failure) -> Result) throws(Failure)
         -> Result
     {
@@ -515,7 +508,12 @@ final class QueryBinder {
         commonTables = []
         frames = []
         views.append(relation)
+        let listener: ReferenceRecorder? = recorder.take()
+        let readerPassesStyleOn: Bool = passesStyleOn
+        if relation.node != nil { passesStyleOn = relation.passesStyleOn == true }
         defer {
+            recorder = listener
+            passesStyleOn = readerPassesStyleOn
             commonTables = hidden
             frames = outer
             views.removeLast()
@@ -526,7 +524,7 @@ final class QueryBinder {
                 throw Failure(
                     .invalidParameterValue, "time zone \"\(zone)\" not recognized", hint: "Install this node's tzdata.")
             }
-            let followsReader: Bool = mode == .adHoc && relation.node == nil
+            let followsReader: Bool = readerPassesStyleOn && relation.node == nil
             let style: TextStyle = followsReader ? TextStyle.current ?? .standard : relation.style
             return try Coercion.$literalStyle.withValue(relation.style) {
                 Swift.Result { () throws(Failure) in try style.apply(body) }
@@ -556,6 +554,15 @@ final class QueryBinder {
             }
         }
         return nil
+    }
+}
+
+extension Catalog {
+    /// The ``Relation/passesStyleOn`` of the view that is being compiled. A version that only follows a change of its inputs
+    /// must compute what the old version did.
+    var newViewPassesStyleOn: Bool {
+        guard keepsPlugins, let old: Relation = replaced.flatMap({ self[$0] }), old.isQueryable else { return true }
+        return old.passesStyleOn == true
     }
 }
 

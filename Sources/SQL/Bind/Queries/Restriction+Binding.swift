@@ -165,26 +165,39 @@ extension Restriction {
 }
 
 extension RowCondition {
+    /// The settings under which it is read.
+    var style: TextStyle {
+        zone == nil && readsDayFirst == nil
+            ? .standard : TextStyle(zone: zone.flatMap(TimeZones.setting), readsDayFirst: readsDayFirst == true)
+    }
+
     /// The client's search path, time zone and tables of WITH mean nothing to it.
+    ///
+    /// - Parameter recorder: gets the references. Those to the relation's own row have the read ``ColumnOrigin/ownRow``.
     func bind(
         over given: [Scope.Column], of relation: Relation, for reader: Restriction, _ outer: QueryBinder,
-        checksOwners: Bool = true
+        checksOwners: Bool = true, recorder: ReferenceRecorder? = nil
     )
         throws(Failure) -> (Expression, ExpressionBinder)
     {
-        guard case .query(let query) = try StatementParser.stored(PolicyText.head + text),
-            case .select(let select) = query.body, let syntax: ExpressionSyntax = select.condition
-        else { throw Failure(.internalError, "the stored condition of a policy is not one") }
+        let syntax = try ExpressionSyntax(stored: text)
         var scope: Scope = try QueryBinder.scope(given, nil, default: table, at: nil)
-        for place in given.indices {
-            scope.columns[place].name = columns.first { $0.value == given[place].name }?.key ?? ""
+        let writtenNames = Dictionary(columns.map { ($1, $0) }, uniquingKeysWith: min)
+        for index in given.indices {
+            scope.columns[index].name = writtenNames[given[index].name] ?? ""
+            scope.columns[index].origin = ColumnOrigin(read: ColumnOrigin.ownRow, index: index)
         }
-        let inner: QueryBinder? = hasSubqueries ? try outer.forPolicy(on: relation, reader) : nil
+        let inner: QueryBinder? = syntax.subquery == nil ? nil : try outer.forPolicy(on: relation, reader)
+        inner?.recorder = recorder
         let binder = ExpressionBinder(scope: scope, clause: "a policy", queries: inner)
         binder.reader = reader
-        var test: Expression = try TextStyle.standard.apply { () throws(Failure) in
-            try binder.condition(syntax, "POLICY")
-        }
+        binder.recorder = recorder
+        // A function that reads the relation has settings of its own, which must not reach the policy's constants.
+        var test: Expression = try Coercion.$literalStyle.withValue(nil) {
+            Result { () throws(Failure) in
+                try style.apply { () throws(Failure) in try binder.condition(syntax, "POLICY") }
+            }
+        }.get()
         if outer.mode == .adHoc { test = test.rewriting { $0 == .now ? .nowInPolicy : nil } }
         // It would go by the clock of that time.
         guard !outer.catalog.readsPast || !test.readsClock else {
@@ -211,39 +224,46 @@ extension RowCondition {
         return (test, binder)
     }
 
-    /// Checks the text of a new condition.
-    package init(_ text: String, on relation: Relation, _ catalog: Catalog) throws(Failure) {
-        let named: [String] = ReadingView.identifiers(text)
-        let used: [String] = relation.columns.map(\.name).filter(named.contains)
-        self.init(text: text, table: relation.localName, columns: Dictionary(used.map { ($0, $0) }) { $1 })
-        let condition: Expression
-        do throws(Failure) {
-            condition = try bind(
+    /// Checks the text of a new condition, which is read under the settings of its author's session.
+    package init(_ text: String, on relation: Relation, _ catalog: Catalog, style: TextStyle) throws(Failure) {
+        // The map may have more columns than the condition uses. It must equal the one that earlier releases have stored
+        // for this text, because a release compares the policies of its file with these.
+        let source = SourceText(text)
+        let words = Set(source.words)
+        let named: [String] = relation.columns.map(\.name).filter {
+            words.contains($0) || words.contains(SQLText.typed($0))
+        }
+        self.init(text: text, table: relation.localName, columns: Dictionary(named.map { ($0, $0) }) { $1 })
+        func meaning(of condition: RowCondition) throws(Failure) -> (test: Expression, subqueries: [Plan]) {
+            let (test, binder) = try condition.bind(
                 over: relation.columns.map(QueryBinder.scopeColumn), of: relation,
-                for: Restriction(user: "", columns: nil, rows: nil), QueryBinder(catalog: catalog, mode: .adHoc)
-            ).0
-        } catch {
-            var failure: Failure = error
-            failure.location = nil
-            throw failure
+                for: Restriction(user: "", columns: nil, rows: nil), QueryBinder(catalog: catalog, mode: .adHoc))
+            return (test, binder.subqueries.map(\.plan))
         }
-        guard condition.isVolatile else { return }
-        throw .unsupported("a volatile function in a policy", at: nil, hint: "Subscribers could not follow it.")
-    }
-
-    var hasSubqueries: Bool {
-        let bytes = Array(text.utf8)
-        let tokens: [Token] = Lexer.tokens(bytes)
-        return zip(tokens, tokens.dropFirst()).contains { bracket, word in
-            bracket.isSymbol("(") && ["select", "with", "table"].contains { word.isWord($0, in: bytes) }
+        var styled: RowCondition = self
+        styled.zone = style.zone?.name
+        styled.readsDayFirst = style.readsDayFirst ? true : nil
+        if style != .standard {
+            styled.text = source.applying(
+                ConstantRecorder.edits(in: source, under: style) { _ = Result { try meaning(of: styled) } })
+            self.text = styled.text
         }
+        let wanted: (test: Expression, subqueries: [Plan])
+        do throws(Failure) { wanted = try meaning(of: styled) } catch { throw error.withoutLocation }
+        if wanted.test.isVolatile {
+            throw .unsupported("a volatile function in a policy", at: nil, hint: "Subscribers could not follow it.")
+        }
+        // With its constants written out, a condition seldom needs the settings.
+        let plain: RowCondition = self
+        if case .success(let found) = Result(catching: { try meaning(of: plain) }), found == wanted { return }
+        self = styled
     }
 
     /// With the present names of its columns.
     package var presentText: String {
-        guard hasSubqueries, columns.contains(where: { $0.key != $0.value }) else {
-            return ReadingView.renaming(text, columns)
-        }
+        guard columns.contains(where: { $0.key != $0.value }) else { return text }
+        let expression = RowExpression(text)
+        guard expression.hasSubqueries else { return expression.renamingColumns(columns) }
         // In a sub-query, the same word may be a column of another relation.
         let list: String = columns.sorted(by: <).map { "\(SQLText.typed($0.value)) AS \(SQLText.typed($0.key))" }
             .joined(separator: ", ")

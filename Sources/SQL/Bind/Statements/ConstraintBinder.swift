@@ -51,8 +51,7 @@ struct ConstraintBinder {
                 at: syntax.location)
         }
         if let check: ExpressionSyntax = syntax.check {
-            new.columns = try columns(of: check, named: new.name)
-            new.check = catalog.withQualifiedTypes(condition(at: syntax.location))
+            (new.check, new.columns) = try condition(check, of: syntax)
         } else {
             new.columns = try Self.places(syntax.columns, in: table, syntax)
         }
@@ -131,25 +130,42 @@ struct ConstraintBinder {
         }
     }
 
-    private func columns(of check: ExpressionSyntax, named name: String) throws(Failure) -> [Int] {
+    /// The text of a check as it is stored, and the columns that it reads. All writers read that text in UTC, so it has its
+    /// constants written out as the session reads them.
+    private func condition(_ check: ExpressionSyntax, of syntax: ConstraintSyntax) throws(Failure)
+        -> (text: String, columns: [Int])
+    {
         let columns: [Scope.Column] = table.columns.map {
             Scope.Column(table: table.localName, name: $0.name, type: $0.type, isNullable: true, label: TypeLabel($0))
         }
-        let condition: Expression = try ExpressionBinder(scope: Scope(columns: columns), clause: "check constraints")
-            .condition(check, "CHECK")
-        // A new version repeats the constraints that its table has, in whichever session it is made.
-        let former: [Constraint] = catalog.replaced.flatMap { catalog[$0] }?.constraints ?? []
-        if !former.contains(where: { DerivedName.fitting($0.name) == name }), try table.dependsOnSession(check) {
-            throw .dependsOnSession("the check constraint", at: check.location)
+        func bind() throws(Failure) -> Expression {
+            try ExpressionBinder(scope: Scope(columns: columns), clause: "check constraints").condition(check, "CHECK")
         }
-        return condition.columns.sorted()
+        let read: [Int] = try bind().columns.sorted()
+        let source = SourceText(text)
+        let range: Range<Int>? = source.contentOfBrackets(after: syntax.location)
+        guard let style: TextStyle = TextStyle.current, !repeatsCheckInUTC(named: syntax.constraint.name) else {
+            return (catalog.withQualifiedTypes(source.applying([], in: range)), read)
+        }
+        let edits: [TextEdit] = ConstantRecorder.edits(in: source, under: style) { _ = Result(catching: bind) }
+        let stored: String = source.applying(edits, in: range)
+        if try table.dependsOnSession([stored]) { throw .dependsOnSession("the check constraint", at: check.location) }
+        return (catalog.withQualifiedTypes(stored), read)
     }
 
-    /// The text in the first brackets after this place.
-    private func condition(at location: Int) -> String {
-        let bytes: [UInt8] = Array(text.utf8)
-        let rest: ArraySlice<Token> = Lexer.tokens(bytes).drop { $0.range.lowerBound < location || !$0.isSymbol("(") }
-        return SQLText.text(of: rest.bracketed, in: bytes)
+    /// Whether the old version has a check of this name that depends on the settings. That check has always been read in UTC,
+    /// and a new version repeats it under the table's own settings.
+    private func repeatsCheckInUTC(named name: String) -> Bool {
+        guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
+            let former: String = old.constraints?.first(where: { DerivedName.fitting($0.name) == name })?.check
+        else { return false }
+        do throws(Failure) { return try old.dependsOnSession([former]) } catch { return true }
+    }
+
+    /// Whether a table's statement says of some foreign key that it is not enforced.
+    private static func statesEnforcement(_ table: Relation) -> Bool {
+        guard let written = DefinitionSyntax(table.statement) else { return false }
+        return written.table?.constraints.contains(where: written.source.saysNotEnforced) == true
     }
 
     private func refer(_ key: inout Constraint, to name: NameSyntax, _ syntax: ConstraintSyntax) throws(Failure) {
@@ -183,7 +199,7 @@ struct ConstraintBinder {
                 .invalidTableDefinition, "a foreign key cannot join a temporary and a permanent table",
                 at: syntax.location)
         }
-        guard !saysNotEnforced(syntax), !catalog.mayLackStoredTables else { return }
+        guard !SourceText(text).saysNotEnforced(syntax), !catalog.mayLackStoredTables else { return }
         var wasEnforced: Bool = false
         if let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
             let same: Constraint = old.constraints?.first(where: { [name = key.name] own in
@@ -194,7 +210,7 @@ struct ConstraintBinder {
             })
         {
             // Early releases enforced no foreign keys, and their statements do not say so.
-            guard same.isEnforced == true || CreateText(old.statement)?.body.contains("enforced") == true else {
+            guard same.isEnforced == true || Self.statesEnforcement(old) else {
                 return
             }
             wasEnforced = same.isEnforced == true
@@ -231,15 +247,6 @@ struct ConstraintBinder {
         }
         // It keeps others from deleting, so the right to read is not enough.
         if !isOwn { try catalog.check(.write, target.id, at: name.location) }
-    }
-
-    private func saysNotEnforced(_ syntax: ConstraintSyntax) -> Bool {
-        let bytes: [UInt8] = Array(text.utf8)
-        let own: ArraySlice<Token> =
-            Lexer.tokens(bytes).drop { $0.range.lowerBound < syntax.location }.prefix {
-                $0.range.lowerBound < syntax.end ?? .max
-            }.items.first ?? []
-        return zip(own, own.dropFirst()).contains { $0.isWord("not", in: bytes) && $1.isWord("enforced", in: bytes) }
     }
 }
 

@@ -14,22 +14,20 @@ struct LikeSyntax: Sendable {
 extension StatementBinder {
     /// The table is kept with each LIKE written out, so that it does not depend on the other relation.
     func create(withLikes table: CreateTableSyntax) throws(Failure) -> BoundStatement {
-        let bytes: [UInt8] = Array(text.utf8)
-        let tokens: ArraySlice<Token> = Lexer.tokens(bytes).drop { !$0.isWord("create", in: bytes) }
-        let list: ArraySlice<Token> = tokens.drop { !$0.isSymbol("(") }.bracketed
-        var (lines, likes, comments): ([String], ArraySlice<LikeSyntax>, [String: String]) = ([], table.likes[...], [:])
-        for item in list.items {
-            guard item.first?.isWord("like", in: bytes) == true, let like: LikeSyntax = likes.popFirst() else {
-                lines.append(SQLText.text(of: item, in: bytes))
-                continue
-            }
+        let source = SourceText(text)
+        var edits: [TextEdit] = []
+        var comments: [String: String] = [:]
+        let items: [Range<Int>] = source.items(after: table.name.location)
+        for like in table.likes {
+            guard let item: Range<Int> = items.first(where: { $0.contains(like.name.location) }) else { continue }
             let model: Relation = try readable(like.name)
-            lines += try columns(of: model, like) + constraints(of: model, like)
+            let lines: [String] = try columns(of: model, like) + constraints(of: model, like)
+            edits.append(TextEdit(item, with: lines.joined(separator: ", ")))
             if like.includes(.comments) { comments.merge(model.columnComments ?? [:]) { first, _ in first } }
         }
-        let whole: String =
-            SQLText.text(of: tokens[..<list.startIndex], in: bytes) + lines.joined(separator: ", ")
-            + SQLText.text(of: tokens[list.endIndex...], in: bytes)
+        // EXPLAIN may stand before the statement.
+        let start: Int = source.end(ofKeyword: "create", from: 0).map { $0 - "create".utf8.count } ?? 0
+        let whole: String = source.applying(edits, in: start..<source.range.upperBound)
         let created: BoundStatement
         do throws(Failure) {
             let binder: StatementBinder = StatementBinder(
@@ -49,7 +47,7 @@ extension StatementBinder {
     }
 
     private func columns(of model: Relation, _ like: LikeSyntax) throws(Failure) -> [String] {
-        let definition: Definition = Definition(model, catalog)
+        let definition = DefinitionPrinter(model, catalog)
         let written: [String] = model.schema == nil ? [] : definition.columns(try definition.tableSyntax())
         let varchars: Set<String> = model.varcharColumns
         return model.columns.enumerated().map { place, column in

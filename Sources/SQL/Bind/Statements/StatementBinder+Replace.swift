@@ -5,9 +5,7 @@ internal import Dataflow
 extension StatementBinder {
     func createOrReplace(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
         // The view is kept as a plain CREATE VIEW.
-        let bytes: [UInt8] = Array(text.utf8)
-        let rest: ArraySlice<Token> = Lexer.tokens(bytes).drop { !$0.isWord("replace", in: bytes) }.dropFirst()
-        let plain: String = "CREATE " + SQLText.text(of: rest, in: bytes)
+        let plain: String = CreateHeader(text)?.plain ?? text
         let name: NameSyntax = try catalog.placed(view.name)
         guard let old: Relation = catalog[named: name.text] else {
             return try StatementBinder(catalog: catalog, connectors: connectors, text: plain).create(view)

@@ -107,7 +107,15 @@ package struct StatementBinder {
         var table: CreateTableSyntax = table
         table.name = try catalog.placed(table.name)
         return try create(table.name, ifNotExists: table.ifNotExists) { () throws(Failure) in
-            try TableBinder.bind(table, text, catalog: catalog.numbering(table.name), connectors)
+            var (deployment, lowering) = try TableBinder.bind(
+                table, text, catalog: catalog.numbering(table.name), connectors)
+            // Each new version reads the statement again. Most tables mean the same under all settings, and store none.
+            if let style: TextStyle = TextStyle.current,
+                !TableExpressions(table, catalog).keepMeaning(under: .standard, ownStyle: { _ in style })
+            {
+                deployment.relation.style = style
+            }
+            return (deployment, lowering)
         }
     }
 
@@ -156,10 +164,8 @@ package struct StatementBinder {
         if !isExplained { try catalog.checkApart(deployment.relation, at: name.location) }
         if deployment.relation.schema == nil || deployment.relation.alert != nil {
             deployment.relation.style = TextStyle.current ?? .standard
-        } else if TextStyle.current?.readsDayFirst == true {
-            // A new version of the table reads its defaults and generated columns again.
-            deployment.relation.readsDayFirst = true
         }
+        if deployment.relation.isQueryable, catalog.newViewPassesStyleOn { deployment.relation.passesStyleOn = true }
         if deployment.graph.nodes.contains(where: { $0.kind.expressions.contains(where: \.isVolatile) }) {
             throw .volatile("a volatile function", at: nil)
         }

@@ -127,8 +127,8 @@ enum ViewBinder {
 
     private static func checkColumns(_ columns: [BoundQuery.Column]) throws(Failure) {
         if columns.isEmpty { throw Failure(.invalidTableDefinition, "view must have at least one column") }
-        for (index, column) in columns.enumerated() where columns[..<index].contains(where: { $0.name == column.name })
-        {
+        var names: Set<String> = []
+        for column in columns where !names.insert(column.name).inserted {
             throw Failure(
                 .duplicateColumn, "column \"\(column.name)\" specified more than once", at: column.location,
                 hint: "Give it another name with AS.")

@@ -38,13 +38,9 @@ extension TableKey {
     }
 
     init(_ index: RelationIndex, of table: Relation) throws(Failure) {
-        let text: [UInt8] = Array(index.definition.utf8)
-        let tokens: [Token] = Lexer.tokens(text)
-        let list: ArraySlice<Token> = tokens.drop { !$0.isSymbol("(") }.bracketed
-        let tail: ArraySlice<Token> = tokens[list.endIndex...].prefix { !$0.isWord("where", in: text) }
-        let parts: [String] = list.items.map { item in
-            SQLText.text(of: item[...(item.lastIndex { $0.isSymbol(")") } ?? item.startIndex)], in: text)
-        }
+        let source = SourceText(index.definition)
+        let syntax = IndexSyntax(index.definition)
+        let parts: [String] = syntax.keys.map { source[$0] }
         func bind(_ part: String) throws(Failure) -> Expression {
             if let place: Int = table.columns.firstIndex(where: { $0.name == part }) {
                 return .column(place, type: table.columns[place].type)
@@ -53,11 +49,10 @@ extension TableKey {
             }
         }
         self.init(name: index.name, table: table, parts: parts, expressions: try parts.map(bind), values: [])
-        hasEqualNulls = tail.contains { $0.isWord("not", in: text) }
+        hasEqualNulls = syntax.hasEqualNulls
         values = hasEqualNulls ? try compared.map(bind) : expressions
         for value in values { try Resolution.checkEquality(of: value.type, at: -1) }
-        guard tail.endIndex < tokens.endIndex else { return }
-        let written: String = SQLText.text(of: tokens[(tail.endIndex + 1)...], in: text)
+        guard let written: String = syntax.predicate.map({ source[$0] }) else { return }
         let condition: Expression = try bind(written)
         guard condition.type == .boolean else {
             throw Failure(.datatypeMismatch, "argument of WHERE must be type boolean, not type \(condition.type.name)")

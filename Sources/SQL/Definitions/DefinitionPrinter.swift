@@ -1,17 +1,17 @@
 package import Dataflow
 
 /// Writes the statements that make a relation as it is now. They are the user's own text, with today's names and settings.
-struct Definition {
+struct DefinitionPrinter {
     private let relation: Relation
     private let catalog: Catalog
-    private let text: [UInt8]
-    private let tokens: [Token]
 
-    init(_ given: Relation, _ catalog: Catalog) {
-        let relation: Relation = given.withPresentTypes(in: catalog)
-        (self.relation, self.catalog, text) = (relation, catalog, Array(relation.statement.utf8))
-        tokens = Lexer.tokens(text)
+    init(_ relation: Relation, _ catalog: Catalog) {
+        self.relation = relation.withPresentTypes(in: catalog)
+        self.catalog = catalog
     }
+
+    /// The CREATE statement, or the stored one if this catalog lacks something that it reads.
+    var presentStatement: String { SQLText.orWritten(relation, create) }
 
     /// The CREATE statement.
     func create() throws(Failure) -> String {
@@ -26,7 +26,7 @@ struct Definition {
             guard relation.statement.hasSuffix(alert.query) else { return relation.statement }
             return relation.statement.dropLast(alert.query.count) + SQLText.query(of: alert, in: catalog)
         case .table: return try table(named: name)
-        case .sink: return sink(named: name)
+        case .sink: return try sink(named: name)
         case .view, .materializedView:
             let view: CreateViewSyntax = try viewSyntax()
             let names: String = view.columns.map(SQLText.typed).joined(separator: ", ")
@@ -111,13 +111,16 @@ struct Definition {
                 "\(SQLText.typed($0.name)) \($0.typeName)\($0.isNullable ? "" : " NOT NULL")"
             }
         }
-        return tokens.drop { !$0.isSymbol("(") }.bracketed.items.compactMap { item in
-            let start: Int = item.first?.range.lowerBound ?? 0
-            let own: [ConstraintSyntax] = syntax.constraints.filter { $0.location >= start }
-            let kept: [ArraySlice<Token>] = item.split { token in
-                own.contains { $0.location <= token.range.lowerBound && token.range.lowerBound < $0.end ?? .max }
+        let source = SourceText(relation.statement)
+        return source.items(after: 0).compactMap { item in
+            var kept: [Range<Int>] = []
+            var start: Int = item.lowerBound
+            for constraint in syntax.constraints where item.contains(constraint.location) {
+                kept.append(start..<constraint.location)
+                start = constraint.end ?? item.upperBound
             }
-            return kept.isEmpty ? nil : kept.map { SQLText.text(of: $0, in: text) }.joined(separator: " ")
+            let parts: [Range<Int>] = (kept + [start..<item.upperBound]).compactMap(source.trimming)
+            return parts.isEmpty ? nil : parts.map { source[$0] }.joined(separator: " ")
         }
     }
 
@@ -146,22 +149,21 @@ struct Definition {
 
     // MARK: Sinks and views
 
-    private func sink(named name: String) -> String {
-        guard case .sink(let target) = catalog.nodes.first(where: { $0.id == relation.node })?.kind,
+    private func sink(named name: String) throws(Failure) -> String {
+        let written = try DefinitionSyntax(parsing: relation.statement)
+        guard case .sink(let target)? = catalog.state.node(relation.node)?.kind, case .sink(let sink) = written.body,
             let input: Relation = catalog.state.input(ofSink: relation)
         else { return relation.statement }
         let read: String = input.localName + (target.deadLetters == nil ? "" : RelationID.deadSuffix)
-        let with: Int? = tokens.indices.dropLast().last {
-            tokens[$0].isWord("with", in: text) && tokens[$0 + 1].isSymbol("(")
-        }
         let head: String = "CREATE SINK \(name) FROM \(SQLText.typed(read, in: input.schemaName)) "
-        guard let with,
-            relation.freshness
-                != CreateText(relation.statement)?.option(Promise.option).flatMap(OptionType.microseconds)
-        else { return head + SQLText.text(of: tokens[(with ?? tokens.endIndex)...], in: text) }
+        guard let list: Range<Int> = written.source.brackets(after: sink.input.location) else { return head }
+        guard relation.freshness != written.option(Promise.option).flatMap(OptionType.microseconds) else {
+            return head + "WITH " + written.source[list]
+        }
+        let promise: Int? = written.options.first { $0.name == Promise.option }?.location
         let options: [String] =
-            tokens[(with + 1)...].bracketed.items.filter { $0.first?.isWord(Promise.option, in: text) != true }
-            .map { SQLText.text(of: $0, in: text) } + Promise.written(of: relation).map { "\($0) = '\($1)'" }
+            written.source.items(after: list.lowerBound).filter { $0.lowerBound != promise }.map { written.source[$0] }
+            + Promise.written(of: relation).map { "\($0) = '\($1)'" }
         return head + "WITH (\(options.joined(separator: ", ")))"
     }
 
@@ -179,71 +181,18 @@ struct Definition {
         {
             return "SELECT * FROM \(SQLText.typed(on)) WHERE (\(check)) IS FALSE"
         }
-        let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .maintained)
-        binder.allowsSystem = true
-        var edits: [Int: (count: Int, text: String)] = [:]
-        for (name, input) in try binder.mentions(in: try viewSyntax().query, of: relation) {
-            guard name.text != input.name || catalog.typed(input) != SQLText.typed(input),
-                let first = tokens.firstIndex(where: { $0.range.lowerBound == name.location })
-            else { continue }
-            let alias: String = name.name == input.localName ? "" : " AS \(SQLText.typed(name.name))"
-            let needsAlias: Bool =
-                binder.unaliased.contains(name.location) && !tokens[first - 1].isWord("table", in: text)
-            edits[first] = (dotted(from: first).count * 2 - 1, catalog.typed(input) + (needsAlias ? alias : ""))
-            // For `tumble(t, …)`, the alias goes behind the call.
-            if tokens[first - 1].isSymbol("("), binder.unaliased.contains(tokens[first - 2].range.lowerBound),
-                QueryBinder.windowNames.contains(where: { tokens[first - 2].isWord($0, in: text) })
-            {
-                edits[tokens[(first - 1)...].bracketed.endIndex] = (1, ")" + alias)
-            }
-            // `schema.table.column` would no longer find it.
-            for place in tokens.indices where edits[place] == nil && (place == 0 || !tokens[place - 1].isSymbol(".")) {
-                let parts: [String] = dotted(from: place)
-                guard parts.count > 2, parts[parts.count - 2] == name.name,
-                    name.qualifier.map({ $0 == parts[parts.count - 3] }) != false
-                else { continue }
-                edits[place] = ((parts.count - 2) * 2 + 1, SQLText.typed(name.name))
-            }
+        let definition = try Definition(of: relation, in: catalog)
+        let source: SourceText = definition.syntax.source
+        var edits: [TextEdit] = definition.references.editsRenamingRelations(in: source) { read in
+            let typed: String = catalog.typed(read.relation)
+            let isFound: Bool = read.name.text == read.relation.name && typed == SQLText.typed(read.relation)
+            return isFound ? nil : (read.relation, typed)
         }
-        for called in relation.dependencies.compactMap({ catalog[$0] }) where catalog.searchPath.isEmpty {
-            guard let name: String = called.function?.name else { continue }
-            for place in tokens.indices.dropFirst().dropLast()
-            where tokens[place].identifier(in: text) == name && tokens[place + 1].isSymbol("(")
-                && !tokens[place - 1].isSymbol(".")
-            {
-                edits[place] = (1, "\(SQLText.typed(called.schemaName)).\(SQLText.typed(name))")
-            }
+        for case (let location, .function(let id)) in definition.references.objects where catalog.searchPath.isEmpty {
+            guard let schema: String = catalog[id]?.schemaName, source.name(at: location).count == 1 else { continue }
+            edits.append(TextEdit(inserting: SQLText.typed(schema) + ".", at: location))
         }
-        var depth: Int = 0
-        let opening: Int? = tokens.firstIndex { token in
-            depth += token.isSymbol("(") ? 1 : token.isSymbol(")") ? -1 : 0
-            return depth == 0 && token.isWord("as", in: text)
-        }
-        let first: Int = (opening ?? 0) + 1
-        var (bytes, from): ([UInt8], Int) = ([], tokens[first].range.lowerBound)
-        for (place, edit) in edits.sorted(by: { $0.key < $1.key }) where tokens[place].range.lowerBound >= from {
-            bytes += text[from..<tokens[place].range.lowerBound]
-            bytes += edit.text.utf8
-            from = tokens[place + edit.count - 1].range.upperBound
-        }
-        // WITH [NO] DATA is no part of the query.
-        let with: Int? =
-            tokens.last?.isWord("data", in: text) == true
-            ? tokens.suffix(3).firstIndex { $0.isWord("with", in: text) } : nil
-        let end: Int = with.map { tokens[$0 - 1].range.upperBound } ?? text.count
-        return String(decoding: bytes + text[from..<end], as: UTF8.self)
-    }
-
-    /// The names that begin at this token and have points between them. The last may be `*`.
-    private func dotted(from first: Int) -> [String] {
-        var parts: [String] = []
-        for place in stride(from: first, to: tokens.count, by: 2) {
-            guard place == first || tokens[place - 1].isSymbol("."),
-                let part: String = tokens[place].isSymbol("*") ? "*" : tokens[place].identifier(in: text)
-            else { break }
-            parts.append(part)
-        }
-        return parts
+        return source.applying(edits, in: source.rangeOfQuery)
     }
 }
 
@@ -251,51 +200,30 @@ extension SQLText {
     /// The statements that make the relation again, with its indexes and comments. Each ends with a semicolon. They name
     /// where secrets are, as the relation does, and never hold one.
     package static func definition(of relation: Relation, in catalog: Catalog) -> String {
-        let definition: Definition = Definition(relation, catalog)
-        let create: String = orWritten(relation) { () throws(Failure) in try definition.create() }
-        var all: [String] = [create]
-        if let zone: String = relation.zone { all = ["SET TimeZone = \(literal(zone))"] + all + ["RESET TimeZone"] }
-        if relation.readsDayFirst == true { all = ["SET DateStyle = 'ISO, DMY'"] + all + ["RESET DateStyle"] }
+        let definition = DefinitionPrinter(relation, catalog)
+        let all: [String] = under(relation.definitionStyle(in: catalog), definition.presentStatement)
         let comments: [String] = catalog.unenforcedRules(of: relation).sorted(by: <).map { name, reason in
             "-- \(typed(name)) is NOT ENFORCED, because \(reason)".filter { !$0.isNewline }
         }
         return (comments + (all + definition.others).map { $0 + ";" }).joined(separator: "\n")
     }
 
+    /// The statements that run `statement` under these settings, in a session that has the standard ones.
+    static func under(_ style: TextStyle, _ statement: String) -> [String] {
+        var all: [String] = [statement]
+        if let zone: String = style.zone?.name { all = ["SET TimeZone = \(literal(zone))"] + all + ["RESET TimeZone"] }
+        if style.readsDayFirst { all = ["SET DateStyle = 'ISO, DMY'"] + all + ["RESET DateStyle"] }
+        return all
+    }
+
     /// The query of a view, with the present names of its inputs.
     package static func query(of view: Relation, in catalog: Catalog) -> String {
-        orWritten(view) { () throws(Failure) in try Definition(view, catalog).query() }
+        orWritten(view) { () throws(Failure) in try DefinitionPrinter(view, catalog).query() }
     }
 
     /// A view cannot be bound again without the system's relations that it reads. Its text is then as it was written.
     static func orWritten(_ relation: Relation, _ write: () throws(Failure) -> String) -> String {
         do throws(Failure) { return try DeepStack.run(write) } catch { return relation.statement }
-    }
-
-    static func text(of tokens: ArraySlice<Token>, in text: [UInt8]) -> String {
-        guard let first: Token = tokens.first, let last: Token = tokens.last else { return "" }
-        return String(decoding: text[first.range.lowerBound..<last.range.upperBound], as: UTF8.self)
-    }
-}
-
-extension ArraySlice<Token> {
-    /// What is inside the bracket that it begins with.
-    var bracketed: ArraySlice<Token> {
-        var depth: Int = 0
-        return prefix { token in
-            depth += token.isSymbol("(") ? 1 : token.isSymbol(")") ? -1 : 0
-            return depth > 0
-        }.dropFirst()
-    }
-
-    /// The parts between commas that are not in brackets.
-    var items: [ArraySlice<Token>] {
-        var depth: Int = 0
-        return split { token in
-            if token.isSymbol("(") || token.isSymbol("[") { depth += 1 }
-            if token.isSymbol(")") || token.isSymbol("]") { depth -= 1 }
-            return depth == 0 && token.isSymbol(",")
-        }
     }
 }
 
@@ -303,9 +231,6 @@ extension Relation {
     /// Whether it is a table or a materialized view with `WITH (…)`.
     package var hasOptions: Bool {
         guard schema != nil && alert == nil || isQueryable && expectation == nil else { return false }
-        let text: [UInt8] = Array(statement.utf8)
-        let tokens: [Token] = Lexer.tokens(text)
-        return memory != nil || freshness != nil
-            || zip(tokens, tokens.dropFirst()).contains { $0.isWord("with", in: text) && $1.isSymbol("(") }
+        return memory != nil || freshness != nil || DefinitionSyntax(statement)?.options.isEmpty == false
     }
 }

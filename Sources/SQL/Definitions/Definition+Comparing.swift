@@ -1,0 +1,81 @@
+internal import Dataflow
+
+extension Definition {
+    /// Whether both have the same tree and options, and their names stand for the same things. Their own names may differ.
+    func saysTheSame(as other: Definition) -> Bool {
+        syntax.hasSameTree(as: other.syntax, references: (references, other.references))
+    }
+}
+
+extension Relation {
+    /// Whether a statement defines this relation as it is, apart from its name. Releasing that statement is then no change.
+    ///
+    /// - Parameters:
+    ///   - catalog: has the search path of the statement.
+    ///   - style: the settings of the statement. With nil, it is read under those of this relation.
+    func isDefined(by statement: String, in catalog: Catalog, style: TextStyle? = nil) -> Bool {
+        guard CreateHeader(statement)?.kind == DefinitionKind(kind) else { return false }
+        // A function's body has no references yet, so its names may mean other things along another search path.
+        if style != nil, let function, function.searchPath != catalog.searchPath { return false }
+        var standard: Catalog = catalog
+        standard.searchPath = [Namespace.standard]
+        guard case .success(let stored) = Result(catching: { try Definition(of: self, in: standard) }) else {
+            // This catalog lacks something that the relation reads, such as a plug-in, so only the trees can be compared.
+            return style ?? self.style == self.style
+                && DefinitionSyntax.haveSameTree(statement, statementForRelease(in: standard))
+        }
+        guard
+            case .success(let given) = Result(catching: { try Definition(statement, style: stored.style, in: catalog) })
+        else { return false }
+        if let style, !meansTheSame(stored, under: style, standard) { return false }
+        if given.saysTheSame(as: stored) { return true }
+        // ALTER may have changed its constraints or options since, and a renamed input has its former name as an alias.
+        let present: String = DefinitionPrinter(self, standard).presentStatement
+        guard
+            case .success(let printed) = Result(catching: { try Definition(present, style: stored.style, in: standard) }
+            )
+        else { return false }
+        return given.saysTheSame(as: printed)
+    }
+
+    /// Whether its statement would give the same rows if it were new, and were read under these settings.
+    private func meansTheSame(_ stored: Definition, under style: TextStyle, _ catalog: Catalog) -> Bool {
+        switch stored.syntax.body {
+        case .table(let table):
+            return TableExpressions(table, catalog).meanTheSame(under: style, definitionStyle(in: catalog))
+        case .view, .expectation:
+            if style == stored.style, !isQueryable || passesStyleOn == true { return true }
+            guard case .success(let other) = Result(catching: { try Definition(of: self, in: catalog, style: style) })
+            else { return false }
+            return other.rows == stored.rows
+        // An alert also prints its labels under the settings, and a function's body is bound only where it is called.
+        case .alert, .function: return style == stored.style
+        case .sink, .type: return true
+        }
+    }
+
+    /// The statement that makes it again with the search path `public`. It is the user's own text where that will do.
+    func statementForRelease(in catalog: Catalog) -> String {
+        let written: DefinitionSyntax? = schema != nil || kind == .sink ? DefinitionSyntax(statement) : nil
+        // Those that it was written with may have been dropped since.
+        let hadConstraints: Bool = written?.table?.constraints.contains { $0.constraint.kind != .primaryKey } == true
+        guard constraints == nil, !hadConstraints, namesItsInputs(written, in: catalog) else {
+            return DefinitionPrinter(self, catalog).presentStatement
+        }
+        return SQLText.definition(statement, named: localName, in: schemaName)
+    }
+
+    /// Whether its statement has the present names of its inputs.
+    private func namesItsInputs(_ written: DefinitionSyntax?, in catalog: Catalog) -> Bool {
+        dependencies.allSatisfy { id in
+            guard let input: Relation = catalog[id] else { return true }
+            guard writtenName(of: id) == input.name else { return false }
+            // A sink has no bindings, and its input may have had another name for a while.
+            guard case .sink(let sink)? = written?.body else { return true }
+            return [sink.input, sink.input.ownerOfDeadLetters].contains { $0?.text == input.name }
+        }
+    }
+
+    /// The name that its statement has for an input.
+    func writtenName(of id: RelationID) -> String { bindings?.first { $0.value == id }?.key ?? id.label }
+}

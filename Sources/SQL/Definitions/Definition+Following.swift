@@ -1,0 +1,94 @@
+internal import Dataflow
+
+/// Views, expectations and alerts whose table gets other columns. As in PostgreSQL, each goes on with the same columns,
+/// and its results keep their names.
+extension Relation {
+    /// Whether its query depends on the column of a table with this index.
+    func uses(column index: Int, of table: Relation, in catalog: Catalog) -> Bool {
+        // An alert that fails already has nothing to lose. Of a view that cannot be bound here, nothing is known.
+        guard let definition: Definition = presentDefinition(in: catalog) else { return alert == nil }
+        return definition.references.usedColumns(of: table.id).contains(index)
+    }
+
+    /// The statement that means the same after the change. nil if the present one does.
+    ///
+    /// - Throws: if no statement can keep the meaning.
+    func statement(following change: RelationChange, in catalog: Catalog) throws(Failure) -> String? {
+        guard !change.keepsColumns, let definition: Definition = presentDefinition(in: catalog) else { return nil }
+        let editor = ColumnEditor(definition.syntax.source, definition.references, [change])
+        guard editor.mayBeAffected else { return nil }
+        let edited: ColumnEditor.Edited? = editor.firstThatKeepsMeaning(of: ColumnEditor.Method.allCases) {
+            text throws(Failure) in
+            try Definition(text, style: style, in: catalog.forNextVersion(of: self), assuming: [change]).references
+        }
+        guard let edited else {
+            throw Failure(
+                .dependentObjectsStillExist,
+                "\(kind.word) \"\(name)\" cannot keep its meaning with the new columns of \"\(change.old.name)\"",
+                hint: "Replace it together with the table in one release, or drop it first.")
+        }
+        return edited.text == definition.syntax.source.text ? nil : edited.text
+    }
+
+    /// Its statement with the present names, bound as a release would bind it.
+    private func presentDefinition(in catalog: Catalog) -> Definition? {
+        let own: Catalog = catalog.forNextVersion(of: self)
+        do throws(Failure) {
+            return try Definition(DefinitionPrinter(self, own).presentStatement, style: style, in: own)
+        } catch {
+            return nil
+        }
+    }
+}
+
+extension Catalog {
+    /// The catalog against which a release compiles a version that only follows its inputs.
+    fileprivate func forNextVersion(of relation: Relation) -> Catalog {
+        var catalog: Catalog = self
+        catalog.searchPath = [Namespace.standard]
+        catalog.replaced = relation.id
+        catalog.keepsPlugins = true
+        return catalog
+    }
+}
+
+extension References {
+    /// The edits that give the relations in a text other names. Their former names become aliases.
+    ///
+    /// - Parameter successor: the relation that a read is to name, and that name as SQL. nil leaves the read alone.
+    func editsRenamingRelations(in source: SourceText, to successor: (Read) -> (relation: Relation, typed: String)?)
+        -> [TextEdit]
+    {
+        var edits: [TextEdit] = []
+        var formerNames: Set<String> = []
+        for read in reads.values {
+            guard let (relation, typed) = successor(read) else { continue }
+            formerNames.insert(read.name.name)
+            edits.append(TextEdit(read.range, with: typed))
+            guard read.name.name != relation.localName, let place: Int = read.placeOfMissingAlias(in: source) else {
+                continue
+            }
+            edits.append(TextEdit(inserting: " AS \(SQLText.typed(read.name.name))", at: place))
+        }
+        // `schema.table.column` would no longer find its table.
+        for location in Set(columnNames.keys).union(stars.keys) {
+            let qualifiers: [SourceText.NamePart] = source.name(at: location).dropLast()
+            guard qualifiers.count > 1, let table = qualifiers.last, formerNames.contains(table.name) else { continue }
+            edits.append(TextEdit(location..<table.range.lowerBound, with: ""))
+        }
+        return edits
+    }
+}
+
+extension References.Read {
+    /// Where an alias would stand, if the query calls this read by the name of its relation.
+    func placeOfMissingAlias(in source: SourceText) -> Int? {
+        switch position {
+        case .item(nil): return source.tableKeyword(before: range.lowerBound) == nil ? range.upperBound : nil
+        case .argument(let call, nil):
+            let isWindow: Bool = source.name(at: call).contains { QueryBinder.windowNames.contains($0.name) }
+            return isWindow ? source.brackets(after: call)?.upperBound : nil
+        case .item, .argument: return nil
+        }
+    }
+}

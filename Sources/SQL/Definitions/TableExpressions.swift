@@ -1,0 +1,145 @@
+package import Dataflow
+
+/// The defaults, generated columns and checks of a CREATE TABLE statement, each of which can be bound under any settings.
+///
+/// A table stores one time zone and one date style for its whole statement. This type finds out which expressions depend on
+/// them, so that a new version is read under settings that keep the meaning of all.
+struct TableExpressions {
+    /// Where an expression stands.
+    enum Owner: Hashable {
+        /// The default or the generation expression of the column with this index.
+        case column(Int)
+        /// The name is empty if the statement gives none.
+        case check(name: String)
+    }
+
+    private let expressions: [(owner: Owner, syntax: ExpressionSyntax)]
+    /// Only their names and types are set.
+    let columns: [ColumnSchema]
+    private let scope: Scope
+
+    init(_ table: CreateTableSyntax, _ catalog: Catalog) {
+        let types = QueryBinder(catalog: catalog, mode: .maintained)
+        columns = table.columns.map { column in
+            // `serial` is no type, and a wrong name is reported when the table is compiled.
+            let resolved = Result { () throws(Failure) in try TypeNames.resolve(column.type, enums: types.enumType) }
+            guard case .success(let type) = resolved else { return ColumnSchema(name: column.name, type: .integer) }
+            return ColumnSchema(name: column.name, type: type.type, modifier: type.modifier, isNullable: true)
+        }
+        scope = Scope(
+            columns: columns.map {
+                Scope.Column(
+                    table: table.name.name, name: $0.name, type: $0.type, isNullable: true, label: TypeLabel($0))
+            })
+        let ofColumns: [(owner: Owner, syntax: ExpressionSyntax)] = table.columns.enumerated().compactMap {
+            index, column in
+            (column.generated ?? column.defaultValue).map { (.column(index), $0) }
+        }
+        let checks: [(owner: Owner, syntax: ExpressionSyntax)] = table.constraints.compactMap { constraint in
+            constraint.check.map { (.check(name: constraint.constraint.name), $0) }
+        }
+        expressions = ofColumns + checks
+    }
+
+    /// Whether the defaults and generated columns mean the same under both settings.
+    func meanTheSame(under style: TextStyle, _ other: TextStyle) -> Bool {
+        style == other || keepMeaning(under: style) { if case .column = $0 { other } else { nil } }
+    }
+
+    /// Whether each expression means under `style` what it does under its own settings. `ownStyle` gives nil to skip one.
+    func keepMeaning(under style: TextStyle, ownStyle: (Owner) -> TextStyle?) -> Bool {
+        expressions.allSatisfy { owner, syntax in
+            guard let own: TextStyle = ownStyle(owner), own != style else { return true }
+            return value(of: syntax, owner, under: own) == value(of: syntax, owner, under: style)
+        }
+    }
+
+    /// The edits that write out the constants of each expression, as its own settings read them.
+    ///
+    /// - Throws: if a constant is not valid under these settings.
+    func editsWritingOutConstants(in source: SourceText, ownStyle: (Owner) -> TextStyle?) throws(Failure) -> [TextEdit]
+    {
+        var edits: [TextEdit] = []
+        for (owner, syntax) in expressions {
+            guard let style: TextStyle = ownStyle(owner) else { continue }
+            var failure: Failure?
+            edits += ConstantRecorder.edits(in: source, under: style) {
+                do throws(Failure) { _ = try bind(syntax, owner) } catch { failure = error }
+            }
+            if let failure, failure.code.isDataException { throw failure }
+        }
+        return edits
+    }
+
+    /// nil if it cannot be bound on its own, as `nextval(…)` cannot.
+    private func value(of syntax: ExpressionSyntax, _ owner: Owner, under style: TextStyle) -> Expression? {
+        do throws(Failure) { return try style.apply { () throws(Failure) in try bind(syntax, owner) } } catch {
+            return nil
+        }
+    }
+
+    private func bind(_ syntax: ExpressionSyntax, _ owner: Owner) throws(Failure) -> Expression {
+        let binder = ExpressionBinder(scope: scope, clause: "a table's definition")
+        guard case .column(let index) = owner else { return try binder.condition(syntax, "CHECK") }
+        binder.assignedType = columns[index].modifier
+        let bound: Bound = try binder.bind(syntax, for: columns[index].type)
+        return ConstantFolding.foldAll(try ExpressionBinder.assigned(bound, to: columns[index], at: syntax.location))
+    }
+
+    /// Settings under which the expressions give what `stored` has. nil if there are none.
+    fileprivate func style(giving stored: [ColumnSchema], recorded: TextStyle) -> TextStyle? {
+        var wanted: [(owner: Owner, syntax: ExpressionSyntax, value: Expression)] = []
+        for case (.column(let index), let syntax) in expressions where index < stored.count {
+            let owner: Owner = .column(index)
+            guard let kept: Expression = stored[index].generated ?? stored[index].defaultValue,
+                value(of: syntax, owner, under: recorded) != value(of: syntax, owner, under: recorded.opposite)
+            else { continue }
+            wanted.append((owner, syntax, ConstantFolding.foldAll(kept)))
+        }
+        func fits(_ style: TextStyle) -> Bool {
+            wanted.allSatisfy { value(of: $0.syntax, $0.owner, under: style) == $0.value }
+        }
+        if fits(recorded) { return recorded }
+        // A call names its zone. A constant has only kept an offset, which several zones have, and then any of them will do.
+        let all: [String] = TimeZones.allNames
+        let names: [String] =
+            ["UTC"] + wanted.flatMap(\.value.zoneNames) + all.filter { $0.hasPrefix("Etc/GMT") } + all
+        for name in names {
+            guard let zone: TimeZone = TimeZones.setting(name) else { continue }
+            for readsDayFirst in [recorded.readsDayFirst, !recorded.readsDayFirst] {
+                let style = TextStyle(zone: zone.isUTC ? nil : zone, readsDayFirst: readsDayFirst)
+                if fits(style) { return style }
+            }
+        }
+        return nil
+    }
+}
+
+extension Expression {
+    /// The zones in which its calls compute.
+    fileprivate var zoneNames: [String] {
+        let below: [String] = children.flatMap(\.zoneNames)
+        guard case .call(let key, _, _) = self else { return below }
+        let zoned = ZonedFunctions.split(String(key.trimmingPrefix(ZonedFunctions.dayFirstPrefix)))
+        return below + (zoned.map { [$0.zone.name] } ?? [])
+    }
+}
+
+extension Relation {
+    /// The settings under which its statement must be read again.
+    ///
+    /// Releases before 0.7.0 did not store them for a table, but they did store its bound defaults and generated columns. The
+    /// settings of such a table are those that give these expressions again.
+    package func definitionStyle(in catalog: Catalog) -> TextStyle {
+        guard case .table = kind, zone == nil, columns.contains(where: { $0.generated ?? $0.defaultValue != nil }),
+            let table: CreateTableSyntax = DefinitionSyntax(withPresentTypes(in: catalog).statement)?.table
+        else { return style }
+        do throws(Failure) {
+            return try DeepStack.run { () throws(Failure) in
+                TableExpressions(table, catalog).style(giving: columns, recorded: style) ?? style
+            }
+        } catch {
+            return style
+        }
+    }
+}
