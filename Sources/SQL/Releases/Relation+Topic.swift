@@ -2,5 +2,5 @@ package import Dataflow
 
 extension Relation {
     /// Whether its statement has the option `topic`.
-    package var namesTopic: Bool { CreateText(statement)?.option("topic") != nil }
+    package var namesTopic: Bool { DefinitionSyntax(statement)?.option("topic") != nil }
 }
