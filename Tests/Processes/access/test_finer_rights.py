@@ -179,7 +179,7 @@ def test_policies_combine_and_stay_with_their_relation(admin, users, bare):
     admin.sql("APPLY RELEASE 'CREATE MATERIALIZED VIEW totals AS SELECT tenant AS who, count(*) AS total FROM sold GROUP BY tenant' "
               "WITH (accept = 'show:totals.who')")
     assert "a column that is gone" in bob.refusal("TABLE totals")
-    admin.sql("ROLLBACK RELEASE WITH (accept = 'show:totals.tenant')")
+    admin.sql("ROLLBACK RELEASE WITH (accept = 'show:totals,show:totals.tenant')")
     assert values(bob, "SELECT total FROM totals") == [20]
     for condition in ("nothing = 1", "random() < 0.5", "count(*) > 1", "tenant"):
         admin.refusal(f"CREATE POLICY wrong ON sold USING ({condition})", 400)

@@ -112,7 +112,7 @@ def test_a_refused_push_leaves_the_row_of_its_key_and_a_deletion_passes(bare: Ba
 
 def test_a_check_means_the_same_in_every_time_zone(bare: Bare, db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (at timestamptz CHECK (at::date <> '2026-03-01')); SET TimeZone = 'America/St_Johns'")
-    for check in ("at::date <> '2026-04-01'", "at > '2020-01-01'"):
+    for check in ("at::date <> '2026-04-01'", "at > DATE '2020-01-01'"):
         with pytest.raises(errors.FeatureNotSupported, match="AT TIME ZONE"):
             db.execute(f"ALTER TABLE t ADD CHECK ({check})")
     db.execute("ALTER TABLE t ADD CHECK ((at AT TIME ZONE 'America/St_Johns')::date <> '2026-04-01'); ALTER TABLE t ADD COLUMN n int")
