@@ -530,7 +530,13 @@ extension Coordinator {
     /// Gives the subscribers the difference between what they have and the newest rows of another version.
     private func move(_ feed: Feed, to heir: RelationID, version: Int64) async throws(CoordinationError) {
         guard feed.isWanted else { throw CoordinationError(.stopped, "nobody subscribes any more") }
-        let before: [Delta] = feed.shown(try await past.rows(of: feed.view, at: feed.moment))
+        let before: [Delta]
+        do throws(CoordinationError) {
+            before = feed.shown(try await past.rows(of: feed.view, at: feed.moment))
+        } catch  where error.code == .relationUnknown && state.catalog.isReplanned(feed.view, as: heir) {
+            // `REPLAN` keeps no former version, but the new plan gives the same rows at every moment.
+            before = feed.shown(try await past.rows(of: heir, at: feed.moment))
+        }
         guard successor(of: feed).version == version else { return feed.bell.ring() }
         let serving: Serving = try serving(of: heir, named: feed.name)
         guard let view: Relation = served.catalog[heir] else { return }
