@@ -1,5 +1,5 @@
 internal import Cluster
-internal import Dataflow
+package import Dataflow
 
 /// The views and sinks whose rows a corrected fault may have made wrong, for one version of the catalog.
 ///
@@ -61,4 +61,12 @@ extension ControlRecord.Change {
 extension Coordinator {
     /// Whether this node computes the outdated views and sinks again.
     package var correctsResults: Bool { followsTables && control.state.reviewsRelations }
+}
+
+extension CatalogState {
+    /// Whether `CORRECT … KEEP ROWS` has kept the plan of the relation, or of one that it reads.
+    package func readsKeptPlan(_ relation: Relation) -> Bool {
+        let owners = Set(feeders(of: Set([relation.node].compactMap(\.self))).map(\.owner))
+        return relations(among: owners).contains { $0.review?.isKept == true }
+    }
 }

@@ -199,9 +199,7 @@ extension OwnState.Of<PipelineStatus> {
         }
         guard count > 0 else { return nil }
         let rows: String = count == 1 ? "1 failed row" : "\(count) failed rows"
-        let state: CatalogState = context.catalog.state
-        let owners = Set(state.feeders(of: Set([relation.node].compactMap(\.self))).map(\.owner))
-        guard !state.relations(among: owners).contains(where: { $0.review?.isKept == true }) else {
+        guard !context.catalog.state.readsKeptPlan(relation) else {
             return
                 "a plan that CORRECT … KEEP ROWS has kept may take \(rows) for absent; see \(names.joined(separator: ", "))"
         }
