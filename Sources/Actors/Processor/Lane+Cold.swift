@@ -96,16 +96,24 @@ extension Lane {
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) -> Set<OperatorID> {
         guard cold.keepsFiles, let disk: ColdDisk = cold.disk else { return [] }
-        var saved: Set<String> = []
         let derived: [(source: String, view: String)] = (source.only == nil ? worker.derivedViews : []).map {
             (source.formerName(ofTable: $0.source), source.formerName(ofTable: Self.table(ofView: $0.id)))
         }
+        var coldTables: [(path: String, names: Set<String>)] = []
         for name in source.files.compactMap(\.first) {
-            let own: Set<String> = try SnapshotFile(path: "\(fetched.folder)/\(name)").coldTables
-            if let odd = derived.first(where: { own.contains($0.source) != own.contains($0.view) }) {
-                throw SnapshotError("\(fetched.folder)/\(name)", "has only a part of \(odd.view) on disk")
+            let path: String = "\(fetched.folder)/\(name)"
+            coldTables.append((path, try SnapshotFile(path: path).coldTables))
+        }
+        var saved: Set<String> = Set(coldTables.flatMap(\.names))
+        for (origin, view) in derived {
+            guard saved.contains(origin) else {
+                // The operator was read into memory, and has given the view all its rows, even if these were on disk too.
+                saved.remove(view)
+                continue
             }
-            saved.formUnion(own)
+            if let odd = coldTables.first(where: { $0.names.contains(origin) != $0.names.contains(view) }) {
+                throw SnapshotError(odd.path, "has only a part of \(view) on disk")
+            }
         }
         // Rows that are carried into a new version have been read.
         let carried: [String] = (source.heirs ?? [:]).values.filter { $0.rows != nil }.flatMap(\.operators.keys).map {
