@@ -374,6 +374,7 @@ def test_a_pipeline_file_has_schemas_and_its_records_come_back(node):
     for drops in (False, True):
         if drops:
             node.sql("DROP SCHEMA s CASCADE")
+            node.extra = ["--accept", "restore:s.t"]
         assert node.stop() == 0
         assert node.start().sql("SELECT a, comment FROM s.v, dataprism.relations WHERE name = 't'", after=written) == [{"a": 1, "comment": "kept"}]
 
