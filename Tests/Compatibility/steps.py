@@ -238,6 +238,11 @@ class Player(Node):
             return "" if is_idle else f"the corrections go on: {status.get('warnings')}"
 
         wait_for(complaint)
+        # A correction hides the versions that an earlier release keeps, and these come back a moment after its end.
+        if self.rows("SELECT 1 FROM dataprism.releases WHERE source LIKE 'CORRECT %'") and self.rows(
+                "SELECT 1 FROM dataprism.releases WHERE kept_until IS NOT NULL AND changes::text LIKE '%follows %'"):
+            kept = "SELECT 1 FROM dataprism.relations WHERE schema = 'previous' AND kind = 'materialized view'"
+            wait_for(lambda: "" if self.rows(kept) else "the kept versions are not back")
 
     def changes(self, sink: str) -> list[dict[str, str]]:
         """All that a sink has delivered, in its order. A request that came again counts once."""
