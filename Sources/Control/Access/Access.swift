@@ -261,7 +261,8 @@ package struct Access: Hashable, Sendable, Codable {
         let existing: Set<String?> = Set(after.namespaces.values.map(\.id) + after.connections.values.map(\.id))
         give(given.filter { !Right.ofRelations.contains($0.grant.right) && existing.contains($0.grant.object) })
         try Self.check(
-            roles.values.reduce(0) { $0 + $1.grants.count }, Self.grantsMax, "grants, with those by default privileges,")
+            roles.values.reduce(0) { $0 + $1.grants.count }, Self.grantsMax, "grants, with those by default privileges,"
+        )
     }
 
     private mutating func secure(_ id: RelationID, _ catalog: CatalogState, _ change: (inout RowSecurity) -> Void)

@@ -64,7 +64,8 @@ extension DriverRequest: Codable {
         } else {
             self = .change(
                 ChangeRequest(
-                    after: message.after, operations: message.list, access: message.access, history: message.history, askedOf: message.askedOf))
+                    after: message.after, operations: message.list, access: message.access, history: message.history,
+                    askedOf: message.askedOf))
         }
     }
 

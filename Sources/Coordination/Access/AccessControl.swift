@@ -69,7 +69,8 @@ internal import Synchronization
 
     /// Appends the operations as one record, and reads it back.
     func change(_ operations: [AccessOperation], history: HistoryLink?) async throws(CoordinationError) {
-        let record: ControlRecord = .access(.init(operations: operations, author: seat.own?.incarnation, history: history))
+        let record: ControlRecord = .access(
+            .init(operations: operations, author: seat.own?.incarnation, history: history))
         try control.trial(record, at: WallClock.microseconds)
         _ = try await control.decide(record)
     }

@@ -223,7 +223,9 @@ internal import Log
             askedOf: other(request.askedOf))
         change.access = request.access
         change.history = request.history
-        if request.operations.needUnambiguousRules || request.history != nil { change.wire = max(change.wire, WireVersions.safeDefaults) }
+        if request.operations.needUnambiguousRules || request.history != nil {
+            change.wire = max(change.wire, WireVersions.safeDefaults)
+        }
         change.addReviews(state)
         for case .connection(let name, let new?) in request.operations
         where new.options != state.catalog.connections[name]?.options
