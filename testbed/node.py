@@ -109,11 +109,11 @@ class Node:
             raise Refused(status, body)
         return self.host, int(json.loads(body)["postgres"].rsplit(":", 1)[1])
 
-    def start(self, wait=PATIENCE_SECONDS):
+    def start(self, wait=PATIENCE_SECONDS, options=()):
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 [binary(), "dev", self.pipeline, "--data", self.data, "--http", f"127.0.0.1:{self.port}", "--workers",
-                 str(self.workers)], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
+                 str(self.workers), *options], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
         if wait:
             self.wait_ready(wait)
         return self

@@ -374,9 +374,9 @@ def test_a_pipeline_file_has_schemas_and_its_records_come_back(node):
     for drops in (False, True):
         if drops:
             node.sql("DROP SCHEMA s CASCADE")
-            node.extra = ["--accept", "restore:s.t"]
         assert node.stop() == 0
-        assert node.start().sql("SELECT a, comment FROM s.v, dataprism.relations WHERE name = 't'", after=written) == [{"a": 1, "comment": "kept"}]
+        node.start(options=["--accept", "restore:s.t"] if drops else [])
+        assert node.sql("SELECT a, comment FROM s.v, dataprism.relations WHERE name = 't'", after=written) == [{"a": 1, "comment": "kept"}]
 
 
 def test_a_pipeline_file_with_like_and_or_replace_starts_again(node):
