@@ -46,10 +46,11 @@ def ways(options):
 
 def test_each_way_to_name_a_file_a_secret_or_an_address_needs_its_right(admin, dev, server, folder):
     (file := folder / "schema.json").write_text(SCHEMA)
+    (key := folder / "key").write_text("a secret")
     dev.sql("CREATE TABLE own (id bigint)")
     registry = f"format = 'avro', schema_registry = '{server.url}'"
-    secret = f"{registry}, schema_registry_user = 'u', schema_registry_password = 'file:{file}'"
-    hook, schema = f"webhook = 'hmac', webhook_secret = 'file:{file}'", f"format = 'avro', schema = 'file:{file}'"
+    secret = f"{registry}, schema_registry_user = 'u', schema_registry_password = 'file:{key}'"
+    hook, schema = f"webhook = 'hmac', webhook_secret = 'file:{key}'", f"format = 'avro', schema = 'file:{file}'"
     for options, right in ((registry, "ON ADDRESSES"), (hook, "ON SECRET"), (schema, "ON FILES")):
         for text in ways(options):
             assert right in dev.refusal(text), text
@@ -63,11 +64,11 @@ def test_each_way_to_name_a_file_a_secret_or_an_address_needs_its_right(admin, d
         assert "ON SECRET" in dev.refusal(text), text
     assert "ON FILES" in dev.refusal(f"CREATE SINK s FROM staff WITH (connector = 'http', url = '{server.url}', format = 'protobuf', schema = 'file:{file}')")
     assert server.requests == []
-    admin.sql(f"GRANT USAGE ON SECRET 'file:{file}' TO dev")
+    admin.sql(f"GRANT USAGE ON SECRET 'file:{key}' TO dev")
     for place, options in enumerate((secret, hook, schema)):
         dev.sql(f"CREATE TABLE n{place} (id bigint) WITH ({options})")
     # What a table has already needs no right again.
-    admin.sql(f"REVOKE USAGE ON SECRET 'file:{file}' FROM dev")
+    admin.sql(f"REVOKE USAGE ON SECRET 'file:{key}' FROM dev")
     dev.sql("TRUNCATE n1; ALTER TABLE n1 SET (retention = '1 day'); ALTER TABLE n1 ADD COLUMN more int")
 
 
