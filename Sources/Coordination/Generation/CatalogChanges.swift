@@ -60,7 +60,7 @@ internal import Log
         var request: DriverRequest = request
         // All members must read a table's records alike.
         if case .change(var change) = request, state.member(below: WireVersions.safeDefaults) != nil {
-            change.operations = change.operations.withFormerRules
+            change.operations = withoutNeedlessStyles(change.operations.withFormerRules)
             request = .change(change)
         }
         guard let cluster = context.cluster, !generation.leads else { return try await decide(request) }
@@ -80,6 +80,21 @@ internal import Log
             guard error.code == .superseded else { throw error }
         }
         return answer.version
+    }
+
+    /// Nodes before ``WireVersions/safeDefaults`` cannot read ``Relation/passesStyleOn``. A view has the same rows without
+    /// it if all plain views and functions have that view's time zone and date style.
+    private func withoutNeedlessStyles(_ operations: [CatalogOperation]) -> [CatalogOperation] {
+        let inlined: [Relation] = (state.catalog.ordered + operations.deployments.map(\.relation)).filter {
+            $0.node == nil
+        }
+        return operations.map { operation in
+            guard case .create(var deployment) = operation, case let view = deployment.relation,
+                inlined.allSatisfy({ $0.zone == view.zone && $0.readsDayFirst == view.readsDayFirst })
+            else { return operation }
+            deployment.relation.passesStyleOn = nil
+            return .create(deployment)
+        }
     }
 
     private func decide(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
