@@ -64,11 +64,11 @@ def test_each_way_to_name_a_file_a_secret_or_an_address_needs_its_right(admin, d
         assert "ON SECRET" in dev.refusal(text), text
     assert "ON FILES" in dev.refusal(f"CREATE SINK s FROM staff WITH (connector = 'http', url = '{server.url}', format = 'protobuf', schema = 'file:{file}')")
     assert server.requests == []
-    admin.sql(f"GRANT USAGE ON SECRET 'file:{key}' TO dev; GRANT USAGE ON SECRET 'file:{file}' TO dev")
+    admin.sql(f"GRANT USAGE ON SECRET 'file:{key}' TO dev; GRANT USAGE ON FILES TO dev")
     for place, options in enumerate((secret, hook, schema)):
         dev.sql(f"CREATE TABLE n{place} (id bigint) WITH ({options})")
     # What a table has already needs no right again.
-    admin.sql(f"REVOKE USAGE ON SECRET 'file:{key}' FROM dev")
+    admin.sql(f"REVOKE USAGE ON SECRET 'file:{key}' FROM dev; REVOKE USAGE ON FILES FROM dev")
     dev.sql("TRUNCATE n1; ALTER TABLE n1 SET (retention = '1 day'); ALTER TABLE n1 ADD COLUMN more int")
 
 
