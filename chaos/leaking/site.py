@@ -16,7 +16,7 @@ from modelling.wire import Connection
 from testbed.clock import Clock
 from testbed.events import Ended, Events
 from testbed.node import Node, Refused
-from testbed.pace import PATIENCE_SECONDS
+from testbed.pace import PATIENCE_SECONDS, polls
 from testbed.stand_ins import Server
 
 from .model import TEAM, USERS, Shape
@@ -113,7 +113,11 @@ class Site:
 
     def request(self, user: str, method: str, path: str, body: str | None = None) -> tuple[bool, str]:
         """Whether it was allowed, and the whole answer."""
-        status, _, answer = self.node.request(method, path, body and body.encode(), {"Authorization": f"Bearer {self.tokens[user]}"})
+        for _ in polls():
+            status, _, answer = self.node.request(method, path, body and body.encode(), {"Authorization": f"Bearer {self.tokens[user]}"})
+            # A sink that follows a new policy is built in the background.
+            if status != 503 or b"is being built" not in answer:
+                break
         if status >= 500:
             raise Refused(status, answer)
         return status == 200, answer.decode()
