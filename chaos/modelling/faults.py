@@ -128,6 +128,8 @@ class Backup(Step):
                                    env=os.environ | {"DATAPRISM_ARCHIVE": str(site.folder / "nodes/archive")})
             if ended.returncode:
                 raise Difference(f"backup {words[0]} fails", ended.stderr[-800:])
+        # A restore turns the log-ins off. If there are none, nothing is held, and this fails.
+        subprocess.run([binary(), "backup", "resume", "--data", folder], stdin=subprocess.DEVNULL, capture_output=True, timeout=PATIENCE_SECONDS, check=False)
         with contextlib.closing(Site(site.folder, 0)) as drill:
             drill.tokens = site.tokens
             drill.members = [drill.member("drill", is_alone=True, folder="drill")]
