@@ -12,6 +12,8 @@ package struct ChangeRequest: Sendable, Hashable {
     package var history: HistoryLink?
     /// The node that the client asked, as its life. nil without a cluster.
     package var askedOf: Incarnation?
+    /// The hold under which the change was checked. The change is a conflict if that hold has ended.
+    package var inputHolder: UInt64?
 
     package init(
         after: Int64, operations: [CatalogOperation], access: [AccessOperation]? = nil, history: HistoryLink? = nil,
@@ -31,10 +33,11 @@ package enum DriverRequest: Sendable, Hashable {
     case snapshot
     /// The newest snapshot is damaged, so the next one must be whole.
     case replaceSnapshot
+    case holdInput(InputHoldRequest)
 }
 
 extension DriverRequest: Codable {
-    /// The message has had these fields since wire version 4. Only `operations`, `access` and `history` are newer.
+    /// The message has had these fields since wire version 4. Those from `operations` on are newer.
     private struct Message: Codable {
         var after: Int64 = -1
         var deployments: [Deployment] = []
@@ -47,6 +50,8 @@ extension DriverRequest: Codable {
         var operations: [CatalogOperation]?
         var access: [AccessOperation]?
         var history: HistoryLink?
+        var inputHolder: UInt64?
+        var inputHold: InputHoldRequest?
 
         var list: [CatalogOperation] {
             operations ?? deployments.map(CatalogOperation.create) + (drops.isEmpty ? [] : [.drop(drops)])
@@ -55,17 +60,20 @@ extension DriverRequest: Codable {
 
     package init(from decoder: any Decoder) throws {
         let message: Message = try Message(from: decoder)
-        if message.isDamaged == true {
+        if let hold: InputHoldRequest = message.inputHold {
+            self = .holdInput(hold)
+        } else if message.isDamaged == true {
             self = .replaceSnapshot
         } else if message.snapshot == true {
             self = .snapshot
         } else if let views: [RelationID] = message.resumes {
             self = .resume(views, askedOf: message.askedOf)
         } else {
-            self = .change(
-                ChangeRequest(
-                    after: message.after, operations: message.list, access: message.access, history: message.history,
-                    askedOf: message.askedOf))
+            var change = ChangeRequest(
+                after: message.after, operations: message.list, access: message.access, history: message.history,
+                askedOf: message.askedOf)
+            change.inputHolder = message.inputHolder
+            self = .change(change)
         }
     }
 
@@ -76,6 +84,7 @@ extension DriverRequest: Codable {
             (message.after, message.askedOf) = (change.after, change.askedOf)
             message.access = change.access
             message.history = change.history
+            message.inputHolder = change.inputHolder
             (message.deployments, message.drops) = (change.operations.deployments, change.operations.dropped)
             if !change.operations.onlyDrop, message.list != change.operations {
                 (message.deployments, message.drops, message.operations) = ([], [], change.operations)
@@ -83,6 +92,7 @@ extension DriverRequest: Codable {
         case .resume(let views, let askedOf): (message.resumes, message.askedOf) = (views, askedOf)
         case .snapshot: message.snapshot = true
         case .replaceSnapshot: message.isDamaged = true
+        case .holdInput(let hold): message.inputHold = hold
         }
         try message.encode(to: encoder)
     }

@@ -101,7 +101,13 @@ internal import Log
         if request == .snapshot { return try await snapshots.make().rawValue }
         guard generation.leads else { throw served.catchingUp }
         switch request {
-        case .change(let change): return try await decide(change)
+        case .change(let change):
+            return try await keepingInputHolds(of: change) { () async throws(CoordinationError) in
+                try await decide(change)
+            }
+        case .holdInput(let hold):
+            try await holdInput(hold)
+            return state.version
         case .resume(let views, let askedOf): return try await resume(views, askedOf: askedOf)
         case .snapshot, .replaceSnapshot:
             generation.requestWholeSnapshot()

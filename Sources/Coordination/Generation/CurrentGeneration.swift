@@ -23,6 +23,8 @@ internal import Synchronization
     var epochWriter: (any LogWriter)?
     /// The end of that topic.
     var epochLog = EpochLog()
+    /// They outlast a generation, because a change that is under way may be recorded in the next one.
+    var inputHolds = InputHolds()
     private var driver: EpochDriver
     /// The newest generation that was broken off, and why.
     private nonisolated let broken = Mutex<(generation: Generation, reason: String)>((0, ""))

@@ -95,7 +95,8 @@ internal import Log
         case .rest(let time): await demand.wait(atMost: .microseconds(max(1, time - context.now)))
         case .news:
             offered = offerEpoch()
-            if let wait = outside.wait {
+            // A hold whose holder has gone must be found to have ended.
+            if let wait = outside.wait ?? (generation.inputHolds.isEmpty ? nil : .seconds(1)) {
                 await generation.bell.wait(atMost: wait)
             } else {
                 await generation.bell.wait()
@@ -106,7 +107,12 @@ internal import Log
             await generation.bell.wait(atMost: min(outside.wait ?? limit, limit))
         }
         guard let recorded = try await offered?.withdraw() else {
-            let (ends, paced) = try await ends()
+            let newHolds: [UInt64] = generation.inputHolds.unfixed
+            var (ends, paced) = try await ends()
+            if !generation.inputHolds.isEmpty {
+                let covered: Frontier = epochs.begun.frontier
+                generation.inputHolds.apply(to: &ends, covered: covered, fixing: newHolds)
+            }
             return EpochDriver.Look(ends: ends, paced: paced)
         }
         mark = recorded.mark
@@ -119,7 +125,7 @@ internal import Log
     private func offerEpoch() -> OfferedEpoch? {
         guard let writer = generation.epochWriter, let (record, due) = generation.nextRecord,
             followed.catalogVersion == state.catalogVersion, epochs.stoppedSources.isEmpty,
-            ahead.allSatisfy({ $0.value <= record.frontier[$0.key] })
+            generation.inputHolds.isEmpty, ahead.allSatisfy({ $0.value <= record.frontier[$0.key] })
         else { return nil }
         return OfferedEpoch(record, due: due, after: generation.epochLog, since: mark, by: writer) {
             [topics = followed.stored] in topics[$0] != nil

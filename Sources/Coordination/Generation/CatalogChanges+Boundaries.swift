@@ -1,0 +1,111 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+private enum Deciding {
+    /// Names the change that the current task decides.
+    @TaskLocal static var change: UInt64 = 0
+}
+
+/// Where a table's version stops judging records, and the next one begins.
+///
+/// Dataprism can make its own pushes and statements wait, but not a source or another producer of Kafka. So the driver reads
+/// such topics no further until the change has taken effect. See ``InputHolds``.
+extension CatalogChanges {
+    /// By partition, the offset below which the version that serves has judged the records of a topic. No epoch shows
+    /// later records in that version, if the caller of the change holds the table's pushes and statements back.
+    ///
+    /// Call it only while a change is decided.
+    func boundary(of name: String) async throws(CoordinationError) -> [Int: Int64] {
+        guard let topic: ControlState.Topic = state.topics[name] else { return [:] }
+        var offsets: [TopicPartition: Int64]
+        if generation.runsEpochs, hasOtherWriters(topic) {
+            var limit: Frontier? = generation.inputHolds.limit(of: topic.frontierName, forChange: Deciding.change)
+            if limit == nil {
+                let holder: UInt64 = .random(in: .min ... .max)
+                limit = try await beginHold(holder, topics: [name], forChange: Deciding.change)
+            }
+            offsets = limit?.part(of: [topic.frontierName]).offsets ?? [:]
+        } else if topic.plan.origin.isStored {
+            offsets = try await context.bounds(topic.partitions).mapValues(\.end)
+        } else {
+            throw served.catchingUp
+        }
+        for partition in topic.partitions where offsets[partition] == nil { offsets[partition] = 0 }
+        return Dictionary(uniqueKeysWithValues: offsets.map { ($0.key.partition, $0.value) })
+    }
+
+    /// Whether a topic may get records while the pushes and statements of all nodes wait.
+    func hasOtherWriters(_ topic: ControlState.Topic) -> Bool {
+        !topic.plan.origin.isStored || !(context.stored is EmbeddedLog)
+            || topic.tables.contains { context.connectors.hasTask($0.schema) }
+    }
+
+    /// Runs `decide`, and ends the holds of its change when that has taken effect or has failed.
+    func keepingInputHolds(of request: ChangeRequest, _ decide: () async throws(CoordinationError) -> Int64)
+        async throws(CoordinationError) -> Int64
+    {
+        let change: UInt64 = .random(in: 1 ... .max)
+        if let holder: UInt64 = request.inputHolder {
+            guard generation.inputHolds.isIntact(holder, at: generation.progress.begun.frontier) else {
+                throw Self.holdHasEnded
+            }
+            generation.inputHolds.bind(holder, toChange: change)
+        }
+        defer {
+            if !generation.inputHolds.isEmpty {
+                generation.inputHolds.endAll(ofChange: change)
+                generation.bell.ring()
+            }
+        }
+        let result: Result<Int64, CoordinationError> = await Deciding.$change.withValue(change) {
+            do throws(CoordinationError) { return .success(try await decide()) } catch { return .failure(error) }
+        }
+        return try result.get()
+    }
+
+    func holdInput(_ request: InputHoldRequest) async throws(CoordinationError) {
+        switch request.step {
+        case .begin:
+            guard generation.runsEpochs else { throw served.catchingUp }
+            _ = try await beginHold(request.holder, topics: request.topics, forChange: nil)
+        case .renew: generation.inputHolds.renew(request.holder)
+        case .end:
+            generation.inputHolds.end(request.holder)
+            generation.bell.ring()
+        }
+    }
+
+    /// Returns the limit of the hold, once an epoch covers it.
+    private func beginHold(_ holder: UInt64, topics: [String], forChange change: UInt64?)
+        async throws(CoordinationError) -> Frontier
+    {
+        // A source appends a transaction to all its topics at once, and no epoch may show only a part of one.
+        let together: [String] = state.sourceGroups.map { $0.members.map(\.schema.topic) }.filter {
+            $0.contains(where: topics.contains)
+        }.flatMap { $0 }
+        let names: Set<String> = Set((topics + together).compactMap { state.topics[$0]?.frontierName })
+        let fixed: Doorbell = generation.inputHolds.begin(holder, topics: names)
+        if let change { generation.inputHolds.bind(holder, toChange: change) }
+        generation.bell.ring()
+        let deadline: ContinuousClock.Instant = .now + context.configuration.changeLimit
+        while .now < deadline, !Task.isCancelled {
+            guard generation.inputHolds.has(holder) else { throw Self.holdHasEnded }
+            generation.inputHolds.renew(holder)
+            guard let limit: Frontier = generation.inputHolds.limit(of: holder) else {
+                await fixed.wait(atMost: .seconds(1))
+                continue
+            }
+            if await served.gate.wait(for: limit, atMost: .seconds(1)) { return limit }
+            try served.check()
+        }
+        generation.inputHolds.end(holder)
+        generation.bell.ring()
+        throw CoordinationError(.timeout, "the table's newest records were not read in time; run the statement again")
+    }
+
+    private static var holdHasEnded: CoordinationError {
+        CoordinationError(.conflict, "the table has got more records since the change was checked")
+    }
+}

@@ -1,0 +1,79 @@
+internal import Actors
+internal import Log
+
+/// The topics that the driver reads no further, because their tables are about to judge records in another way.
+///
+/// Writers go on, and their records wait in the log. Only a look for input fixes the limit of a hold, so no epoch can have
+/// gone beyond that limit.
+struct InputHolds {
+    private struct Hold {
+        /// By their names in frontiers.
+        let topics: Set<String>
+        /// nil until the next look.
+        var limit: Frontier?
+        var expires: ContinuousClock.Instant
+        /// The change that is being made under it. Until that ends, the hold lasts even if its holder goes.
+        var change: UInt64?
+        let fixed: Doorbell = Doorbell()
+    }
+
+    /// How long a hold lasts without a word from its holder.
+    static let lease: Duration = .seconds(10)
+
+    private var holds: [UInt64: Hold] = [:]
+
+    var isEmpty: Bool { holds.isEmpty }
+
+    /// The holders whose limits the next look fixes.
+    var unfixed: [UInt64] { holds.filter { $0.value.limit == nil }.map(\.key) }
+
+    func has(_ holder: UInt64) -> Bool { holds[holder] != nil }
+
+    /// Whether the hold lasts, and no other driver has gone beyond its limit meanwhile.
+    func isIntact(_ holder: UInt64, at frontier: Frontier) -> Bool {
+        holds[holder].map { $0.limit?.covers(frontier.part(of: $0.topics)) == true } ?? false
+    }
+
+    func limit(of holder: UInt64) -> Frontier? { holds[holder]?.limit }
+
+    /// The returned bell rings when the limit is fixed.
+    mutating func begin(_ holder: UInt64, topics: Set<String>) -> Doorbell {
+        let hold: Hold = Hold(topics: topics, expires: .now + Self.lease)
+        holds[holder] = hold
+        return hold.fixed
+    }
+
+    mutating func renew(_ holder: UInt64) { holds[holder]?.expires = .now + Self.lease }
+
+    mutating func end(_ holder: UInt64) {
+        if holds[holder]?.change == nil { holds[holder] = nil }
+    }
+
+    mutating func bind(_ holder: UInt64, toChange change: UInt64) { holds[holder]?.change = change }
+
+    /// The limit at which a change holds a topic. nil if it does not.
+    func limit(of topic: String, forChange change: UInt64) -> Frontier? {
+        holds.values.first { $0.change == change && $0.topics.contains(topic) }?.limit
+    }
+
+    mutating func endAll(ofChange change: UInt64) { holds = holds.filter { $0.value.change != change } }
+
+    /// Cuts the ends that a look has found back to the limits, and fixes the limits of `new` holds.
+    ///
+    /// - Parameter covered: the frontier of the last epoch. `ends` may leave out the partitions that have no more than that.
+    mutating func apply(to ends: inout [TopicPartition: Int64], covered: Frontier, fixing new: [UInt64]) {
+        let now: ContinuousClock.Instant = .now
+        holds = holds.filter { $0.value.change != nil || $0.value.expires > now }
+        for hold in holds.values {
+            guard let limit: Frontier = hold.limit else { continue }
+            for (partition, end) in ends where hold.topics.contains(partition.topic) {
+                ends[partition] = min(end, limit[partition])
+            }
+        }
+        for holder in new {
+            guard let hold: Hold = holds[holder] else { continue }
+            holds[holder]?.limit = covered.merging(Frontier(ends)).part(of: hold.topics)
+            hold.fixed.ring()
+        }
+    }
+}
