@@ -92,6 +92,8 @@ package struct Relation: Hashable, Sendable {
     package var joinOrders: [String: [Int]]?
     /// Set for a view that calls recorded functions, but reads none as a table. Its owner then needs only EXECUTE on them.
     package var onlyCalls: Bool?
+    /// For a materialized view, the changes that hold only for later records, the oldest first. nil if there are none.
+    package var starts: [ViewStart]?
     /// nil if it takes nothing from a former version.
     package var inheritance: Inheritance?
 

@@ -41,6 +41,7 @@ private struct StoredRelation: Codable {
     let sharesState: Bool?
     let joinOrders: [String: [Int]]?
     let onlyCalls: Bool?
+    let starts: [ViewStart]?
     let inheritance: Inheritance?
     let expectation: Expectation?
     let alert: Alert?
@@ -93,6 +94,7 @@ extension Relation: Codable {
         sharesState = stored.sharesState
         joinOrders = stored.joinOrders
         onlyCalls = stored.onlyCalls
+        starts = stored.starts
         inheritance = stored.inheritance
         exclusions = stored.exclusions
         review = stored.review
@@ -115,7 +117,7 @@ extension Relation: Codable {
             owner: owner, history: history, orders: orders, comment: comment, columnComments: columnComments,
             constraints: constraints, indexes: indexes, standby: standby, function: function,
             isType: kind == .type ? true : nil, plugins: plugins, sharesState: sharesState, joinOrders: joinOrders,
-            onlyCalls: onlyCalls,
+            onlyCalls: onlyCalls, starts: starts,
             inheritance: inheritance, expectation: expectation, alert: alert, recorded: recorded,
             exclusions: exclusions, review: review
         ).encode(to: encoder)

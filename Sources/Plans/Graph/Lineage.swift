@@ -72,6 +72,10 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package var keepsTimes: Bool = false
     /// For a table, each of its ``TableSchema/sourceColumns`` over the former ones. nil if they cannot be converted.
     package var values: [Expression]?
+    /// For a view: the former operators whose state has another shape than their heirs need. nil if there are none.
+    package var conversions: [StateConversion]?
+    /// If the two versions agree only up to a start: no snapshot beyond these offsets counts. nil if any does.
+    package var limits: [StartOffsets]?
 
     package struct Rows: Hashable, Sendable, Codable {
         /// Of the former upsert operator.

@@ -39,6 +39,8 @@ package struct Catalog: CatalogView, Equatable {
     package var columnFates: [String: String] = [:]
     /// See ``ReleaseDraft/refilledColumns``.
     var refilledColumns: Set<String> = []
+    /// The starts that a view's new version has, if the release decides that. See ``Relation/starts``.
+    @Indirect var startOrder: StartOrder?
     /// What a new view may share with others.
     package var sharing: Sharing = .ordinary
 

@@ -58,6 +58,8 @@ package struct ReleaseDraft: StatementAction {
     package var accepted: [String] = []
     /// For a pipeline file: the ids of the effects that its settings accept. See ``Release/File/spentIDs``.
     package var acceptedOnce: [String] = []
+    /// Where the views begin for which `from-now` is accepted. nil until the node has looked.
+    @Indirect package var startPoint: StartPoint?
     /// For a pipeline file: whether it may take relations from other projects.
     package var takesOver: Bool = false
     package var terms: Release.Terms?
