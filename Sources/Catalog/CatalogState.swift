@@ -122,6 +122,7 @@ package struct CatalogState: Sendable {
             (bindings[before], bindings[name]) = (nil, id)
             update(id) { $0.rename(to: name, statement: statement) }
             spreadName(ofType: id)
+        case .alter(let id, let alteration): update(id) { $0.apply(alteration) }
         case .setDeadLetters(let id, let areDropped): update(id) { $0.dropsDeadLetters = areDropped ? true : nil }
         case .order(let id, let orders): update(id) { $0.orders = orders == SinkOrders() ? nil : orders }
         case .move(let id, let schema, let name, let statement):
@@ -364,6 +365,8 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case job(JobRecord)
     /// Gives a table options that read the same rows, such as another retention, and the statement that says so.
     case setOptions(RelationID, [String: String], statement: String)
+    /// Changes a relation in place, in other ways than the operations above.
+    case alter(RelationID, Alteration)
     /// Sets ``Relation/standby``. The version that serves in its place gets its grants.
     case standBy(RelationID, Standby?)
     /// Adds topics that no table reads to ``CatalogState/deletedTopics``.
@@ -378,6 +381,7 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case review(RelationID, FaultReview)
 
     private enum CodingKeys: String, CodingKey {
+        case alter
         case create, drop, bind, setDeadLetters, limit, promise, index, order, own, move, setSchema, dropSchema
         case connection, comment, addConstraint, dropConstraint, dismiss, setOptions, standBy, deleteTopics
         case topicsDeleted, commit, committed, review

@@ -26,6 +26,8 @@ package struct Release: Hashable, Sendable, Codable {
         package var change: Change
         package var old: Version?
         package var new: Version?
+        /// For a relation that gets no new version: the options that change. nil if there are none.
+        package var options: [OptionChange]?
 
         package init(_ change: Change, old: Version?, new: Version?) {
             (self.change, self.old, self.new) = (change, old, new)

@@ -47,6 +47,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var deadBelow: [RelationID: [Int: Int64]]?
     /// By table, dead letters that were dismissed. nil for none.
     package var dismissed: [RelationID: OffsetSet]?
+    /// By table, its ``TableSchema/timeRules``. The lane may have begun before the last of them. nil if it was told already.
+    package var timeRules: [RelationID: [TimeRule]]?
     /// What the workers keep at the end of the step goes to a snapshot; nil for no.
     package var snapshot: SnapshotOrder?
     /// The source nodes that have new records. nil if any may have.

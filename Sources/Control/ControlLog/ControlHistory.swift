@@ -230,6 +230,7 @@ extension CatalogOperation {
         case .dropSchema(let name): "drop schema \(name)"
         case .comment(let id, _, _): "comment on \(catalog.name(of: id))"
         case .addConstraint(let id, let constraint): "add constraint \(constraint.name) to \(catalog.name(of: id))"
+        case .alter(let id, _): "alter \(catalog.name(of: id)) in place"
         case .setOptions(let id, _, _): "set options of \(catalog.name(of: id))"
         case .job(let job): "release \(job.head.number) (\(job.head.source)) is \(job.state)"
         case .standBy(let id, let standby): "\(catalog.name(of: id)) \(standby == nil ? "serves" : "stands by")"

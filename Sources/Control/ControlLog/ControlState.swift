@@ -306,6 +306,7 @@ package struct ControlState: Sendable {
                 case .review(let id, _): next.update(id, operation)
                 case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
                 case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
+                case .alter(let id, _): next.update(id, operation)
                 case .job(.release(let release)):
                     (change.wire < WireVersions.workflows ? next.catalog.obstacle(to: release) : nil)
                         ?? next.changeSchemas(operation)

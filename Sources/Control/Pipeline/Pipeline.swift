@@ -21,6 +21,7 @@ struct Pipeline: Sendable {
     private var snapshots: SnapshotClock
     private var holds = ViewHolds()
     private var deadLetters = DeadLetterOrders()
+    private var timeRules = TimeRuleOrders()
     private var failureHolds = FailureHolds()
     private var slowViews = SlowViews()
     private var memory = MemoryLimits()
@@ -186,6 +187,7 @@ struct Pipeline: Sendable {
     /// Adds the limits that every step has. It reads so many `records`.
     mutating func guardStep(_ plan: inout StepPlan, records: Int64, _ lane: MainLane, _ fold: ControlState) {
         memory.limit(&plan, fold)
+        timeRules.prepare(&plan, fold)
         guard plan.lane == .main else { return }
         let canRestore: Bool = !snapshots.isInDoubt
         plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, lane, fold)
@@ -276,6 +278,7 @@ struct Pipeline: Sendable {
     /// The main lane has carried out its command.
     mutating func changed(_ reports: [StepReport], _ lane: inout MainLane, _ pass: inout Pass) {
         replays.joined(reports)
+        timeRules.mainLaneChanged()
         changes.changed(&lane, &pass)
     }
 }

@@ -70,6 +70,8 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package var rows: Rows?
     /// For a table: whether it has the same event time.
     package var keepsTimes: Bool = false
+    /// For a table with another event time: whether it still judges the former one's records by that one's rules. nil for no.
+    package var keepsTimeRules: Bool?
     /// For a table, each of its ``TableSchema/sourceColumns`` over the former ones. nil if they cannot be converted.
     package var values: [Expression]?
     /// For a view: the former operators whose state has another shape than their heirs need. nil if there are none.

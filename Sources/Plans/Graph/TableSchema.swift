@@ -128,6 +128,10 @@ package struct TableSchema: Hashable, Sendable, Codable {
     package var amendments: [Amendment]?
     /// nil for the first version of a table.
     package var lineage: Lineage?
+    /// The rules that judge the event times of its records, the oldest first. nil while ``eventTime`` has judged them all.
+    package var timeRules: [TimeRule]?
+    /// The lateness that the operators behind it were planned with. nil if that is the lateness of ``eventTime``.
+    package var formerLateness: Int64?
     /// Set only for its source. The catalog never stores it.
     package var use: SourceUse?
     /// The name for the statements that its source suggests.

@@ -12,6 +12,9 @@ package struct ConnectorOption: Sendable {
     package var key: String?
     /// Whether tables of one topic may have different values.
     package var isOfTable: Bool
+    /// Whether another value may give other rows, so that it needs a new version. That holds for every option that does
+    /// not say otherwise with ``inPlace``.
+    package private(set) var touchesRows: Bool = true
 
     package init(
         _ name: String, _ type: OptionType, _ help: String, standard: String? = nil, example: String? = nil,
@@ -30,6 +33,13 @@ package struct ConnectorOption: Sendable {
     package func kept(as key: String?) -> ConnectorOption {
         var option = self
         option.key = key
+        return option
+    }
+
+    /// The same option, for one that changes neither the rows that are there nor where they come from or go to.
+    package var inPlace: ConnectorOption {
+        var option: ConnectorOption = self
+        option.touchesRows = false
         return option
     }
 

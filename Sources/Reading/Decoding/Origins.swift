@@ -49,6 +49,8 @@ package struct Origins: Hashable, Sendable {
     package private(set) var recent: Recent?
     /// Whether its writer has no more records for this partition.
     package private(set) var hasEnded: Bool = false
+    /// nil unless the table has ``TableSchema/timeRules``. It has one element, because that holds other origins.
+    var progress: [RuleProgress]?
 
     /// With so many origins, only announced ones are still added. Records of the others are judged by the floor.
     package static let countMax: Int = 2048

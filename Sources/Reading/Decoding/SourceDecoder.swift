@@ -19,6 +19,8 @@ package final class SourceDecoder {
     /// Dead letters say how far ahead a record is. For older tables they do not, so that a replay gives the same ones.
     private let explainsSkew: Bool
     package private(set) var origins: Origins
+    /// nil unless the table has ``TableSchema/timeRules``.
+    private var history: RuleHistory?
     /// The partition's watermark, in microseconds since 1970.
     package var highestEventTime: Int64? { origins.watermark }
     private let readsMarks: Bool

@@ -87,6 +87,7 @@ extension Caller {
         case .dismiss(let id, _), .index(let id, _, _): return [.own(id)]
         case .order(let id, _): return [.steer(id)]
         case .standBy(let id, _), .review(let id, _): return [.own(id)]
+        case .alter(let id, _): return [.own(id)]
         case .setOptions(let id, let options, _):
             guard let table: TableSchema = catalog[id]?.schema else { return [.own(id)] }
             let known: [Demand] = reach(table.connector, table.options)

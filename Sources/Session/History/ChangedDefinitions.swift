@@ -62,6 +62,7 @@ struct ChangedDefinitions {
         case .create(let new): [new.relation.id] + [new.succeeds].compactMap { $0 }
         // Other tables lose their foreign keys with the target.
         case .drop(let ids): ids + ids.flatMap { before.relations(with: .refers($0)).map(\.id) }
+        case .alter(let id, _): [id]
         case .bind(let id, _, _), .move(let id, _, _, _), .own(let id, _), .standBy(let id, _), .comment(let id, _, _),
             .index(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _), .setOptions(let id, _, _),
             .setDeadLetters(let id, _), .limit(let id, _), .promise(let id, _):

@@ -1,0 +1,32 @@
+/// How a table judges the event times of its records, from some offsets on. The next rule of the table ends this one.
+package struct TimeRule: Hashable, Sendable, Codable {
+    /// A column that holds, or once held, a table's event time.
+    package struct Column: Hashable, Sendable, Codable {
+        /// The name by which the marks of the log know the column. All versions of the table agree on it.
+        package var name: String
+        /// The column's place in this version of the table. nil if this version lacks the column.
+        package var place: Int?
+        /// If this version lacks the column: a version that has it as its event time, and so can read it from the records.
+        package var reader: [TableSchema]?
+
+        package init(name: String, place: Int) {
+            self.name = name
+            self.place = place
+        }
+    }
+
+    /// nil if the table had no event time, so that the rule refuses nothing.
+    package var column: Column?
+    /// As in ``TableSchema/EventTime``.
+    package var lateness: Int64 = 0
+    package var skew: Int64?
+    /// By partition, the offset of the first record that the rule judges. A missing partition begins at 0.
+    package var starts: [Int: Int64] = [:]
+    /// For a rule with another column than the rule before it: the watermark with which each partition begins.
+    package var watermarks: [Int: Int64]?
+    /// Set in a version whose views had closed windows over this column when a rule with another column began. These
+    /// windows cannot open again, so the records that belong into them stay late.
+    package var closedColumn: Column?
+
+    package init() {}
+}
