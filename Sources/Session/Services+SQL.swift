@@ -10,6 +10,7 @@ extension CatalogService {
         var catalog = Catalog(catalogState.state)
         catalog.state.numbersIDs = true
         catalog.isLogInKafka = isLogInKafka
+        catalog.hasFormerNodes = !keepsHistory
         return (catalog, catalogState.version)
     }
 

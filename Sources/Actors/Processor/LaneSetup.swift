@@ -118,6 +118,8 @@ package struct LaneSetup: Hashable, Sendable {
         package var keepsDeadLetters: Bool
         /// Per partition, what came of the records before `start`, if that is known.
         package var known: [Int: SourceReport]?
+        /// The former version in the same lane, with whose state it begins. nil if it reads its records itself.
+        package var predecessor: RelationID?
 
         package init(schema: TableSchema, node: OperatorID, start: [Int: Int64], keepsDeadLetters: Bool) {
             self.schema = schema

@@ -49,6 +49,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var dismissed: [RelationID: OffsetSet]?
     /// By table, its ``TableSchema/timeRules``. The lane may have begun before the last of them. nil if it was told already.
     package var timeRules: [RelationID: [TimeRule]]?
+    /// By table, its ``Succession/borders``, if the workers may not know all of them yet. nil for none.
+    package var borders: [RelationID: [[Int: Int64]]]?
     /// What the workers keep at the end of the step goes to a snapshot; nil for no.
     package var snapshot: SnapshotOrder?
     /// The source nodes that have new records. nil if any may have.

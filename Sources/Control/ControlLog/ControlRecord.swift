@@ -42,6 +42,8 @@ package indirect enum ControlRecord: Hashable, Sendable {
         package var inherited: [RelationID: InheritedHistory]?
         /// By topic, an addition to its ``ControlState/Topic/keyChanges``. nil for none.
         package var keyChanges: [String: [Int64]]?
+        /// By table, an addition to its ``Succession/borders``. nil for none.
+        package var borders: [RelationID: [Int: Int64]]?
         /// Rights that change in the same moment, after the relations. nil for none.
         package var access: [AccessOperation]?
         /// Its record in the history. nil if it changes no definition.
@@ -55,6 +57,7 @@ package indirect enum ControlRecord: Hashable, Sendable {
 
         private enum CodingKeys: String, CodingKey {
             case after, author, askedOf, operations, start, partitions, files, inherited, access, keyChanges, history
+            case borders
         }
 
         package init(

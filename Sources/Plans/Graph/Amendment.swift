@@ -8,6 +8,9 @@ package struct Amendment: Hashable, Sendable, Codable {
         case undo
         /// It names no records. The table's first rows were copied from ``Amendment/topic``.
         case copy
+        /// The table has got another primary key. It begins with copies of the rows that it had, which are admitted. The
+        /// records before them are not read, as after a `truncate`.
+        case rekey
     }
 
     /// From 1, within its table.

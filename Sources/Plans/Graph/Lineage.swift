@@ -20,6 +20,8 @@ package struct Lineage: Hashable, Sendable, Codable {
     /// All versions draw the numbers of serial columns under the id and the names of the first one.
     package var first: RelationID?
     package var firstNames: [String: String]?
+    /// Holds ``succession``, outside of this value.
+    var successions: [Succession]?
 
     /// How the fields of a record find their columns.
     package struct Fields: Hashable, Sendable, Codable {
@@ -78,6 +80,10 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package var conversions: [StateConversion]?
     /// If the two versions agree only up to a start: no snapshot beyond these offsets counts. nil if any does.
     package var limits: [StartOffsets]?
+    /// For each of a table's ``TableSchema/sourceColumns``, the former column that has the same values, or nil for a column
+    /// that is new or converted. It is only set if both versions accept the same records, with the same key and the same
+    /// watermarks, until the new one first serves.
+    package var sameColumns: [Int?]?
 
     package struct Rows: Hashable, Sendable, Codable {
         /// Of the former upsert operator.

@@ -18,6 +18,8 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var origin: Origin?
     /// How statements number the rows that have no value here. nil if they do not.
     package var identity: Identity?
+    /// Set for a column of a ``Lineage/Era`` that was added later. A field that does not fit it counts as missing.
+    package var isTolerant: Bool?
 
     /// As in `pg_attribute`.
     package struct Origin: Hashable, Sendable {
@@ -58,7 +60,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var typeName: String { TypeModifier.describe(type, modifier) }
 
     private enum CodingKeys: String, CodingKey {
-        case name, type, modifier, isNullable, defaultValue, drawnDefault, identity, generated
+        case name, type, modifier, isNullable, defaultValue, drawnDefault, identity, generated, isTolerant
         /// The key that columns of the first releases had instead of a modifier.
         case numeric
     }
@@ -73,6 +75,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
         drawnDefault = try container.decodeIfPresent(Expression.self, forKey: .drawnDefault)
         generated = try container.decodeIfPresent(Expression.self, forKey: .generated)
         identity = try container.decodeIfPresent(Identity.self, forKey: .identity)
+        isTolerant = try container.decodeIfPresent(Bool.self, forKey: .isTolerant)
         if let numeric = try container.decodeIfPresent(NumericModifier.self, forKey: .numeric) {
             modifier = .numeric(numeric)
         }
@@ -88,6 +91,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
         try container.encodeIfPresent(drawnDefault, forKey: .drawnDefault)
         try container.encodeIfPresent(identity, forKey: .identity)
         try container.encodeIfPresent(generated, forKey: .generated)
+        try container.encodeIfPresent(isTolerant, forKey: .isTolerant)
     }
 }
 

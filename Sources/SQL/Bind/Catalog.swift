@@ -54,6 +54,8 @@ package struct Catalog: CatalogView, Equatable {
     }
 
     package var isLogInKafka: Bool = false
+    /// Whether a node of a release before 0.7.0 is a member. Changes must then store only what that node can read.
+    package var hasFormerNodes: Bool = false
     /// Whether the statement runs with `as_of`.
     package var readsPast: Bool = false
     /// Answers of recorded functions that the present query has got.
