@@ -28,11 +28,11 @@ package struct SQLError: Error, Hashable, Sendable, CustomStringConvertible {
 
 /// An error inside the compiler. Its place is a byte of the statement.
 package struct Failure: Error {
-    var code: SQLState
-    var message: String
+    package var code: SQLState
+    package var message: String
     /// The byte, counted from 0. Negative or nil if unknown.
     var location: Int?
-    var hint: String?
+    package var hint: String?
     var detail: String?
 
     package init(

@@ -63,6 +63,9 @@ package protocol DraftFeature: Feature {
     /// Releases new versions that are computed from the log. Returns what becomes of other releases.
     func rebuild(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]
 
+    /// The operators that a materialized view would get if it were planned now. nil if it would get the same plan.
+    func newPlan(of view: Relation, _ catalog: Catalog, _ sessions: Sessions) async throws(SessionError) -> [GraphNode]?
+
     /// Makes a change that drops versions, and returns once this node has it.
     func drop(_ operations: [CatalogOperation], after version: Int64, _ platform: Platform) async throws(SessionError)
 

@@ -57,7 +57,7 @@ extension SQLSession {
             return try SQLCompiler.bind(statement, catalog: own, connectors: connectors)
         }
         var bound: BoundStatement = try await compile(bytes: bytes, bind)
-        if await use.sampleMissed(catalog, platform.coordinator) { bound = try await compile(bytes: bytes, bind) }
+        if await use.sampleMissed(catalog, platform.sessions) { bound = try await compile(bytes: bytes, bind) }
         guard case .action(let draft as ReleaseDraft) = bound else { return bound }
         return try await release(draft, of: statement, temporary.removed(from: catalog))
     }

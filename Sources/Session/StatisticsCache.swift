@@ -31,10 +31,10 @@ package final class StatisticsCache: Sendable {
         }
 
         /// Returns whether that has given any.
-        func sampleMissed(_ catalog: Catalog, _ coordinator: Coordinator) async -> Bool {
+        package func sampleMissed(_ catalog: Catalog, _ sessions: Sessions) async -> Bool {
             var found: Bool = false
             for relation in catalog.relations(among: missed.withLock { exchange(&$0, with: []) })
-            where await cache.refresh(relation, coordinator) != nil { found = true }
+            where await cache.refresh(relation, sessions.coordinator) != nil { found = true }
             return found
         }
     }
@@ -84,22 +84,5 @@ package final class StatisticsCache: Sendable {
         }
         let none = Delta(columns: node.types.map { Column(nulls: 0, of: $0) }, count: 0)
         return RowStatistics(rows: Double(count), sample: RowStatistics.sample(of: parts) ?? none)
-    }
-}
-
-extension StatisticsCache.Use {
-    /// The operators that the view would get now. nil if it has the same.
-    package func newPlan(of view: Relation, _ given: Catalog, _ sessions: Sessions)
-        async throws(SessionError) -> [GraphNode]?
-    {
-        @Sendable func plan() throws(SQLError) -> [GraphNode]? {
-            try ReleaseDraft(replanning: view, statistics: statistics).newOperators(
-                of: view, given, sessions.coordinator.connectors.descriptions)
-        }
-        do throws(SQLError) {
-            let first: [GraphNode]? = try await SQLCompiler.inBackground(bytes: view.statement.utf8.count, plan)
-            guard await sampleMissed(given, sessions.coordinator) else { return first }
-            return try await SQLCompiler.inBackground(bytes: view.statement.utf8.count, plan)
-        } catch { throw SessionError(error) }
     }
 }

@@ -61,6 +61,13 @@ package struct ReleaseFeature: DraftFeature {
         try await context.rebuild(draft)
     }
 
+    package func newPlan(of view: Relation, _ catalog: Catalog, _ sessions: Sessions) async throws(SessionError)
+        -> [GraphNode]?
+    {
+        let use = StatisticsCache.Use(sessions.statistics, ageMax: StatisticsCache.ageMax)
+        return try await use.newPlan(of: view, catalog, sessions)
+    }
+
     package func drop(_ operations: [CatalogOperation], after version: Int64, _ platform: Platform)
         async throws(SessionError)
     {

@@ -5,6 +5,7 @@ internal import Dataflow
 internal import Foundation
 internal import Log
 internal import Reading
+internal import Releases
 internal import SQL
 internal import Session
 internal import Session

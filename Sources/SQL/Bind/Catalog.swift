@@ -30,7 +30,7 @@ package struct Catalog: CatalogView, Equatable {
     /// The relation of which a new version is compiled.
     package var replaced: RelationID?
     /// The state before its release, in which the old versions still have their names.
-    @Indirect var beforeRelease: CatalogState?
+    @Indirect package var beforeRelease: CatalogState?
     /// Whether that version calls the same versions of plug-ins' functions, and not the newest.
     package var keepsPlugins: Bool = false
     /// How the columns of a table's new version come from the old ones. nil to find that out from their names.
@@ -38,7 +38,7 @@ package struct Catalog: CatalogView, Equatable {
     /// The new names of columns, as far as the user has said them. An empty one stands for a drop.
     package var columnFates: [String: String] = [:]
     /// See ``ReleaseDraft/refilledColumns``.
-    var refilledColumns: Set<String> = []
+    package var refilledColumns: Set<String> = []
     /// The starts that a view's new version has, if the release decides that. See ``Relation/starts``.
     @Indirect var startOrder: StartOrder?
     /// What a new view may share with others.

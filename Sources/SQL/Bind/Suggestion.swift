@@ -1,7 +1,7 @@
 /// Finds the known name that is closest to an unknown one.
-enum Suggestion {
+package enum Suggestion {
     /// `Perhaps you meant "bids".`, if a name is close enough.
-    static func hint(for name: String, among names: [String]) -> String? {
+    package static func hint(for name: String, among names: [String]) -> String? {
         nearest(to: name, among: names).map { "Perhaps you meant \"\($0)\"." }
     }
 

@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 extension Definition {
     /// Whether both have the same tree and options, and their names stand for the same things. Their own names may differ.
@@ -13,7 +13,7 @@ extension Relation {
     /// - Parameters:
     ///   - catalog: has the search path of the statement.
     ///   - style: the settings of the statement. With nil, it is read under those of this relation.
-    func isDefined(by statement: String, in catalog: Catalog, style: TextStyle? = nil) -> Bool {
+    package func isDefined(by statement: String, in catalog: Catalog, style: TextStyle? = nil) -> Bool {
         guard CreateHeader(statement)?.kind == DefinitionKind(kind) else { return false }
         // A function's body has no references yet, so its names may mean other things along another search path.
         if style != nil, let function, function.searchPath != catalog.searchPath { return false }
@@ -55,7 +55,7 @@ extension Relation {
     }
 
     /// The statement that makes it again with the search path `public`. It is the user's own text where that will do.
-    func statementForRelease(in catalog: Catalog) -> String {
+    package func statementForRelease(in catalog: Catalog) -> String {
         let written: DefinitionSyntax? = schema != nil || kind == .sink ? DefinitionSyntax(statement) : nil
         // Those that it was written with may have been dropped since.
         let hadConstraints: Bool = written?.table?.constraints.contains { $0.constraint.kind != .primaryKey } == true
@@ -77,5 +77,5 @@ extension Relation {
     }
 
     /// The name that its statement has for an input.
-    func writtenName(of id: RelationID) -> String { bindings?.first { $0.value == id }?.key ?? id.label }
+    package func writtenName(of id: RelationID) -> String { bindings?.first { $0.value == id }?.key ?? id.label }
 }

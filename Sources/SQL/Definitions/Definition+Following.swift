@@ -13,7 +13,7 @@ extension Relation {
     /// The statement that means the same after the change. nil if the present one does.
     ///
     /// - Throws: if no statement can keep the meaning.
-    func statement(following change: RelationChange, in catalog: Catalog) throws(Failure) -> String? {
+    package func statement(following change: RelationChange, in catalog: Catalog) throws(Failure) -> String? {
         guard !change.keepsColumns, let definition: Definition = presentDefinition(in: catalog) else { return nil }
         let editor = ColumnEditor(definition.syntax.source, definition.references, [change])
         guard editor.mayBeAffected else { return nil }

@@ -1,7 +1,7 @@
 internal import Dataflow
 
 /// The tree of a CREATE statement. No name in it is resolved yet, so it needs no catalog.
-struct DefinitionSyntax {
+package struct DefinitionSyntax {
     enum Body {
         case table(CreateTableSyntax)
         /// A plain or a materialized view.
@@ -19,7 +19,7 @@ struct DefinitionSyntax {
     let body: Body
 
     /// nil if the statement defines nothing, or has a syntax error. Whoever compiles it reports that error.
-    init?(_ statement: String) {
+    package init?(_ statement: String) {
         do throws(Failure) { self = try DeepStack.run { () throws(Failure) in try Self(parsing: statement) } } catch {
             return nil
         }
@@ -52,6 +52,15 @@ struct DefinitionSyntax {
 
     var table: CreateTableSyntax? { if case .table(let table) = body { table } else { nil } }
 
+    /// The statement without `OR REPLACE`.
+    package var text: String { source.text }
+
+    /// The columns that a table declares itself. Empty for other kinds.
+    package var columnNames: [String] { table?.columns.map(\.name) ?? [] }
+
+    /// Whether it is a table that takes columns from another one with `LIKE`.
+    package var hasLike: Bool { table?.likes.isEmpty == false }
+
     /// The query whose rows the relation has or watches.
     var query: QuerySyntax? {
         switch body {
@@ -75,7 +84,7 @@ struct DefinitionSyntax {
         }
     }
 
-    func option(_ name: String) -> String? { options.last { $0.name == name }?.value }
+    package func option(_ name: String) -> String? { options.last { $0.name == name }?.value }
 
     /// The nodes of one type anywhere in its tree.
     func nodes<Node>(_ type: Node.Type) -> [Node] { onDeepStack { SyntaxShape.nodes(type, in: body) } ?? [] }
@@ -130,7 +139,7 @@ struct DefinitionSyntax {
     }
 
     /// The same for two statements, whose names are compared as they are written.
-    static func haveSameTree(_ first: String, _ second: String) -> Bool {
+    package static func haveSameTree(_ first: String, _ second: String) -> Bool {
         guard let first = DefinitionSyntax(first), let second = DefinitionSyntax(second) else { return false }
         return first.hasSameTree(as: second)
     }

@@ -1,7 +1,7 @@
-internal import Dataflow
+package import Dataflow
 
 /// The names that a relation and its columns have after a change, as the definitions that read it must know them.
-struct RelationChange {
+package struct RelationChange {
     struct Column {
         let name: String
         /// Its index before the change. nil for a column that is added.
@@ -27,7 +27,7 @@ struct RelationChange {
 
 extension RelationChange {
     /// - Parameter names: the name in `new` of each column of `old` that stays.
-    init(from old: Relation, to new: Relation, names: [String: String]) {
+    package init(from old: Relation, to new: Relation, names: [String: String]) {
         var oldIndexes: [String: Int] = [:]
         for (index, column) in old.columns.enumerated() {
             if let name: String = names[column.name] { oldIndexes[name] = index }

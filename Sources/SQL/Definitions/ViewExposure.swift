@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// How the new version of a view shows more than the old one.
 package enum Widening: Sendable {
@@ -14,7 +14,7 @@ package enum Widening: Sendable {
 /// table at least as plainly, under conditions that the new read meets too. To compare conditions, it looks for a substitution
 /// of the new reads for the old ones: the usual test of whether one conjunctive query is contained in another. It proves
 /// nothing about ranges, so `a > 2` in the place of `a > 1` counts as a lost condition. What it cannot decide counts as shown.
-struct ViewExposure {
+package struct ViewExposure {
     private typealias Path = Provenance.Path
 
     /// One old read that the substitution must turn into one new read.
@@ -33,7 +33,7 @@ struct ViewExposure {
     /// nil if `new` shows nothing new. Added columns and tables have effects of their own, and are not reported here.
     ///
     /// - Parameter columns: the columns of `new` that the readers may select. nil for all.
-    static func widening(
+    package static func widening(
         from old: Relation, in before: Catalog, to new: Relation, in after: Catalog, columns: Set<String>?
     ) -> Widening? {
         var exposure = ViewExposure()

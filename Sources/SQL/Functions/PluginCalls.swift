@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 extension QueryBinder {
     /// The items of plug-ins that a call may mean: the newest versions, or those that the view is bound to.
@@ -123,7 +123,7 @@ extension ExpressionBinder {
 
 extension Relation {
     /// For each function that it calls without naming a version, and of which this node has another: what would change.
-    var pluginUpdates: [String] {
+    package var pluginUpdates: [String] {
         (plugins ?? []).compactMap(PluginSignature.init).compactMap { old in
             let newest: PluginSignature? = PluginRegistry.candidates(named: old.name, kind: old.kind).map(\.signature)
                 .first {
@@ -140,7 +140,7 @@ extension Relation {
 
 extension Catalog {
     /// The keys that these relations call, and whose functions have earlier versions in the relations that serve `after`.
-    func plugins(leaving ids: [RelationID], in after: Catalog) -> [String]? {
+    package func plugins(leaving ids: [RelationID], in after: Catalog) -> [String]? {
         func signatures(of relations: [Relation]) -> [PluginSignature] {
             Set(relations.flatMap { $0.plugins ?? [] }).compactMap { PluginSignature(key: $0) }
         }

@@ -93,7 +93,7 @@ extension Relation {
 
     /// A digest of what it asks its service, by the topic and the version of the answers. Batches need other requests for the same
     /// question, so they count apart. It is a stored format.
-    var questionDigests: [String: String]? {
+    package var questionDigests: [String: String]? {
         guard let own: RecordedFunction = recorded, own.code == nil else { return nil }
         let parts: [String] =
             own.options["model"] == nil

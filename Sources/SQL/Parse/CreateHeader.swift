@@ -29,16 +29,16 @@ package enum DefinitionKind: String, Sendable {
 }
 
 /// The first words of a CREATE statement. They can be read even if the rest has a syntax error.
-struct CreateHeader {
-    let kind: DefinitionKind
+package struct CreateHeader {
+    package let kind: DefinitionKind
     /// For a function in SQL, it has the types of the parameters.
-    let name: NameSyntax
+    package let name: NameSyntax
     /// The statement without `OR REPLACE`, as it is stored.
     let plain: String
-    let isTemporary: Bool
+    package let isTemporary: Bool
 
     /// nil for a statement that creates no relation, function or type.
-    init?(_ statement: String) {
+    package init?(_ statement: String) {
         let text: [UInt8] = Array(statement.utf8)
         do throws(Failure) {
             var parser = try StatementParser(text, Lexer.tokens(text).filter { !$0.isSymbol(";") })

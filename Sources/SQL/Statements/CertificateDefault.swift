@@ -1,12 +1,12 @@
 /// A new connection to a database on another machine checks the server's certificate, unless its statement says otherwise.
 ///
 /// The definition stores that as its `sslmode`. So a definition of an earlier release, which lacks the option, keeps its meaning.
-enum CertificateDefault {
-    static let option: String = "sslmode"
+package enum CertificateDefault {
+    package static let option: String = "sslmode"
 
     /// - Parameter options: those of a connection, or of a source or sink that has the server's address itself.
     /// - Parameter former: those of the definition that this one replaces.
-    static func completing(_ options: [String: String], connector: String, after former: [String: String]?)
+    package static func completing(_ options: [String: String], connector: String, after former: [String: String]?)
         -> [String: String]
     {
         guard ["postgres", "mysql"].contains(connector), options["connection"] == nil, isUnchecked(options),

@@ -119,10 +119,12 @@ extension SQLText {
 
 extension Catalog {
     /// The relations whose rows an alert reads now.
-    func inputs(of alert: Alert) -> [RelationID] { alert.inputs.compactMap { name, id in input(id, named: name)?.id } }
+    package func inputs(of alert: Alert) -> [RelationID] {
+        alert.inputs.compactMap { name, id in input(id, named: name)?.id }
+    }
 
     /// The alerts whose queries could run before a change, and why they no longer can. Call it on a compiler's thread.
-    func alerts(brokenSince before: Catalog) -> [(alert: Relation, reason: String)] {
+    package func alerts(brokenSince before: Catalog) -> [(alert: Relation, reason: String)] {
         func failure(of alert: Alert, in catalog: Catalog) -> String? {
             do throws(SQLError) {
                 _ = try ReleaseDraft.Statement(SQLText.query(of: alert, in: catalog)).bind(catalog, [])

@@ -4,13 +4,13 @@ internal import Dataflow
 ///
 /// Other connectors need no such rule. Databases have a ``CertificateDefault``, and the others name their protocol: in
 /// the scheme of an address, or in Kafka's `security_protocol`.
-enum PlainPasswords {
+package enum PlainPasswords {
     private static let connectors: Set<String> = ["amqp", "mqtt", "nats", "redis"]
     private static let secrets: [String] = ["password", "token"]
 
     /// - Parameter options: those of a connection, a source or a sink.
     /// - Parameter former: those of the definition that this one replaces. It may go on as it was.
-    static func check(
+    package static func check(
         _ options: [String: String], connector: String, after former: [String: String]?, _ catalog: Catalog
     ) throws(Failure) {
         guard connectors.contains(connector), !catalog.mayLackStoredTables,

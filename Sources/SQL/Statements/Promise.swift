@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// The option `freshness` of views and sinks.
 enum Promise {
@@ -28,7 +28,7 @@ enum Promise {
 
 extension Relation {
     /// What `ALTER` has made of the old version's promise holds, unless the new statement says something else.
-    mutating func keepPromise(of old: Relation) {
+    package mutating func keepPromise(of old: Relation) {
         guard kind == old.kind, isMaintained,
             DefinitionSyntax(statement)?.option(Promise.option)
                 == DefinitionSyntax(old.statement)?.option(Promise.option)

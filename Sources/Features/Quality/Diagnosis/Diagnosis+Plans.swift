@@ -26,9 +26,8 @@ extension Diagnosis {
         let least: Int = max(memory / 2, Self.savingMin)
         guard view.isQueryable, survey.allows(.steer(view.id)), bytes(joins) >= least else { return [] }
         let catalog: Catalog = await context.services.catalog().0
-        let use = StatisticsCache.Use(context.sessions.statistics, ageMax: StatisticsCache.ageMax)
         let new: [GraphNode]?
-        do { new = try await use.newPlan(of: view, catalog, context.sessions) } catch { return [] }
+        do { new = try await context.drafts.newPlan(of: view, catalog, context.sessions) } catch { return [] }
         guard let new, case let kept = Set(catalog.nodes(upTo: Set(new.flatMap(\.inputs))).map(\.id)),
             case let saved = bytes(joins.filter { !kept.contains($0.id) }), saved >= least
         else { return [] }

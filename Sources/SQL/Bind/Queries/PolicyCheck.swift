@@ -204,7 +204,7 @@ private struct BoundCondition {
 
 extension Relation {
     /// False if this table is the next version of `old`, and its column does not come from `former`.
-    func mayDerive(_ name: String, from former: String, of old: Relation) -> Bool {
+    package func mayDerive(_ name: String, from former: String, of old: Relation) -> Bool {
         guard let lineage = schema?.lineage, lineage.predecessor == old.id,
             let place = columns.firstIndex(where: { $0.name == name }), place < lineage.origins.count
         else { return true }

@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// Rows that the readers of a relation do not get. A query that names the relation itself sees all.
 extension QueryBinder {
@@ -44,7 +44,7 @@ extension QueryBinder {
 
 extension Relation {
     /// Whether expectations can keep rows from it.
-    var takesExclusions: Bool { expectation?.check == nil }
+    package var takesExclusions: Bool { expectation?.check == nil }
 }
 
 extension Catalog {
@@ -61,7 +61,7 @@ extension Catalog {
     }
 
     /// A relation that serves, but was compiled with other exclusions than those that serve.
-    var readerWithOtherExclusions: Relation? {
+    package var readerWithOtherExclusions: Relation? {
         let rules: [Relation] = entries.filter { $0.expectation?.action == .exclude }
         return ordered.first { reader in
             guard reader.standby == nil, reader.takesExclusions else { return false }

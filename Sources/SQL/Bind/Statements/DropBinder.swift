@@ -1,7 +1,7 @@
-internal import Dataflow
+package import Dataflow
 
 /// DROP: finds everything that must be dropped, dependents first.
-enum DropBinder {
+package enum DropBinder {
     static func bind(_ drop: DropSyntax, catalog: Catalog) throws(Failure) -> [RelationID] {
         var named: [Relation] = []
         for name in drop.names {
@@ -44,7 +44,7 @@ enum DropBinder {
     }
 
     /// These relations and everything that depends on them. The closest dependents come last.
-    static func withDependents(_ ids: [RelationID], _ catalog: Catalog) -> [RelationID] {
+    package static func withDependents(_ ids: [RelationID], _ catalog: Catalog) -> [RelationID] {
         var (order, seen) = ([RelationID](), Set<RelationID>())
         func visit(_ id: RelationID) {
             guard seen.insert(id).inserted else { return }

@@ -1,7 +1,7 @@
-internal import Dataflow
+package import Dataflow
 
 /// The topic of a table that names none.
-enum TopicName {
+package enum TopicName {
     private static let bytesMax: Int = 200
 
     /// A new version keeps the topic. But virtual topics are read for their table's columns, so other ones need their own.
@@ -36,7 +36,7 @@ enum TopicName {
     }
 
     /// nil unless the topic of a new table's name is taken, or only tables that do not serve have its topic.
-    static func notice(ofNew table: TableSchema, _ catalog: Catalog) -> String? {
+    package static func notice(ofNew table: TableSchema, _ catalog: Catalog) -> String? {
         let usual: String = valid(table.name)
         guard catalog.replaced == nil else { return nil }
         if case let others = catalog.relations(with: .topic(table.topic)), let other: Relation = others.first,

@@ -1,8 +1,8 @@
-internal import Dataflow
+package import Dataflow
 
 /// Finds out whether a view's new version does the same as the old one, over new versions of its tables. Then it can
 /// take the old one's state where the log no longer has the records.
-struct ViewTwins {
+package struct ViewTwins {
     private let catalog: Catalog
     private let nodes: [OperatorID: GraphNode]
     /// See ``Inheritance/operators``.
@@ -13,14 +13,14 @@ struct ViewTwins {
     private var known: [OperatorID: [Int?]] = [:]
 
     /// nil unless the two operators do the same. `added` are those that the catalog lacks.
-    init?(_ new: OperatorID, _ former: OperatorID, added: [GraphNode], _ catalog: Catalog) {
+    package init?(_ new: OperatorID, _ former: OperatorID, added: [GraphNode], _ catalog: Catalog) {
         self.catalog = catalog
         nodes = Dictionary((catalog.nodes + added).map { ($0.id, $0) }) { $1 }
         guard match(new, former) != nil else { return nil }
     }
 
     /// nil if the versions differ.
-    static func inheritance(of new: Deployment, from old: Relation, _ catalog: Catalog) -> Inheritance? {
+    package static func inheritance(of new: Deployment, from old: Relation, _ catalog: Catalog) -> Inheritance? {
         guard old.isQueryable, let own: OperatorID = new.relation.node, let former: OperatorID = old.node,
             let twins = ViewTwins(own, former, added: new.graph.nodes, catalog)
         else { return nil }

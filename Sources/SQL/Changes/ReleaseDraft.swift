@@ -13,7 +13,7 @@ package struct ReleaseDraft: StatementAction {
         /// Where it begins in the user's text, so that errors can point there. nil if nobody has typed it.
         package var position: Int?
         /// Whether it only keeps its relation's meaning while an input changes. That needs no right on the relation.
-        var follows: Bool = false
+        package var follows: Bool = false
 
         package init(_ text: String, replaces: RelationID? = nil) { (self.text, self.replaces) = (text, replaces) }
     }

@@ -143,7 +143,7 @@ extension Catalog {
 }
 
 extension Release {
-    mutating func set(standing version: Version, at place: Int) {
+    package mutating func set(standing version: Version, at place: Int) {
         if state == .switched { members[place].old = version } else { members[place].new = version }
     }
 }

@@ -1,4 +1,5 @@
 package import Dataflow
+package import SQL
 
 extension ReleaseDraft {
     /// Computes a relation again with the plan that this release gives it. What reads the relation follows.

@@ -1,4 +1,5 @@
 package import Dataflow
+package import SQL
 
 /// The versions of a release that were dropped because they had read what an amendment replaces: staged ones, or those
 /// for a rollback. They are built again from their statements.

@@ -1,4 +1,5 @@
 package import Dataflow
+package import SQL
 
 extension Release {
     /// The ``source`` of a release that only keeps the views which a transaction has dropped.

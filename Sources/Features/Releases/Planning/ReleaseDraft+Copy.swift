@@ -1,4 +1,5 @@
 package import Dataflow
+package import SQL
 
 /// A developer's copy of a project lies in one schema. It reads the project's tables, and builds only the views that differ.
 extension ReleaseDraft {
@@ -58,29 +59,12 @@ extension ReleaseDraft {
             let isClosed: Bool = catalog[named: header.name.text].map { !mayRead($0.id) } == true
             own.text =
                 changed.contains(header.name.text) || isClosed
-                ? syntax.map { Self.moving(names, in: $0, to: schema) } ?? given.text
+                ? syntax.map { $0.text(moving: names, to: schema) } ?? given.text
                 : "CREATE VIEW \(local) AS SELECT * FROM \(SQLText.identifier(header.name.qualifier ?? Namespace.standard)).\(local)"
             own.searchPath = [schema, Namespace.standard]
             copy.statements.append(own)
         }
         return copy
-    }
-
-    /// Gives these names another schema wherever they are written with one.
-    private static func moving(_ names: Set<String>, in statement: DefinitionSyntax, to schema: String) -> String {
-        let source: SourceText = statement.source
-        // In `schema.table.column`, the first two parts name a relation.
-        let columns: [Int] = statement.nodes(ExpressionSyntax.self).map(\.location).filter {
-            source.name(at: $0).count > 2
-        }
-        let locations = Set(statement.mentions.map(\.name.location) + [statement.header.name.location] + columns)
-        return source.applying(
-            locations.map(source.name(at:)).compactMap { parts in
-                guard parts.count > 1, names.contains(Namespace.fullName(parts[1].name, in: parts[0].name)) else {
-                    return nil
-                }
-                return TextEdit(parts[0].range, with: SQLText.identifier(schema))
-            })
     }
 }
 

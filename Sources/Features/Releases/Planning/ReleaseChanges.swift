@@ -1,4 +1,5 @@
 package import Dataflow
+package import SQL
 
 /// Compares a draft with the catalog: what is added, changed, renamed and dropped, and what follows.
 struct ReleaseChanges {
@@ -27,17 +28,17 @@ struct ReleaseChanges {
         /// Whether it defines the relation as that is now, apart from the name.
         func defines(_ relation: Relation, in catalog: Catalog) -> Bool {
             guard let syntax else { return false }
-            return relation.isDefined(by: syntax.source.text, in: statement.scoped(catalog), style: statement.style)
+            return relation.isDefined(by: syntax.text, in: statement.scoped(catalog), style: statement.style)
         }
 
         /// Whether it has the tree that the relation was created with. No name needs to be resolved for that.
         func hasTree(of relation: Relation) -> Bool {
             guard let syntax, kind == DefinitionKind(relation.kind) else { return false }
-            return DefinitionSyntax(relation.statement)?.hasSameTree(as: syntax) == true
+            return DefinitionSyntax.haveSameTree(relation.statement, syntax.text)
         }
 
         func hasMostColumns(of table: Relation) -> Bool {
-            let names = Set(syntax?.table?.columns.map(\.name) ?? [])
+            let names = Set(syntax?.columnNames ?? [])
             return table.columns.count { names.contains($0.name) } * 2 > table.columns.count
         }
     }
@@ -113,7 +114,7 @@ struct ReleaseChanges {
     private mutating func writeOutLikes(_ connectors: [ConnectorDescription]) {
         guard
             let last: Int = written.lastIndex(where: {
-                $0.old?.schema != nil && $0.syntax?.table?.likes.isEmpty == false
+                $0.old?.schema != nil && $0.syntax?.hasLike == true
             })
         else { return }
         var fresh: Catalog = catalog
@@ -375,57 +376,6 @@ struct ReleaseChanges {
     }
 }
 
-extension ReleaseDraft.Statement {
-    /// nil if it creates no relation.
-    var kind: DefinitionKind? { CreateHeader(text)?.kind }
-
-    /// The catalog with the search path of this statement.
-    func scoped(_ catalog: Catalog) -> Catalog {
-        var scoped: Catalog = catalog
-        scoped.searchPath = searchPath ?? [Namespace.standard]
-        return scoped
-    }
-
-    var isExclusion: Bool { excludedName != nil }
-
-    /// For an expectation with `EXCLUDE`, the relation that it is on. nil while the catalog lacks that.
-    func excluded(in catalog: Catalog) -> Relation? { excludedName.flatMap { scoped(catalog)[$0] } }
-
-    private var excludedName: NameSyntax? {
-        guard kind == .expectation, case .expectation(let own)? = DefinitionSyntax(text)?.body, own.action == .exclude
-        else { return nil }
-        return own.targets.first
-    }
-
-    /// Whether its `WITH (…)` has this option.
-    func namesOption(_ name: String) -> Bool {
-        guard case .success(let parsed) = Result(catching: { try SQLCompiler.parse(text) }) else { return false }
-        return SyntaxShape.nodes(OptionSyntax.self, in: parsed.map(\.syntax)).contains { $0.name == name }
-    }
-
-    func error(_ code: SQLState, _ message: String) -> SQLError {
-        SQLError(code: code, message: message, position: position)
-    }
-
-    /// Errors point into the user's text. If that does not have the statement, they name its `subject`.
-    func bind(
-        _ catalog: Catalog, _ connectors: [ConnectorDescription], style old: TextStyle? = nil, subject: String? = nil
-    ) throws(SQLError) -> BoundStatement {
-        let plain: String = CreateHeader(text)?.plain ?? text
-        do {
-            guard var parsed: ParsedStatement = try SQLCompiler.parse(plain).first else { return .nothing(notice: "") }
-            parsed.style = style ?? old ?? .standard
-            return try SQLCompiler.bind(parsed, catalog: scoped(catalog), connectors: connectors)
-        } catch {
-            var failure: SQLError = error
-            let shift: Int = text.unicodeScalars.count - plain.unicodeScalars.count
-            failure.position = position.map { start in start + (error.position.map { $0 - 1 + shift } ?? 0) }
-            if position == nil, let subject { failure.message = "\(subject): \(error.message)" }
-            throw failure
-        }
-    }
-}
-
 extension Relation {
     /// Gives it a name for the moment, so that another relation can take its own.
     var freeingName: CatalogOperation { .bind(id, name: "renamed.\(id.rawValue)", statement: statement) }
@@ -447,11 +397,5 @@ extension Catalog {
         let families = Set(own.compactMap(family))
         guard !families.isEmpty else { return own }
         return own + entries.filter { family($0).map(families.contains) == true && !names.contains($0.name) }
-    }
-}
-
-extension Standby {
-    static func refusal(of name: String) -> String {
-        "\"\(name)\" is a version of a release that does not serve: it can only be queried"
     }
 }

@@ -1,0 +1,18 @@
+/// One thing that a switch or a rollback does. See `docs/decisions/0105-effects.md`.
+package struct ReleaseEffect: Hashable, Sendable, Codable {
+    package enum Verdict: String, Sendable, Codable {
+        case harmless, accepted, blocked
+    }
+
+    /// What a user names to accept it, such as `drop:orders.email`.
+    package let id: String
+    package let text: String
+    package private(set) var verdict: Verdict
+
+    /// A harmful effect is `blocked` until a ``Consent`` covers it.
+    package init(_ id: String, _ text: String, _ verdict: Verdict = .harmless) {
+        self.id = id
+        self.text = text
+        self.verdict = verdict
+    }
+}
