@@ -5,14 +5,13 @@ internal import Session
 /// Gives a relation another name. Its rows, its readers, and a table's topic and a sink's files stay as they are.
 struct Rename: OwnStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name RENAME TO new_name"
-    private let kind: String
+    private let kind: AlteredKind
     private let ifExists: Bool
     private let name: NameSyntax
     private let newName: NameSyntax
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        guard let kind: String = AlteredKind.all.first(where: { parser.take($0) }) else { throw parser.unexpected() }
-        self.kind = kind
+        kind = try AlteredKind(&parser)
         ifExists = parser.take("IF EXISTS")
         name = try parser.name()
         try parser.expect("RENAME TO")
@@ -22,12 +21,11 @@ struct Rename: OwnStatement {
         }
     }
 
-    /// As in PostgreSQL, ALTER TABLE also takes views.
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         if ifExists, binder.catalog[name] == nil {
             return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
         }
-        let relation: Relation = try binder.relation(name, kind.lowercased()) { AlteredKind.fits(kind, $0) }
+        let relation: Relation = try kind.relation(name, binder)
         var newName: NameSyntax = newName
         newName.qualifier = relation.schemaName
         try StatementBinder.checkName(newName)
@@ -38,6 +36,6 @@ struct Rename: OwnStatement {
             throw Failure(.duplicateTable, "relation \"\(newName.name)\" already exists", at: newName.location)
         }
         let statement: String = SQLText.definition(relation.statement, named: newName.name, in: relation.schemaName)
-        return .change([.bind(relation.id, name: newName.text, statement: statement)], tag: "ALTER \(kind)")
+        return .change([.bind(relation.id, name: newName.text, statement: statement)], tag: kind.tag)
     }
 }

@@ -6,14 +6,14 @@ internal import Session
 /// Moves a relation into another schema. As with a rename, its rows, its readers and a table's topic stay.
 struct SetSchema: OwnStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name SET SCHEMA schema"
-    private let kind: String
+    private let kind: AlteredKind
     private let ifExists: Bool
     private let name: NameSyntax
     private let schema: String
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        guard let kind: String = AlteredKind.all.first(where: { parser.take($0) }) else { throw parser.unexpected() }
-        (self.kind, ifExists) = (kind, parser.take("IF EXISTS"))
+        kind = try AlteredKind(&parser)
+        ifExists = parser.take("IF EXISTS")
         name = try parser.name()
         try parser.expect("SET SCHEMA")
         schema = try parser.identifier()
@@ -23,24 +23,24 @@ struct SetSchema: OwnStatement {
         if ifExists, binder.catalog[name] == nil {
             return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
         }
-        let relation: Relation = try binder.relation(name, kind.lowercased()) { AlteredKind.fits(kind, $0) }
+        let relation: Relation = try kind.relation(name, binder)
         _ = try binder.catalog.namespace(schema, at: nil)
         guard relation.schemaName != schema else {
             return .nothing(notice: "relation \"\(name.name)\" is in schema \"\(schema)\" already, skipping")
         }
-        return .change([try binder.move(relation, to: schema)], tag: "ALTER \(kind)")
+        return .change([try binder.move(relation, to: schema)], tag: kind.tag)
     }
 }
 
 /// A definition may tell what a view hides, so it is for the relation's owner and for operators.
 struct ShowCreate: OwnStatement {
     static let form: String = "SHOW CREATE [TABLE | VIEW | MATERIALIZED VIEW | SINK] name"
-    private let kind: String?
+    private let kind: DefinitionKind?
     private let name: NameSyntax
 
     init(_ parser: inout StatementParser) throws(Failure) {
         var ahead: StatementParser = parser
-        let word: String? = ahead.relationKind()
+        let word: DefinitionKind? = ahead.relationKind()
         // A relation may be called `source` or `view`.
         kind = ahead.isAtEnd || ahead.sees(".") ? nil : word
         if kind != nil { parser = ahead }
@@ -48,7 +48,7 @@ struct ShowCreate: OwnStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let isView: Bool = kind == "view" && binder.catalog[name]?.isQueryable == true
+        let isView: Bool = kind == .view && binder.catalog[name]?.isQueryable == true
         let relation: Relation = try binder.relation(name, ofKind: isView ? nil : kind)
         let text: String = SQLText.definition(of: relation, in: binder.catalog)
         return .action("SHOW CREATE", needs: [.steer(relation.id)], isReadOnly: true) { _ in

@@ -183,15 +183,15 @@ struct DropRole: OwnStatement {
 struct AlterOwner: OwnStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name OWNER TO role"
     private let name: NameSyntax
-    private let kind: String
+    private let kind: AlteredKind
     private let owner: String
     private let ifExists: Bool
 
     init(_ parser: inout StatementParser) throws(Failure) {
-        guard let kind: String = AlteredKind.all.first(where: { parser.take($0) }) else { throw parser.unexpected() }
+        kind = try AlteredKind(&parser)
         ifExists = parser.take("IF EXISTS")
         _ = parser.take("ONLY")
-        (self.kind, name) = (kind, try parser.name())
+        name = try parser.name()
         try parser.expect("OWNER TO")
         owner = try parser.identifier()
     }
@@ -200,8 +200,8 @@ struct AlterOwner: OwnStatement {
         if ifExists, binder.catalog[name] == nil {
             return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
         }
-        let relation: Relation = try binder.relation(name, kind.lowercased()) { AlteredKind.fits(kind, $0) }
-        return .change([.own(relation.id, owner: owner == Access.admin ? nil : owner)], tag: "ALTER \(kind)")
+        let relation: Relation = try kind.relation(name, binder)
+        return .change([.own(relation.id, owner: owner == Access.admin ? nil : owner)], tag: kind.tag)
     }
 }
 

@@ -58,7 +58,8 @@ extension Catalog {
             return other.indexes?.contains { $0.name == name } == true ? .index(other.id, name: name, nil) : nil
         case .index(_, let name, let index?):
             return index.moved(from: own, to: other).map { .index(other.id, name: name, $0) }
-        case .limit(_, let bytes): return other.kind.word == own.kind.word ? .limit(other.id, memory: bytes) : nil
+        case .limit(_, let bytes):
+            return DefinitionKind(other.kind) == DefinitionKind(own.kind) ? .limit(other.id, memory: bytes) : nil
         case .promise(_, let time): return other.isInlined ? nil : .promise(other.id, freshness: time)
         case .own(_, let owner): return .own(other.id, owner: owner)
         case _ where other.schema == nil: return nil

@@ -162,18 +162,18 @@ struct ReplaceView: OwnStatement {
         parser.rest = []
     }
 
-    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try bind(binder, as: "materialized view") }
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try bind(binder, as: .materializedView) }
 
-    /// `word` is the kind of relation that the statement names.
-    func bind(_ binder: StatementBinder, as word: String) throws(Failure) -> BoundStatement {
+    /// `kind` is the kind of relation that the statement names.
+    func bind(_ binder: StatementBinder, as kind: DefinitionKind) throws(Failure) -> BoundStatement {
         let placed: NameSyntax = try binder.catalog.placed(name)
         guard let old: Relation = binder.catalog[named: placed.text], !binder.isExplained else {
             return try create(binder)
         }
-        guard old.kind.word == word else {
-            throw Failure(.wrongObjectType, "\"\(name.name)\" is not \(DropBinder.one(word))", at: name.location)
+        guard DefinitionKind(old.kind) == kind else {
+            throw Failure(.wrongObjectType, "\"\(name.name)\" is not \(DropBinder.one(kind.word))", at: name.location)
         }
-        return binder.release(of: old, tag: "CREATE \(word.uppercased())")
+        return binder.release(of: old, tag: "CREATE \(kind.rawValue)")
     }
 
     private func create(_ binder: StatementBinder) throws(Failure) -> BoundStatement {

@@ -26,6 +26,9 @@ package enum DefinitionKind: String, Sendable {
             case .sequence: .sequence
             }
     }
+
+    /// As messages call it.
+    package var word: String { rawValue.lowercased() }
 }
 
 /// The first words of a CREATE statement. They can be read even if the rest has a syntax error.
@@ -57,9 +60,7 @@ package struct CreateHeader {
                 return
             }
             _ = parser.take("UNLOGGED") || parser.take("RECURSIVE")
-            guard let found = parser.relationKind().flatMap({ DefinitionKind(rawValue: $0.uppercased()) }) else {
-                return nil
-            }
+            guard let found: DefinitionKind = parser.relationKind() else { return nil }
             _ = parser.take("IF NOT EXISTS")
             kind = found
             name = try parser.name(allowsKeywords: true)

@@ -107,7 +107,7 @@ package struct ColumnAlteration: OwnStatement {
         if ifExists, binder.catalog[name] == nil {
             return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
         }
-        let table: Relation = try binder.relation(name, "table") { $0.kind.word == "table" }
+        let table: Relation = try binder.relation(name, "table") { DefinitionKind($0.kind) == .table }
         try binder.catalog.check(.see, table.id, at: name.location)
         var next: AlteredTable = try AlteredTable(table, binder)
         for step in steps { try next.apply(step) }

@@ -7,7 +7,7 @@ struct CommentOn: OwnStatement {
 
     private enum Subject: Sendable {
         /// `kind` is nil if any will do.
-        case relation(NameSyntax, kind: String?, RelationPart)
+        case relation(NameSyntax, kind: DefinitionKind?, RelationPart)
         case index(NameSyntax)
         case schema(String)
         case function(FunctionName)
@@ -30,14 +30,14 @@ struct CommentOn: OwnStatement {
     }
 
     private static func subject(_ parser: inout StatementParser) throws(Failure) -> Subject {
-        if let kind: String = parser.relationKind() { return .relation(try parser.name(), kind: kind, .whole) }
+        if let kind: DefinitionKind = parser.relationKind() { return .relation(try parser.name(), kind: kind, .whole) }
         if parser.take("SCHEMA") { return .schema(try parser.identifier()) }
         if parser.take("FUNCTION") { return .function(try FunctionName(&parser)) }
         if parser.take("INDEX") { return .index(try parser.name()) }
         if parser.take("CONSTRAINT") {
             let name: String = try parser.identifier()
             try parser.expect("ON")
-            return .relation(try parser.name(), kind: "table", .constraint(name))
+            return .relation(try parser.name(), kind: .table, .constraint(name))
         }
         try parser.expect("COLUMN")
         let location: Int = parser.location
@@ -82,20 +82,19 @@ struct CommentOn: OwnStatement {
 }
 
 extension StatementParser {
-    /// Reads `TABLE`, `SOURCE`, `VIEW`, `MATERIALIZED VIEW` or `SINK`, and returns it as messages name it.
-    package mutating func relationKind() -> String? {
-        take("SOURCE")
-            ? "table"
-            : ["table", "view", "materialized view", "sink", "expectation", "alert", "type"].first { take($0) }
+    /// Reads `TABLE`, `SOURCE`, `VIEW`, `MATERIALIZED VIEW` or `SINK`, or the word for an expectation, an alert or a type.
+    package mutating func relationKind() -> DefinitionKind? {
+        let kinds: [DefinitionKind] = [.table, .view, .materializedView, .sink, .expectation, .alert, .type]
+        return take("SOURCE") ? .table : kinds.first { take($0.rawValue) }
     }
 }
 
 extension StatementBinder {
     /// A relation that the client may see. `kind` comes from ``StatementParser/relationKind()``; nil takes any.
-    package func relation(_ name: NameSyntax, ofKind kind: String?) throws(Failure) -> Relation {
+    package func relation(_ name: NameSyntax, ofKind kind: DefinitionKind?) throws(Failure) -> Relation {
         let found: Relation = try relation(name)
         try catalog.check(.see, found.id, at: name.location)
-        guard let kind, found.kind.word != kind else { return found }
-        throw Failure(.wrongObjectType, "\"\(name.name)\" is not \(DropBinder.one(kind))", at: name.location)
+        guard let kind, DefinitionKind(found.kind) != kind else { return found }
+        throw Failure(.wrongObjectType, "\"\(name.name)\" is not \(DropBinder.one(kind.word))", at: name.location)
     }
 }

@@ -90,7 +90,7 @@ struct ReplaceAlert: OwnStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) { replace = try ReplaceView(&parser) }
 
-    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try replace.bind(binder, as: "alert") }
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try replace.bind(binder, as: .alert) }
 }
 
 struct DropAlert: OwnStatement {

@@ -158,7 +158,7 @@ struct ReplaceExpectation: OwnStatement {
     init(_ parser: inout StatementParser) throws(Failure) { replace = try ReplaceView(&parser) }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        try replace.bind(binder, as: "expectation")
+        try replace.bind(binder, as: .expectation)
     }
 }
 

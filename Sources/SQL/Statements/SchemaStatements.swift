@@ -75,7 +75,7 @@ struct DropSchema: OwnStatement {
         }
         try catalog.checkColumns(outlasting: members)
         let ids: [RelationID] = DropBinder.withDependents(members, catalog)
-        for id in members where catalog[id]?.kind.word == "sequence" {
+        for id in members where catalog[id]?.isSequence == true {
             guard let user: Relation = catalog.tables(using: id).first(where: { !ids.contains($0.id) }) else {
                 continue
             }

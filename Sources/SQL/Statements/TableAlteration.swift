@@ -58,7 +58,7 @@ package struct TableAlteration: Sendable {
         }
         let table: Relation = try binder.relation(name)
         try binder.catalog.check(.see, table.id, at: name.location)
-        guard table.kind.word == "table" else {
+        guard case .table = table.kind else {
             throw Failure(.wrongObjectType, "\"\(name.text)\" is not a table", at: name.location)
         }
         var constraints = ConstraintBinder(

@@ -76,6 +76,19 @@ struct DropSyntax: Sendable {
     /// The kind of relation that the statement names.
     enum Kind: String {
         case table, source, sink, view, expectation, alert, sequence, type, materializedView = "materialized view"
+
+        var definition: DefinitionKind {
+            switch self {
+            case .table, .source: .table
+            case .sink: .sink
+            case .view: .view
+            case .materializedView: .materializedView
+            case .expectation: .expectation
+            case .alert: .alert
+            case .sequence: .sequence
+            case .type: .type
+            }
+        }
     }
 
     var kind: Kind

@@ -1,14 +1,30 @@
 package import Dataflow
+package import SQL
 
 /// The words for a relation after `ALTER`.
-package enum AlteredKind {
-    package static let all: [String] = [
-        "TABLE", "SOURCE", "VIEW", "MATERIALIZED VIEW", "SINK", "EXPECTATION", "ALERT", "SEQUENCE", "TYPE",
-    ]
+package struct AlteredKind: Sendable {
+    private let kind: DefinitionKind
+    /// Whether the statement calls its table a source.
+    private let isSource: Bool
 
-    package static func fits(_ kind: String, _ relation: Relation) -> Bool {
-        let own: String = relation.kind.statementName
-        return own == kind || kind == "TABLE" && !["SINK", "TYPE", "FUNCTION"].contains(own)
-            || kind == "SOURCE" && own == "TABLE"
+    package init(_ parser: inout StatementParser) throws(Failure) {
+        isSource = parser.sees("SOURCE")
+        guard let kind: DefinitionKind = parser.take("SEQUENCE") ? .sequence : parser.relationKind() else {
+            throw parser.unexpected()
+        }
+        self.kind = kind
+    }
+
+    private var keyword: String { isSource ? "SOURCE" : kind.rawValue }
+
+    /// The answer of the statement.
+    package var tag: String { "ALTER \(keyword)" }
+
+    /// The relation that the statement names. As in PostgreSQL, ALTER TABLE also takes views and sequences.
+    package func relation(_ name: NameSyntax, _ binder: StatementBinder) throws(Failure) -> Relation {
+        try binder.relation(name, keyword.lowercased()) { relation in
+            let actual: DefinitionKind = DefinitionKind(relation.kind)
+            return actual == kind || kind == .table && !isSource && ![.sink, .type, .function].contains(actual)
+        }
     }
 }

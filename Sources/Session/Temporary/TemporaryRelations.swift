@@ -76,7 +76,7 @@ struct TemporaryRelations: Sendable {
                     .statement, .programLimitExceeded, "the session has \(Self.countMax) temporary relations already",
                     hint: "Drop some, or DISCARD TEMP.")
             }
-            if !["TABLE", "VIEW"].contains(new.relation.kind.statementName) {
+            if ![.table, .view].contains(DefinitionKind(new.relation.kind)) {
                 throw Self.refusal("only tables and plain views can be temporary")
             }
         case .create(let new) where new.relation.dependencies.contains(where: has):

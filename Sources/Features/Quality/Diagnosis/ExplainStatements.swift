@@ -33,7 +33,7 @@ struct ExplainStop: RowStatement {
     private var length: Double = 3_600
 
     private enum Subject {
-        case relation(NameSyntax, kind: String?)
+        case relation(NameSyntax, kind: DefinitionKind?)
         case node(String?)
         case log
     }
@@ -53,7 +53,8 @@ struct ExplainStop: RowStatement {
         } else if parser.take("NODE") {
             subject = .node(parser.isAtEnd || parser.sees("FOR") ? nil : try parser.string())
         } else {
-            let kind: String? = ["SOURCE", "TABLE", "SINK", "VIEW", "MATERIALIZED VIEW"].first { parser.take($0) }
+            let kinds: [DefinitionKind] = [.table, .sink, .view, .materializedView]
+            let kind: DefinitionKind? = parser.take("SOURCE") ? .table : kinds.first { parser.take($0.rawValue) }
             subject = .relation(try parser.name(), kind: kind)
         }
         guard parser.take("FOR") else { return }
@@ -70,11 +71,11 @@ struct ExplainStop: RowStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         var named: Relation?
         if case .relation(let name, let kind) = subject {
-            named = try binder.relation(name, kind?.lowercased() ?? "relation") { relation in
+            named = try binder.relation(name, kind?.word ?? "relation") { relation in
                 switch kind {
                 case nil: true
-                case "SINK": relation.kind == .sink
-                case "SOURCE", "TABLE": relation.schema != nil
+                case .sink: relation.kind == .sink
+                case .table: relation.schema != nil
                 default: relation.schema == nil && relation.kind != .sink
                 }
             }

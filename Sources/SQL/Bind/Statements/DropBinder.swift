@@ -87,7 +87,7 @@ package enum DropBinder {
 
     private static func checkKind(_ relation: Relation, _ kind: DropSyntax.Kind) throws(Failure) {
         let actual = relation.kind.word
-        guard actual != (kind == .source ? "table" : kind.rawValue) else { return }
+        guard DefinitionKind(relation.kind) != kind.definition else { return }
         throw Failure(
             .wrongObjectType, "\"\(relation.name)\" is not \(one(kind.rawValue))", at: nil,
             hint: "Use DROP \(actual.uppercased()) to remove \(one(actual)).")
