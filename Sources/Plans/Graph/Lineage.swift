@@ -84,6 +84,8 @@ package struct Inheritance: Hashable, Sendable, Codable {
     /// that is new or converted. It is only set if both versions accept the same records, with the same key and the same
     /// watermarks, until the new one first serves.
     package var sameColumns: [Int?]?
+    /// Holds ``terms``, outside of this value.
+    var twinTerms: [TwinTerms]?
 
     package struct Rows: Hashable, Sendable, Codable {
         /// Of the former upsert operator.

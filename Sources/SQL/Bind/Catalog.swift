@@ -41,6 +41,8 @@ package struct Catalog: CatalogView, Equatable {
     package var refilledColumns: Set<String> = []
     /// The starts that a view's new version has, if the release decides that. See ``Relation/starts``.
     @Indirect var startOrder: StartOrder?
+    /// Whether a new version takes all state of the former one that it can, and not only what no replay gives again.
+    package var keepsState: Bool = false
     /// What a new view may share with others.
     package var sharing: Sharing = .ordinary
 
