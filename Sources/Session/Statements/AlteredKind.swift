@@ -23,7 +23,7 @@ package struct AlteredKind: Sendable {
     /// The relation that the statement names. As in PostgreSQL, ALTER TABLE also takes views and sequences.
     package func relation(_ name: NameSyntax, _ binder: StatementBinder) throws(Failure) -> Relation {
         try binder.relation(name, keyword.lowercased()) { relation in
-            let actual: DefinitionKind = DefinitionKind(relation.kind)
+            let actual = DefinitionKind(relation.kind)
             return actual == kind || kind == .table && !isSource && ![.sink, .type, .function].contains(actual)
         }
     }

@@ -4,11 +4,19 @@ from datetime import UTC, date, datetime
 
 import psycopg
 import pytest
-from test_definition_search import outcome
 from test_releases import step
 
 from testbed.postgres_client import connect
 from testbed.support import Bare
+
+
+def outcome(db: psycopg.Connection, text: str) -> object:
+    try:
+        cursor = db.execute(text)
+    except psycopg.Error as error:
+        print(text, "->", error)
+        return error.sqlstate
+    return cursor.description and ([column.name for column in cursor.description], sorted(cursor.fetchall(), key=str))
 
 
 def same_as_postgres(db: psycopg.Connection, postgres: str, steps: str) -> None:
