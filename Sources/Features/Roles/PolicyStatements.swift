@@ -121,18 +121,42 @@ struct SetRowSecurity: OwnStatement {
 }
 
 private struct PolicyClauses: Sendable {
-    static let form: String = "[TO role, …] [USING (condition)] [WITH CHECK (condition)]"
+    static let form: String =
+        "[TO role, …] [USING (condition) [IN TIME ZONE 'zone' [DAY FIRST]]] [WITH CHECK (condition) …]"
     private static let bytesMax: Int = 4_096
 
     private let roles: [String]?
-    private let using: String?
-    private let check: String?
+    private let using: Condition?
+    private let check: Condition?
+
+    /// The text of a condition, and the settings that follow it.
+    private struct Condition: Sendable {
+        let text: String
+        /// nil for the settings of the session.
+        let style: TextStyle?
+
+        init(_ parser: inout StatementParser) throws(Failure) {
+            text = try parser.storedCondition()
+            guard parser.take("IN TIME ZONE") else {
+                style = nil
+                return
+            }
+            let location: Int = parser.location
+            let name: String = try parser.string()
+            guard let zone: TimeZone = TimeZones.setting(name) else {
+                throw Failure(
+                    .invalidParameterValue, "time zone \"\(name)\" not recognized", at: location,
+                    hint: "Name it as SET TimeZone does, such as 'Europe/Berlin'.")
+            }
+            style = TextStyle(zone: zone.isUTC ? nil : zone, readsDayFirst: parser.take("DAY FIRST"))
+        }
+    }
 
     init(_ parser: inout StatementParser) throws(Failure) {
         roles = parser.take("TO") ? try parser.roles() : nil
-        using = parser.take("USING") ? try parser.storedCondition() : nil
-        check = parser.take("WITH CHECK") ? try parser.storedCondition() : nil
-        guard (using?.utf8.count ?? 0) + (check?.utf8.count ?? 0) > Self.bytesMax else { return }
+        using = parser.take("USING") ? try Condition(&parser) : nil
+        check = parser.take("WITH CHECK") ? try Condition(&parser) : nil
+        guard (using?.text.utf8.count ?? 0) + (check?.text.utf8.count ?? 0) > Self.bytesMax else { return }
         throw Failure(.programLimitExceeded, "the conditions of a policy can have \(Self.bytesMax) bytes at most")
     }
 
@@ -141,8 +165,8 @@ private struct PolicyClauses: Sendable {
     {
         var policy: RowPolicy = given
         policy.roles = roles ?? given.roles
-        if let using { policy.using = try RowCondition(using, on: relation, catalog, style: style) }
-        if let check { policy.check = try RowCondition(check, on: relation, catalog, style: style) }
+        if let using { policy.using = try RowCondition(using.text, on: relation, catalog, style: using.style ?? style) }
+        if let check { policy.check = try RowCondition(check.text, on: relation, catalog, style: check.style ?? style) }
         if check != nil, policy.command == .select || policy.command == .delete {
             throw Failure(.syntaxError, "WITH CHECK cannot be applied to SELECT or DELETE")
         }

@@ -77,6 +77,15 @@ extension CatalogOperation {
     }
 }
 
+extension RowCondition {
+    /// As CREATE POLICY takes it, with the settings that its result depends on.
+    fileprivate var clause: String {
+        guard zone != nil || readsDayFirst == true else { return "(\(presentText))" }
+        return
+            "(\(presentText)) IN TIME ZONE \(SQLText.literal(zone ?? "UTC"))\(readsDayFirst == true ? " DAY FIRST" : "")"
+    }
+}
+
 extension RowPolicy {
     package var kindText: String { isRestrictive ? "RESTRICTIVE" : "PERMISSIVE" }
     package var commandText: String { command?.rawValue.uppercased() ?? "ALL" }
@@ -85,7 +94,7 @@ extension RowPolicy {
         let head: String = "CREATE POLICY \(SQLText.identifier(name)) ON \(relation) AS \(kindText) FOR \(commandText)"
         let parts: [String?] = [
             head, "TO " + roles.map { SQLText.identifier($0) }.joined(separator: ", "),
-            using.map { "USING (\($0.presentText))" }, check.map { "WITH CHECK (\($0.presentText))" },
+            using.map { "USING \($0.clause)" }, check.map { "WITH CHECK \($0.clause)" },
         ]
         return parts.compactMap { $0 }.joined(separator: " ")
     }
