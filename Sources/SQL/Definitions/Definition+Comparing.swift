@@ -15,7 +15,7 @@ extension Relation {
     ///   - style: the settings of the statement. With nil, it is read under those of this relation.
     package func isDefined(by statement: String, in catalog: Catalog, style: TextStyle? = nil) -> Bool {
         guard CreateHeader(statement)?.kind == DefinitionKind(kind) else { return false }
-        // A function's body has no references yet, so its names may mean other things along another search path.
+        // A function keeps its search path, and its next versions find their inputs along that one.
         if style != nil, let function, function.searchPath != catalog.searchPath { return false }
         var standard: Catalog = catalog
         standard.searchPath = [Namespace.standard]

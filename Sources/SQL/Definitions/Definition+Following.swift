@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// Views, expectations and alerts whose table gets other columns. As in PostgreSQL, each goes on with the same columns,
+/// Views, functions, expectations and alerts whose table gets other columns. As in PostgreSQL, each goes on with the same columns,
 /// and its results keep their names.
 extension Relation {
     /// Whether its query depends on the column of a table with this index.
@@ -15,11 +15,20 @@ extension Relation {
     /// - Throws: if no statement can keep the meaning.
     package func statement(following change: RelationChange, in catalog: Catalog) throws(Failure) -> String? {
         guard !change.keepsColumns, let definition: Definition = presentDefinition(in: catalog) else { return nil }
-        let editor = ColumnEditor(definition.syntax.source, definition.references, [change])
+        // A function that returns the rows of a table returns whatever columns the table has, so its `*` stays.
+        let followsStars: Bool =
+            function?.returnsRow == true && columns.map(\.name) == change.old.columns.map(\.name)
+            && !definition.syntax.declaresResultColumns
+        func counted(_ references: References) -> References { followsStars ? references.withoutStars : references }
+        let syntax: DefinitionSyntax = definition.syntax
+        let editor = ColumnEditor(syntax.sourceOfNames, counted(definition.references), [change])
         guard editor.mayBeAffected else { return nil }
         let edited: ColumnEditor.Edited? = editor.firstThatKeepsMeaning(of: ColumnEditor.Method.allCases) {
             text throws(Failure) in
-            try Definition(text, style: style, in: catalog.forNextVersion(of: self), assuming: [change]).references
+            let next = try Definition(
+                syntax.statement(withEditedNames: text), style: style, in: catalog.forNextVersion(of: self),
+                assuming: [change])
+            return counted(next.references)
         }
         guard let edited else {
             throw Failure(
@@ -27,7 +36,7 @@ extension Relation {
                 "\(kind.word) \"\(name)\" cannot keep its meaning with the new columns of \"\(change.old.name)\"",
                 hint: "Replace it together with the table in one release, or drop it first.")
         }
-        return edited.text == definition.syntax.source.text ? nil : edited.text
+        return edited.text == syntax.sourceOfNames.text ? nil : syntax.statement(withEditedNames: edited.text)
     }
 
     /// Its statement with the present names, bound as a release would bind it.
@@ -45,7 +54,7 @@ extension Catalog {
     /// The catalog against which a release compiles a version that only follows its inputs.
     fileprivate func forNextVersion(of relation: Relation) -> Catalog {
         var catalog: Catalog = self
-        catalog.searchPath = [Namespace.standard]
+        catalog.searchPath = relation.function?.searchPath ?? [Namespace.standard]
         catalog.replaced = relation.id
         catalog.keepsPlugins = true
         return catalog

@@ -50,7 +50,7 @@ struct Definition {
         self.style = style
         (syntax, references, rows) = try DeepStack.run { () throws(Failure) in
             let syntax = try DefinitionSyntax(parsing: statement)
-            let recorder = ReferenceRecorder(syntax.source, assuming: changes)
+            let recorder = ReferenceRecorder(syntax.sourceOfNames, assuming: changes)
             binder.recorder = recorder
             switch syntax.body {
             case .table:
@@ -64,9 +64,12 @@ struct Definition {
             }
             let rows: Plan? = try Repeats.$current.withValue(Repeats(statementBytes: statement.utf8.count)) {
                 Result { () throws(Failure) in
-                    try style.apply { () throws(Failure) in
-                        try syntax.query.map { query throws(Failure) in try binder.bind(query, isTop: true).visiblePlan
+                    try style.apply { () throws(Failure) -> Plan? in
+                        if case .function(let function) = syntax.body, function.recorded == nil {
+                            try binder.resolveNames(ofFunction: function)
                         }
+                        guard let query: QuerySyntax = syntax.query else { return nil }
+                        return try binder.bind(query, isTop: true).visiblePlan
                     }
                 }
             }.get()
@@ -79,7 +82,7 @@ struct Definition {
         var catalog: Catalog = given
         catalog.refusal = nil
         catalog.restriction = nil
-        let binder = QueryBinder(catalog: catalog, mode: kind == .alert ? .adHoc : .maintained)
+        let binder = QueryBinder(catalog: catalog, mode: kind == .alert || kind == .function ? .adHoc : .maintained)
         binder.allowsSystem = true
         return binder
     }

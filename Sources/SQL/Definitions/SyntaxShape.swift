@@ -15,7 +15,7 @@ struct SyntaxShape: Equatable {
     }
 
     /// The fields that say where a node stands, or what its statement does if the name is taken.
-    private static let ignoredFields: Set<String> = ["location", "ifNotExists", "replaces"]
+    private static let ignoredFields: Set<String> = ["location", "ifNotExists", "replaces", "quotedBody"]
     /// The fields that hold the location of a keyword. Only its presence counts.
     private static let keywordFields: Set<String> = ["recursive", "emitsOnClose"]
     /// The fields that, if they are strings, repeat the text of a tree beside them.

@@ -54,6 +54,30 @@ struct TableExpressions {
         }
     }
 
+    /// A statement, and settings under which each of its expressions means what it does under its own. nil if there are none.
+    ///
+    /// - Parameters:
+    ///   - written: the statement that these expressions are of. Its text is kept if any settings allow that.
+    ///   - styles: all that `ownStyle` gives, the preferred one first.
+    func reconciling(
+        _ written: DefinitionSyntax, _ styles: [TextStyle], _ catalog: Catalog, ownStyle: (Owner) -> TextStyle?
+    ) throws(Failure) -> (text: String, style: TextStyle)? {
+        let mixed: [TextStyle] = styles.flatMap { first in
+            styles.map { TextStyle(zone: first.zone, readsDayFirst: $0.readsDayFirst) }
+        }
+        let edits: [TextEdit]
+        do throws(Failure) { edits = try editsWritingOutConstants(in: written.source, ownStyle: ownStyle) } catch {
+            throw error.withoutLocation
+        }
+        for attempt in [written.text, written.source.applying(edits)] {
+            let all: TableExpressions = DefinitionSyntax(attempt)?.table.map { TableExpressions($0, catalog) } ?? self
+            if let style = (styles + mixed).first(where: { all.keepMeaning(under: $0, ownStyle: ownStyle) }) {
+                return (attempt, style)
+            }
+        }
+        return nil
+    }
+
     /// The edits that write out the constants of each expression, as its own settings read them.
     ///
     /// - Throws: if a constant is not valid under these settings.

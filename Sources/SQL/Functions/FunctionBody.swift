@@ -67,11 +67,23 @@ extension QueryBinder {
 
     /// Finds the errors of a new function, and what it reads.
     func check(_ body: FunctionBody) throws(Failure) {
+        try withoutCall(of: body) { frame throws(Failure) in _ = try rows(of: body, inside: frame) }
+    }
+
+    /// Resolves the names in a function's query for the ``recorder``, whatever the function is declared to return.
+    func resolveNames(ofFunction syntax: FunctionSyntax) throws(Failure) {
+        try withoutCall(of: FunctionBody(syntax, syntax.head(in: Namespace.standard), [])) { frame throws(Failure) in
+            _ = try inside(frame) { () throws(Failure) in try bind(syntax.body, isTop: false, keepsOrder: true) }
+        }
+    }
+
+    /// Calls `bindQuery` with a frame in which the parameters stand for any arguments.
+    private func withoutCall(of body: FunctionBody, _ bindQuery: (OuterFrame) throws(Failure) -> Void) throws(Failure) {
         isInFunction = true
         _ = try defaults(
             of: body, for: body.head.parameters.map { $0.standard == nil ? .literal(.null, type: $0.type) : nil })
         func bind(_ arguments: [Expression]) throws(Failure) {
-            _ = try rows(of: body, inside: OuterFrame(parameters(of: body, arguments)))
+            try bindQuery(OuterFrame(parameters(of: body, arguments)))
         }
         do throws(Failure) {
             try bind(body.head.parameters.enumerated().map { .column($0, type: $1.type) })

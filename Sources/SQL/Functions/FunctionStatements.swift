@@ -21,11 +21,7 @@ struct CreateFunction: OwnStatement {
         let name: NameSyntax = try catalog.placed(syntax.name.relationName)
         try check(name, catalog)
         let binder: QueryBinder = QueryBinder(catalog: catalog, mode: .adHoc)
-        var head: FunctionHead = FunctionHead(
-            name: syntax.name.name.name, schema: name.qualifier ?? Namespace.standard,
-            parameters: syntax.name.inputs.map { .init(name: $0.name, type: $0.type, standard: $0.standard?.text) },
-            returnsSet: syntax.returnsSet)
-        (head.isStrict, head.volatility, head.source) = (syntax.isStrict, syntax.volatility, syntax.source)
+        var head: FunctionHead = syntax.head(in: name.qualifier ?? Namespace.standard)
         head.searchPath = catalog.searchPath
         let columns: [ColumnSchema] = try result(&head, binder)
         try binder.check(FunctionBody(syntax, head, columns))

@@ -99,6 +99,9 @@ struct FunctionSyntax: Sendable {
     private(set) var source: String = ""
     private(set) var body: QuerySyntax = QuerySyntax(with: [], body: .values([]), orderBy: [])
 
+    /// If the body is a string: its range with the quotes, and the location that the body's first byte has in the tree.
+    private(set) var quotedBody: (range: Range<Int>, start: Int)?
+
     /// The options of a recorded function, which has no body.
     private(set) var recorded: [OptionSyntax]?
 
@@ -132,7 +135,9 @@ struct FunctionSyntax: Sendable {
                 let opening: Int = parser.text.dropFirst(parser.location).first == UInt8(ascii: "$") ? 2 : 1
                 let (start, length): (Int, Int) = (parser.location, parser.rest.first?.range.count ?? 0)
                 let value: String = try parser.string()
-                text = (value, start + (opening == 1 ? 1 : (length - value.utf8.count) / 2))
+                let first: Int = start + (opening == 1 ? 1 : (length - value.utf8.count) / 2)
+                text = (value, first)
+                quotedBody = (start..<start + length, first)
             } else if parser.take("LANGUAGE") {
                 (hasLanguage, parser.rest) = (true, parser.rest.dropFirst())
             } else {
@@ -162,6 +167,16 @@ struct FunctionSyntax: Sendable {
             throw Failure(.syntaxError, "syntax error at end of input", at: parser.text.count)
         }
         (body, parser.rest) = (try Self.query(parser.rest.dropLast(), in: parser.text), [])
+    }
+
+    /// What callers must know of the function. Whether it returns rows is not set yet.
+    func head(in schema: String) -> FunctionHead {
+        var head = FunctionHead(
+            name: name.name.name, schema: schema,
+            parameters: name.inputs.map { .init(name: $0.name, type: $0.type, standard: $0.standard?.text) },
+            returnsSet: returnsSet)
+        (head.isStrict, head.volatility, head.source) = (isStrict, volatility, source)
+        return head
     }
 
     /// It comes before all else, because the types and the body of another language say nothing.

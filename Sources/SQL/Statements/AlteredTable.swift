@@ -180,7 +180,7 @@ struct AlteredTable {
         binder.catalog.entries.filter { reader in
             reader.kind != .sink && reader.dependencies.contains(table.id)
                 || reader.alert.map(binder.catalog.inputs)?.contains(table.id) == true
-        }.filter { $0.function == nil && !$0.isTemporary }
+        }.filter { !$0.isTemporary }
     }
 
     /// The present names of the old columns that are left.
@@ -209,8 +209,11 @@ struct AlteredTable {
 
     func statement() throws(Failure) -> BoundStatement {
         if !changesRows, !skipped.isEmpty { return .nothing(notice: skipped.joined(separator: "; ")) }
-        if table.isTemporary { return try binder.replace(temporary: table, by: create, values: columns.map(source)) }
         let (text, style): (String, TextStyle) = try createWithSettings()
+        if table.isTemporary {
+            let values: [String?] = columns.map { $0.generation == nil ? source(of: $0) : nil }
+            return try binder.replace(temporary: table, by: text, under: style, values: values)
+        }
         let (version, new): (Relation, TableSchema) = try style.apply { () throws(Failure) in try compile(text) }
         guard changesRows else {
             let keeps: [CatalogOperation] =
@@ -240,6 +243,7 @@ struct AlteredTable {
             guard let text: String = try reader.statement(following: change, in: binder.catalog) else { continue }
             var statement = ReleaseDraft.Statement(text, replaces: reader.id)
             statement.follows = true
+            statement.searchPath = reader.function?.searchPath
             draft.statements.append(statement)
         }
         if columns.contains(where: { $0.using != nil }) { draft.rebuilt = [id] }
@@ -324,20 +328,8 @@ struct AlteredTable {
                 return keepsType || columns[index].generation != nil ? stored : session
             }
         }
-        let candidates: [TextStyle] = [
-            stored, session, TextStyle(zone: stored.zone, readsDayFirst: session.readsDayFirst),
-            TextStyle(zone: session.zone, readsDayFirst: stored.readsDayFirst),
-        ]
-        let edits: [TextEdit]
-        do throws(Failure) {
-            edits = try expressions.editsWritingOutConstants(in: written.source, ownStyle: ownStyle)
-        } catch { throw error.withoutLocation }
-        // The user's own text is kept if any settings allow that.
-        for attempt in [text, written.source.applying(edits)] {
-            let all = TableExpressions(DefinitionSyntax(attempt)?.table ?? syntax, binder.catalog)
-            if let style = candidates.first(where: { all.keepMeaning(under: $0, ownStyle: ownStyle) }) {
-                return (attempt, style)
-            }
+        if let found = try expressions.reconciling(written, [stored, session], binder.catalog, ownStyle: ownStyle) {
+            return found
         }
         let zone: String = stored.zone?.name ?? "UTC"
         let order: String = stored.readsDayFirst ? "DMY" : "MDY"

@@ -167,3 +167,54 @@ def test_a_replaced_view_goes_by_the_settings_that_matter(db: psycopg.Connection
         for script in scripts:
             db.execute(script)
         assert (releases() - before, db.execute("TABLE days").fetchall()) == (more, [(day,)]), settings
+
+
+def test_functions_follow_columns_as_in_postgres(db: psycopg.Connection, postgres: str) -> None:
+    """In `hidden`, the column hides the parameter. After the rename, the same word would stand for the parameter."""
+    same_as_postgres(db, postgres, """
+        CREATE TABLE t (id int, year int, at timestamp)
+        INSERT INTO t VALUES (1, 2, '2020-01-01')
+        CREATE FUNCTION hidden(year int) RETURNS bigint LANGUAGE sql STABLE RETURN (SELECT sum(year) FROM t)
+        CREATE FUNCTION taken(month int) RETURNS bigint LANGUAGE sql STABLE RETURN (SELECT sum(id + month) FROM t)
+        CREATE FUNCTION field() RETURNS numeric LANGUAGE sql STABLE BEGIN ATOMIC SELECT extract(year FROM at) FROM t; END
+        CREATE MATERIALIZED VIEW v AS SELECT id, hidden(77) AS h FROM t
+        ALTER TABLE t RENAME year TO month
+        SELECT hidden(77), taken(30), field(), h FROM v
+        ALTER TABLE t DROP month
+        ALTER TABLE t DROP month CASCADE
+        SELECT hidden(77)
+        SELECT taken(30), field()""")
+
+
+def test_a_function_in_a_string_follows_too(db: psycopg.Connection) -> None:
+    db.execute("CREATE SCHEMA shop; SET search_path = shop; CREATE TABLE t (id int, name text); INSERT INTO t VALUES (1, 'it''s')")
+    db.execute("CREATE FUNCTION quoted() RETURNS text AS 'SELECT ''name '' || name FROM t' LANGUAGE sql")
+    db.execute("CREATE FUNCTION whole(wanted int) RETURNS SETOF t LANGUAGE sql AS $q$ SELECT * FROM t WHERE id = wanted $q$; RESET search_path")
+    db.execute("""ALTER TABLE shop.t RENAME name TO "owner's" """)
+    db.execute("ALTER TABLE shop.t RENAME id TO \"$q$\"")
+    db.execute("ALTER TABLE shop.t ADD wanted int DEFAULT 5")
+    assert db.execute("SELECT shop.quoted(), w.* FROM shop.whole(1) w").fetchall() == [("name it's", 1, "it's", 5)]
+
+
+@pytest.mark.parametrize("steps", [
+    ["CREATE TABLE model (COLUMNS)", "CREATE TABLE t (LIKE model INCLUDING ALL, own timestamptz DEFAULT '2026-01-01')"],
+    ["CREATE TEMP TABLE t (COLUMNS)", "ALTER TABLE t ADD own timestamptz DEFAULT '2026-01-01'"],
+], ids=["like", "temporary"])
+def test_copied_expressions_keep_their_zone(db: psycopg.Connection, steps: list[str]) -> None:
+    columns = "local timestamp, moment timestamptz GENERATED ALWAYS AS (local::timestamptz) STORED, due timestamptz DEFAULT '2026-01-01'"
+    for zone, text in zip(["Europe/Berlin", "America/New_York"], steps):
+        db.execute(f"SET TimeZone = '{zone}'")
+        db.execute(text.replace("COLUMNS", columns))
+    db.execute("INSERT INTO t (local) VALUES ('2026-01-01')")
+    berlin, new_york = datetime(2025, 12, 31, 23, tzinfo=UTC), datetime(2026, 1, 1, 5, tzinfo=UTC)
+    assert db.execute("SELECT moment, due, own FROM t").fetchall() == [(berlin, berlin, new_york)]
+
+
+def test_a_rollback_brings_a_policy_back_in_its_zone(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, at timestamptz); INSERT INTO t VALUES (1, '2026-01-01 02:00+00'), (2, '2026-01-01 09:00+00')")
+    db.execute("CREATE ROLE auditor; GRANT SELECT ON t TO auditor; ALTER TABLE t ENABLE ROW LEVEL SECURITY; SET TimeZone = 'America/New_York'")
+    db.execute("CREATE POLICY p ON t USING (at::date = '2026-01-01'); SET TimeZone = 'UTC'")
+    db.execute("APPLY RELEASE 'CREATE VIEW v AS SELECT 1; CREATE POLICY p ON t USING (false)' WITH (accept = 'policy:t.p')")
+    db.execute("ROLLBACK RELEASE WITH (accept = 'policy:t.p')")
+    db.execute("SET ROLE auditor")
+    assert db.execute("SELECT id FROM t").fetchall() == [(2,)]

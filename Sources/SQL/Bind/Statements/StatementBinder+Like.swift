@@ -17,17 +17,21 @@ extension StatementBinder {
         let source = SourceText(text)
         var edits: [TextEdit] = []
         var comments: [String: String] = [:]
+        var styles: [String: TextStyle] = [:]
         let items: [Range<Int>] = source.items(after: table.name.location)
         for like in table.likes {
             guard let item: Range<Int> = items.first(where: { $0.contains(like.name.location) }) else { continue }
             let model: Relation = try readable(like.name)
             let lines: [String] = try columns(of: model, like) + constraints(of: model, like)
             edits.append(TextEdit(item, with: lines.joined(separator: ", ")))
+            let style: TextStyle = model.definitionStyle(in: catalog)
+            for column in model.columns { styles[column.name] = style }
             if like.includes(.comments) { comments.merge(model.columnComments ?? [:]) { first, _ in first } }
         }
         // EXPLAIN may stand before the statement.
         let start: Int = source.end(ofKeyword: "create", from: 0).map { $0 - "create".utf8.count } ?? 0
-        let whole: String = source.applying(edits, in: start..<source.range.upperBound)
+        let (whole, style): (String, TextStyle) = try keepingMeaning(
+            of: source.applying(edits, in: start..<source.range.upperBound), copied: styles)
         let created: BoundStatement
         do throws(Failure) {
             let binder: StatementBinder = StatementBinder(
@@ -36,7 +40,7 @@ extension StatementBinder {
                 throw Failure(.internalError, "\(whole) creates no table")
             }
             own.formerTopic = table.formerTopic
-            created = try binder.create(own)
+            created = try style.apply { () throws(Failure) in try binder.create(own) }
         } catch {
             // Its place is in a text that the client has not written.
             throw Failure(error.code, error.message, hint: error.hint, detail: error.detail)
@@ -44,6 +48,31 @@ extension StatementBinder {
         guard case .create(var deployment, let ifNotExists) = created, !comments.isEmpty else { return created }
         deployment.relation.columnComments = comments
         return .create(deployment, ifNotExists: ifNotExists)
+    }
+
+    /// The statement and its settings, such that copied defaults and generated columns mean what they do in their tables.
+    ///
+    /// - Parameter copied: by the name of each copied column, the settings of its table.
+    private func keepingMeaning(of text: String, copied: [String: TextStyle]) throws(Failure) -> (String, TextStyle) {
+        let session: TextStyle = TextStyle.current ?? .standard
+        let others: [TextStyle] = copied.sorted { $0.key < $1.key }.map(\.value).reduce(into: []) { found, style in
+            if style != session, !found.contains(style) { found.append(style) }
+        }
+        guard !others.isEmpty, let written = DefinitionSyntax(text), let table: CreateTableSyntax = written.table else {
+            return (text, session)
+        }
+        let found = try TableExpressions(table, catalog).reconciling(written, [session] + others, catalog) { owner in
+            if case .column(let index) = owner { copied[table.columns[index].name] ?? session } else { session }
+        }
+        guard let found else {
+            throw Failure(
+                .objectNotInPrerequisiteState,
+                "the defaults and generated columns that LIKE copies compute in another time zone or date order than the other ones of \"\(table.name.name)\"",
+                hint:
+                    "SHOW CREATE shows the settings of each table. Set them first, or name the zones with AT TIME ZONE."
+            )
+        }
+        return found
     }
 
     private func columns(of model: Relation, _ like: LikeSyntax) throws(Failure) -> [String] {

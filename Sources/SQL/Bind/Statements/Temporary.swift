@@ -55,7 +55,9 @@ extension TableSchema {
 
 extension StatementBinder {
     /// ALTER TABLE copies a temporary table. `values` is SQL for each column of the new one, or nil for its default.
-    func replace(temporary table: Relation, by create: String, values: [String?]) throws(Failure) -> BoundStatement {
+    func replace(temporary table: Relation, by create: String, under style: TextStyle, values: [String?])
+        throws(Failure) -> BoundStatement
+    {
         if let key: ForeignKey = catalog.foreignKeys(to: table.id).first(where: { $0.child.table.id != table.id }) {
             throw .unsupported(
                 "altering a temporary table that \"\(key.child.name)\" refers to", at: nil,
@@ -69,8 +71,9 @@ extension StatementBinder {
                 throw Failure(.internalError, "\(create) creates no table")
             }
             syntax.onCommit = table.onCommit
-            let created: BoundStatement = try StatementBinder(catalog: both, connectors: connectors, text: create)
-                .create(syntax)
+            let created: BoundStatement = try style.apply { () throws(Failure) in
+                try StatementBinder(catalog: both, connectors: connectors, text: create).create(syntax)
+            }
             guard case .create(var new, _) = created else { return created }
             let version: Relation = new.relation
             new.relation.indexes = table.indexes?.compactMap { $0.moved(from: table, to: version) }
