@@ -85,6 +85,32 @@ extension Platform {
         if let failure { throw failure }
     }
 
+    /// Drops the relations of a `CREATE` whose views could not read their input, so that the failed statement leaves nothing.
+    /// A view that is suspended stays, because its error says how to resume it.
+    func takeBack(_ operations: [CatalogOperation], after error: SessionError) async {
+        let created: [Relation] = operations.deployments.map(\.relation)
+        guard error.origin == .node(.sourceFailed), created.count == operations.count,
+            created.contains(where: { $0.kind == .materializedView })
+        else { return }
+        while true {
+            let (catalog, version): (Catalog, Int64) = await catalog()
+            for new in created {
+                guard catalog[new.id]?.statement == new.statement, await !coordinator.isSuspended(new.id) else {
+                    return
+                }
+            }
+            // A task of its own, because this one may have been cancelled.
+            let failure: SessionError? = await Task {
+                do throws(SessionError) {
+                    try await change([.drop(created.reversed().map(\.id))], after: version)
+                } catch { return error }
+                return nil
+            }.value
+            guard failure?.origin == .node(.conflict) else { return }
+            do { try await coordinator.readControlLog() } catch { return }
+        }
+    }
+
     /// Drops new relations once the catalog has them. Returns false if the task is cancelled first.
     private func withdraw(_ created: [Relation]) async -> Bool {
         let news: News = coordinator.news(of: .catalog)

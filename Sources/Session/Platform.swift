@@ -51,7 +51,10 @@ package struct Platform: Sendable {
             return try await watching(operations) { () async throws(SessionError) in
                 do throws(CoordinationError) {
                     try await coordinator.change(operations, access: access, history: history, after: version)
-                } catch { throw SessionError(error) }
+                } catch {
+                    await takeBack(operations, after: SessionError(error))
+                    throw SessionError(error)
+                }
             }
         }
         return await coordinator.troubles(of: operations.deployments.map(\.relation.id))
