@@ -54,7 +54,9 @@ package struct ReleaseWorkflow: Workflow {
         guard release.isKept, !facts.awaitsNewVersions else { return nil }
         if let until: Int64 = release.keptUntil {
             let newer: Int = catalog.releases.all.count { $0.keptUntil != nil && $0.number > release.number }
-            if until <= facts.now || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
+            let isOver: Bool =
+                until <= facts.now || release.isOfTransaction && release.source == Release.sourceOfDroppedViews
+            if isOver || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
         }
         if loss(of: release, in: catalog) != nil { return release.isOpen || facts.isInEffect ? .end : nil }
         if release.isOutdated { return isDue(toRebuild: release, in: catalog) ? .rebuild : nil }

@@ -13,36 +13,29 @@ extension Catalog {
     /// The change of a transaction that drops materialized views and creates others, so that the dropped views become the
     /// previous versions of a release. If a new view then fails, a rollback brings them back. Other changes stay as they are.
     ///
-    /// If the transaction also alters a table under those views, they join that release, since they read its previous version.
-    /// A view goes for good if the transaction drops a table under it.
+    /// The tables that it drops under those views are kept with them. If it also alters tables under them, the views read the
+    /// previous versions of these, so all releases of the transaction become one.
     package func keepingDroppedViews(of operations: [CatalogOperation], by act: Release.Act) -> [CatalogOperation] {
-        let dropped: [Relation] = relations(among: Set(operations.dropped)).filter {
-            $0.standby == nil && $0.isOnlyDefinition
+        let dropped: [Relation] = relations(among: Set(operations.dropped)).filter { $0.standby == nil }
+        guard dropped.contains(where: { $0.kind == .materializedView && $0.isOnlyDefinition }) else {
+            return operations
         }
-        guard dropped.contains(where: { $0.kind == .materializedView }) else { return operations }
         let after: Catalog = applying(operations)
         let own: [Release] = after.releases.kept.filter { releases[$0.number] == nil }
-        let created: [Deployment] = operations.deployments.filter { after.entry($0.relation.id) != nil }
-        let inputs = Set(dropped.flatMap(\.dependencies))
-        let host: Release? = own.first { $0.keep > 0 && !inputs.isDisjoint(with: $0.ids) }
-        var kept: [Relation] = []
-        for relation in dropped {
-            let hasInputs: Bool = relation.dependencies.allSatisfy { id in
-                after[id].map { $0.standby == nil || host?.ids.contains(id) == true } ?? kept.contains { $0.id == id }
-            }
-            if hasInputs { kept.append(relation) }
-        }
+        let inputs = Set(dropped.filter(\.isOnlyDefinition).flatMap(\.dependencies))
+        let undoable: [Release] = own.filter { $0.keep > 0 }
+        let hosts: [Release] = undoable.contains { !inputs.isDisjoint(with: $0.ids) } ? undoable : []
+        let kept: [Relation] = after.keepable(of: dropped, besides: Set(hosts.flatMap(\.ids)), operations)
         let released = Set(own.flatMap(\.ids))
-        let added: [Relation] = created.compactMap { after[$0.relation.id] }.filter {
-            $0.isOnlyDefinition && !released.contains($0.id)
+        let added: [Relation] = operations.deployments.compactMap { after.entry($0.relation.id) }.filter { new in
+            !released.contains(new.id) && (new.isOnlyDefinition || new.isTable && kept.contains { $0.name == new.name })
         }
-        guard created.contains(where: { $0.relation.kind == .materializedView && $0.isBackground != true }),
-            added.contains(where: { $0.kind == .materializedView }),
+        guard added.contains(where: { $0.kind == .materializedView }),
             kept.contains(where: { $0.kind == .materializedView }), namespaces[Namespace.standard] != nil,
             !operations.contains(.dropSchema(Namespace.standard))
         else { return operations }
 
-        var record: Release = host ?? Release(ofDroppedViews: after.releases.nextNumber, by: act)
+        var record = Release(joining: hosts) ?? Release(ofDroppedViews: after.releases.nextNumber, by: act)
         func version(_ relation: Relation) -> Release.Version {
             Release.Version(relation, kind: relation.kind.word.uppercased(), statement: "")
         }
@@ -52,6 +45,8 @@ extension Catalog {
             switch operation {
             case .drop(let ids): Self.dropping(ids, but: kept)
             case .job(.release(let release)) where release.number == record.number: [.release(record)]
+            case .job(.release(let release)) where hosts.contains { $0.number == release.number }:
+                [.release(release.joined(to: record.number))]
             default: [operation]
             }
         }
@@ -60,7 +55,42 @@ extension Catalog {
             schema: after.schema(for: .previous), for: kept.map(\.name), release: record.number)
         changed += after.opening(schema: schema)
         changed += kept.map { .move($0.id, schema: schema, name: $0.name, statement: $0.statement) }
-        return host == nil ? changed + [.release(record)] : changed
+        return hosts.isEmpty ? changed + [.release(record)] : changed
+    }
+
+    /// Those of the dropped relations that can stand by in this catalog, which is the one after the change: views whose inputs
+    /// stay, and the tables under them.
+    ///
+    /// - Parameter former: the versions that stand by for as long as the dropped views do.
+    private func keepable(of dropped: [Relation], besides former: Set<RelationID>, _ operations: [CatalogOperation])
+        -> [Relation]
+    {
+        var candidates: [Relation] = dropped.filter { $0.isOnlyDefinition || canKeep(table: $0, operations) }
+        while true {
+            let ids = Set(candidates.map(\.id))
+            let read = Set(candidates.flatMap(\.needs))
+            let rest: [Relation] = candidates.filter { relation in
+                (relation.isOnlyDefinition || read.contains(relation.id))
+                    && relation.needs.allSatisfy { id in
+                        self[id].map { $0.standby == nil || former.contains(id) } ?? ids.contains(id)
+                    }
+            }
+            if rest.count == candidates.count { return rest }
+            candidates = rest
+        }
+    }
+
+    /// A dropped table goes on reading its topic. So a table that the change creates there must write records that both can read.
+    private func canKeep(table: Relation, _ operations: [CatalogOperation]) -> Bool {
+        guard table.isTable, let old: TableSchema = table.schema else { return false }
+        for case .deleteTopics in operations { return false }
+        func key(_ schema: TableSchema) -> [String] { schema.primaryKey.map { schema.columns[$0].name } }
+        return operations.deployments.map(\.relation).allSatisfy { new in
+            guard let schema: TableSchema = new.schema, schema.topic == old.topic else { return true }
+            return !table.traits.contains(.connector) && schema.connector == old.connector
+                && schema.format == old.format
+                && key(schema) == key(old)
+        }
     }
 
     /// Drops relations, but only frees the names of the `kept` ones.
@@ -83,9 +113,43 @@ extension Release {
         switched = act
         keep = ReleaseDraft(source: source, tag: "").keep
     }
+
+    /// The last of a transaction's releases, with the members of all. Each leads from the version before the transaction to
+    /// the one after it.
+    fileprivate init?(joining releases: [Release]) {
+        guard let last: Release = releases.last else { return nil }
+        self = last
+        members = []
+        for var member in releases.flatMap(\.members) {
+            if let old: Version = member.old,
+                let place: Int = members.firstIndex(where: { $0.new?.id == old.id && $0.new?.name == old.name })
+            {
+                let earlier: Member = members.remove(at: place)
+                member.old = earlier.old
+                if member.change == .follows { member.change = earlier.change }
+            }
+            members.append(member)
+        }
+        keep = releases.map(\.keep).max() ?? keep
+    }
+
+    /// What is left of a release whose versions another one keeps.
+    fileprivate func joined(to number: Int) -> Release {
+        var record: Release = self
+        record.isKept = false
+        record.terms = nil
+        record.note = "it is part of release \(number)"
+        return record
+    }
 }
 
 extension Relation {
     /// Whether it has no records, target or numbers of its own, so that it can stand by without harm.
     fileprivate var isOnlyDefinition: Bool { schema == nil && kind != .sink && !isSequence }
+
+    /// Whether it is a table or a source, and not an alert or a recorded function.
+    fileprivate var isTable: Bool { schema != nil && alert == nil && recorded == nil }
+
+    /// What it reads, and the other tables that its foreign keys refer to.
+    fileprivate var needs: [RelationID] { dependencies + (constraints ?? []).compactMap(\.target).filter { $0 != id } }
 }
