@@ -311,11 +311,11 @@ package import Logging
     ) async throws(CoordinationError) -> Int64 {
         try await deletion.finish(before: operations.deployments)
         let before: Policy? = lastPolicy
-        let next: Int64 = try await changes.ask(
-            .change(
-                ChangeRequest(
-                    after: version, operations: operations, access: access.isEmpty ? nil : access, history: history,
-                    askedOf: seat.own?.incarnation)))
+        var request = ChangeRequest(
+            after: version, operations: operations, access: access.isEmpty ? nil : access, history: history,
+            askedOf: seat.own?.incarnation)
+        request.inputHolder = HeldInput.current?.holder
+        let next: Int64 = try await changes.ask(.change(request))
         if !access.isEmpty { try await pauseSinksOnFormerNodes(since: before) }
         return next
     }

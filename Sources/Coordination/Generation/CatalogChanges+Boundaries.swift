@@ -4,8 +4,8 @@ internal import Dataflow
 internal import Log
 
 private enum Deciding {
-    /// Names the change that the current task decides.
-    @TaskLocal static var change: UInt64 = 0
+    /// The change that the current task decides.
+    @TaskLocal static var change: InputHolds.Change?
 }
 
 /// Where a table's version stops judging records, and the next one begins.
@@ -19,12 +19,13 @@ extension CatalogChanges {
     /// Call it only while a change is decided.
     func boundary(of name: String) async throws(CoordinationError) -> [Int: Int64] {
         guard let topic: ControlState.Topic = state.topics[name] else { return [:] }
+        guard let change: InputHolds.Change = Deciding.change else { preconditionFailure("no change is being decided") }
         var offsets: [TopicPartition: Int64]
         if generation.runsEpochs, hasOtherWriters(topic) {
-            var limit: Frontier? = generation.inputHolds.limit(of: topic.frontierName, forChange: Deciding.change)
+            var limit: Frontier? = generation.inputHolds.limit(of: topic.frontierName, for: change)
             if limit == nil {
                 let holder: UInt64 = .random(in: .min ... .max)
-                limit = try await beginHold(holder, topics: [name], forChange: Deciding.change)
+                limit = try await beginHold(holder, topics: [name], for: change)
             }
             offsets = limit?.part(of: [topic.frontierName]).offsets ?? [:]
         } else if topic.plan.origin.isStored {
@@ -46,16 +47,16 @@ extension CatalogChanges {
     func keepingInputHolds(of request: ChangeRequest, _ decide: () async throws(CoordinationError) -> Int64)
         async throws(CoordinationError) -> Int64
     {
-        let change: UInt64 = .random(in: 1 ... .max)
+        let change = InputHolds.Change(request)
         if let holder: UInt64 = request.inputHolder {
             guard generation.inputHolds.isIntact(holder, at: generation.progress.begun.frontier) else {
                 throw Self.holdHasEnded
             }
-            generation.inputHolds.bind(holder, toChange: change)
+            generation.inputHolds.bind(holder, to: change)
         }
         defer {
             if !generation.inputHolds.isEmpty {
-                generation.inputHolds.endAll(ofChange: change)
+                generation.inputHolds.endAll(of: change)
                 generation.bell.ring()
             }
         }
@@ -69,7 +70,7 @@ extension CatalogChanges {
         switch request.step {
         case .begin:
             guard generation.runsEpochs else { throw served.catchingUp }
-            _ = try await beginHold(request.holder, topics: request.topics, forChange: nil)
+            _ = try await beginHold(request.holder, topics: request.topics, for: nil)
         case .renew: generation.inputHolds.renew(request.holder)
         case .end:
             generation.inputHolds.end(request.holder)
@@ -78,7 +79,7 @@ extension CatalogChanges {
     }
 
     /// Returns the limit of the hold, once an epoch covers it.
-    private func beginHold(_ holder: UInt64, topics: [String], forChange change: UInt64?)
+    private func beginHold(_ holder: UInt64, topics: [String], for change: InputHolds.Change?)
         async throws(CoordinationError) -> Frontier
     {
         // A source appends a transaction to all its topics at once, and no epoch may show only a part of one.
@@ -87,7 +88,7 @@ extension CatalogChanges {
         }.flatMap { $0 }
         let names: Set<String> = Set((topics + together).compactMap { state.topics[$0]?.frontierName })
         let fixed: Doorbell = generation.inputHolds.begin(holder, topics: names)
-        if let change { generation.inputHolds.bind(holder, toChange: change) }
+        if let change { generation.inputHolds.bind(holder, to: change) }
         generation.bell.ring()
         let deadline: ContinuousClock.Instant = .now + context.configuration.changeLimit
         while .now < deadline, !Task.isCancelled {

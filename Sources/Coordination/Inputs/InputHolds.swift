@@ -6,6 +6,16 @@ internal import Log
 /// Writers go on, and their records wait in the log. Only a look for input fixes the limit of a hold, so no epoch can have
 /// gone beyond that limit.
 struct InputHolds {
+    /// A change of the catalog that the driver is deciding.
+    struct Change: Equatable, Sendable {
+        /// Tells two changes apart that follow the same version.
+        private let number: UInt64 = .random(in: .min ... .max)
+        /// The catalog version that it follows, if it lets other versions serve. nil for other changes.
+        let switchesAfter: Int64?
+
+        init(_ request: ChangeRequest) { switchesAfter = request.operations.switchVersions ? request.after : nil }
+    }
+
     private struct Hold {
         /// By their names in frontiers.
         let topics: Set<String>
@@ -13,8 +23,8 @@ struct InputHolds {
         var limit: Frontier?
         var expires: ContinuousClock.Instant
         /// The change that is being made under it. Until that ends, the hold lasts even if its holder goes.
-        var change: UInt64?
-        let fixed: Doorbell = Doorbell()
+        var change: Change?
+        let fixed = Doorbell()
     }
 
     /// How long a hold lasts without a word from its holder.
@@ -38,7 +48,7 @@ struct InputHolds {
 
     /// The returned bell rings when the limit is fixed.
     mutating func begin(_ holder: UInt64, topics: Set<String>) -> Doorbell {
-        let hold: Hold = Hold(topics: topics, expires: .now + Self.lease)
+        let hold = Hold(topics: topics, expires: .now + Self.lease)
         holds[holder] = hold
         return hold.fixed
     }
@@ -49,14 +59,19 @@ struct InputHolds {
         if holds[holder]?.change == nil { holds[holder] = nil }
     }
 
-    mutating func bind(_ holder: UInt64, toChange change: UInt64) { holds[holder]?.change = change }
+    mutating func bind(_ holder: UInt64, to change: Change) { holds[holder]?.change = change }
 
     /// The limit at which a change holds a topic. nil if it does not.
-    func limit(of topic: String, forChange change: UInt64) -> Frontier? {
+    func limit(of topic: String, for change: Change) -> Frontier? {
         holds.values.first { $0.change == change && $0.topics.contains(topic) }?.limit
     }
 
-    mutating func endAll(ofChange change: UInt64) { holds = holds.filter { $0.value.change != change } }
+    mutating func endAll(of change: Change) { holds = holds.filter { $0.value.change != change } }
+
+    /// Call it while no names are on their way to other versions. The input need not wait for the sinks of a switch.
+    mutating func endSwitches(before version: Int64) {
+        holds = holds.filter { $0.value.change?.switchesAfter ?? version >= version }
+    }
 
     /// Cuts the ends that a look has found back to the limits, and fixes the limits of `new` holds.
     ///

@@ -110,6 +110,9 @@ internal import Log
             let newHolds: [UInt64] = generation.inputHolds.unfixed
             var (ends, paced) = try await ends()
             if !generation.inputHolds.isEmpty {
+                if epochs.isLive, !epochs.isSwitching {
+                    generation.inputHolds.endSwitches(before: state.catalogVersion)
+                }
                 let covered: Frontier = epochs.begun.frontier
                 generation.inputHolds.apply(to: &ends, covered: covered, fixing: newHolds)
             }

@@ -38,7 +38,10 @@ extension Coordinator {
 
     /// The frontier that covers all records that a table has now.
     package func end(of table: TableSchema) async throws(CoordinationError) -> Frontier {
-        Frontier(try await context.bounds(control.state.topics[table.topic]?.partitions ?? []).mapValues(\.end))
+        if let held: HeldInput = HeldInput.current, held.topics.contains(table.topic) {
+            return held.limit.part(of: [table.topic])
+        }
+        return Frontier(try await context.bounds(control.state.topics[table.topic]?.partitions ?? []).mapValues(\.end))
     }
 
     /// Waits until an epoch covers them.

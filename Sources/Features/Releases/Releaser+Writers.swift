@@ -9,6 +9,7 @@ internal import Session
 ///
 /// Counting a table's lost rows may take long, so writers go on meanwhile. Then they wait, and only the records that have come
 /// since the count are checked. They go on when all nodes know the next version, which judges their records from then on.
+/// Sources and other producers of Kafka cannot be made to wait, so their records wait in the log instead.
 extension Releaser {
     /// How long the writers of a table wait for the other nodes to learn its next version.
     private static let spreadLimit: Duration = .seconds(60)
@@ -24,12 +25,13 @@ extension Releaser {
         if counted == nil { try await checkRows(of: release) }
         let operations: [CatalogOperation] = step.exchange.operations
         let added: [NewConstraint] = NewConstraint.all(of: release, operations, catalog)
-        guard !changes.isEmpty || !added.isEmpty else {
+        let tables: [Relation] = changes.map(\.serving) + Self.retimed(by: operations, catalog)
+        guard !tables.isEmpty || !added.isEmpty else {
             return try await change(operations, access: step.access, after: version)
         }
-        try await locking(changes.map(\.serving), checking: added) { session async throws(SessionError) in
-            if try await mayLoseRows(changes, behind: ends) { try await checkRows(of: release) }
-            try await releasingWriters(of: changes, in: session, after: version) { () async throws(SessionError) in
+        try await locking(tables, checking: added) { session async throws(SessionError) in
+            try await switching(tables, to: changes, in: session, after: version) { () async throws(SessionError) in
+                if try await mayLoseRows(changes, behind: ends) { try await checkRows(of: release) }
                 try await change(operations, access: step.access, after: version)
             }
         }
@@ -45,11 +47,12 @@ extension Releaser {
         let counted: Frontier = try await ends(of: changes)
         try await checkConsent()
         let all: [CatalogOperation] = catalog.keepingDroppedViews(of: operations, by: try await platform.caller.act())
-        guard !changes.isEmpty else { return try await platform.change(all, access: access, after: version) }
-        try await session.holdWriters(of: changes.map(\.serving))
-        if try await mayLoseRows(changes, behind: counted) { try await checkConsent() }
+        let tables: [Relation] = changes.map(\.serving) + Self.retimed(by: operations, catalog)
+        guard !tables.isEmpty else { return try await platform.change(all, access: access, after: version) }
+        try await session.holdWriters(of: tables)
         var troubles: [String] = []
-        try await releasingWriters(of: changes, in: session, after: version) { () async throws(SessionError) in
+        try await switching(tables, to: changes, in: session, after: version) { () async throws(SessionError) in
+            if try await mayLoseRows(changes, behind: counted) { try await checkConsent() }
             troubles = try await platform.change(all, access: access, after: version)
         }
         return troubles
@@ -75,10 +78,16 @@ extension Releaser {
         return ends
     }
 
-    /// The changes that clients must not write across. A source cannot be held back, but it is paused for a new key.
+    /// The changes across which no record may come unchecked. The other system keeps the records of an external table.
     private func written(_ changes: [TableChange]) -> [TableChange] {
-        changes.filter {
-            isStored($0.servingSchema) && ($0.changesKey || $0.changesReading && isPushed($0.servingSchema))
+        changes.filter { isStored($0.servingSchema) && $0.changesReading }
+    }
+
+    /// The tables that get another lateness or skew in place. They lose no rows, but their writers must wait too.
+    private static func retimed(by operations: [CatalogOperation], _ catalog: Catalog) -> [Relation] {
+        operations.compactMap { operation in
+            guard case .alter(let id, let alteration) = operation, alteration.eventTime != nil else { return nil }
+            return catalog[id]
         }
     }
 
@@ -105,9 +114,23 @@ extension Releaser {
         return false
     }
 
+    /// Runs `change` while `tables` take no more records. `session` must be holding their clients back.
+    private func switching(
+        _ tables: [Relation], to changes: [TableChange], in session: SQLSession, after version: Int64,
+        _ change: () async throws(SessionError) -> Void
+    ) async throws(SessionError) {
+        try await session.holdingOtherInput(of: tables) { held async throws(SessionError) in
+            try await releasingWriters(
+                of: changes, in: session, after: version, awaitsNames: held.contains(where: isPushed), change)
+        }
+    }
+
     /// Runs `change`, which returns only when all that follows it is built. The writers need not wait for that.
+    ///
+    /// - Parameter awaitsNames: whether they wait until queries get the next versions. While the driver holds the input of a
+    ///   table, it would show only a part of a transaction that writes to this table and to another.
     private func releasingWriters(
-        of changes: [TableChange], in session: SQLSession, after version: Int64,
+        of changes: [TableChange], in session: SQLSession, after version: Int64, awaitsNames: Bool,
         _ change: () async throws(SessionError) -> Void
     ) async throws(SessionError) {
         let next: [RelationID] = changes.map(\.next.id)
@@ -119,6 +142,9 @@ extension Releaser {
             // Another change may have come first.
             let catalog: Catalog = await platform.catalog().0
             guard next.allSatisfy({ catalog.entry($0) != nil }) else { return }
+            while awaitsNames, await !queriesGet(next) {
+                guard await news.next(within: .milliseconds(100)) else { return }
+            }
             _ = await services.spread(Frontier(), created: next, until: .now + Self.spreadLimit)
             await session.releaseWriters()
         }
@@ -128,6 +154,13 @@ extension Releaser {
             throw error
         }
         await watcher.value
+    }
+
+    /// Whether queries get these versions by their names, as far as they still serve.
+    private func queriesGet(_ versions: [RelationID]) async -> Bool {
+        let catalog: Catalog = await platform.catalog().0
+        let shown: Catalog = await platform.catalogForQueries()
+        return versions.compactMap { catalog.entry($0) }.allSatisfy { shown[named: $0.name]?.id == $0.id }
     }
 }
 

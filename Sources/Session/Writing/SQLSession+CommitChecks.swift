@@ -113,7 +113,39 @@ extension SQLSession {
         guard let open: Transaction = transaction else { preconditionFailure("only a transaction holds locks") }
         let pushed: [TableSchema] = tables.compactMap(\.schema).filter(isPushed)
         for table in pushed { try await takeTurn(on: table, in: open, readsRows: false) }
-        _ = try await holdInput(of: pushed, in: open, onEveryNode: true)
+        for end in try await holdInput(of: pushed, in: open, onEveryNode: true).values {
+            seen = seen.merging(await platform.coordinator.lasting(end, isOneAppend: false))
+        }
+    }
+
+    /// Runs `body` while the driver reads no further in those of the tables that others than our clients can write to. The
+    /// clients must be waiting already, after ``holdWriters(of:)`` or ``lockAndCheck(_:alsoLocking:)``.
+    ///
+    /// - Parameter body: it gets the tables whose input is held.
+    package nonisolated func holdingOtherInput(
+        of tables: [Relation], _ body: ([TableSchema]) async throws(SessionError) -> Void
+    ) async throws(SessionError) {
+        let held: [TableSchema] = try await tablesWithOtherWriters(among: tables)
+        let result: Result<Void, SessionError>
+        do throws(CoordinationError) {
+            result = try await platform.coordinator.holdingInput(of: held) { () async throws(SessionError) in
+                try await body(held)
+            }
+        } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
+        try result.get()
+    }
+
+    private func tablesWithOtherWriters(among tables: [Relation]) async throws(SessionError) -> [TableSchema] {
+        var found: [TableSchema] = []
+        for case let table? in tables.map(\.schema) where await platform.coordinator.hasOtherWriters(table) {
+            found.append(table)
+        }
+        // Kafka may tell the driver a topic's end a little later, and a hold must cover all that was acknowledged.
+        if found.contains(where: isPushed) {
+            _ = try await platform.read(
+                [], for: nil, after: seen, needsClock: false, timeout: settings.waitLimit, watched: nil)
+        }
+        return found
     }
 
     /// Lets others write again once all nodes have the open transaction's change of the catalog. It keeps what its own rows need.
