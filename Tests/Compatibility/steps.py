@@ -13,6 +13,7 @@ import http.server
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import tempfile
@@ -244,6 +245,19 @@ class Player(Node):
             kept = "SELECT 1 FROM dataprism.relations WHERE schema = 'previous' AND kind = 'materialized view'"
             wait_for(lambda: "" if self.rows(kept) else "the kept versions are not back")
 
+    def changed_definitions(self) -> list[str]:
+        """The relations whose definition, as this build prints it, would be a change if it were released."""
+        changed: list[str] = []
+        for row in map(json.loads, self.rows("SELECT schema, name FROM dataprism.relations WHERE kind IN ('table', 'view', 'materialized view', 'sink')")):
+            if row["schema"].startswith(("previous", "staged")):
+                continue
+            text = json.loads(self.post("/sql", f'SHOW CREATE "{row["schema"]}"."{row["name"]}"'))["statement"]
+            # A file has no SET. It reads a statement under the settings of the version that runs.
+            text = re.sub(r"^(RE)?SET (TimeZone|DateStyle).*$", "", text, flags=re.MULTILINE)
+            effects = json.loads(self.post("/admin/v1/releases/plan?measure=false", text))["effects"]
+            changed += [effect["text"] for effect in effects if effect["id"].startswith("change:")]
+        return changed
+
     def changes(self, sink: str) -> list[dict[str, str]]:
         """All that a sink has delivered, in its order. A request that came again counts once."""
         files = [path for place in ("taken", "sinks") for path in sorted((self.folder / place).glob(f"{sink}-*"))]
@@ -422,6 +436,7 @@ def play(archive: pathlib.Path, workers: int, corrections: dict) -> int:
                     expected = correction.get("rows", step["answer"])
                     if found != expected:
                         wrong.append(f"{what}: {difference(expected, found)}")
+                wrong += [f"a printed definition is a change: {text}" for text in player.changed_definitions()]
         if wrong:
             raise Mismatch("\n  ".join([f"{len(wrong)} answers differ", *wrong[:10]]))
         return sum(step["answer"] is not None for step in story["steps"])

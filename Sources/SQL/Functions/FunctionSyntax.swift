@@ -175,7 +175,9 @@ struct FunctionSyntax: Sendable {
             name: name.name.name, schema: schema,
             parameters: name.inputs.map { .init(name: $0.name, type: $0.type, standard: $0.standard?.text) },
             returnsSet: returnsSet)
-        (head.isStrict, head.volatility, head.source) = (isStrict, volatility, source)
+        head.isStrict = isStrict
+        head.volatility = volatility
+        head.source = source
         return head
     }
 
