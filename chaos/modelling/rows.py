@@ -254,8 +254,8 @@ class Erase(Step):
         table = world.get(self.name)
         require(self.user == ADMIN, "not an administrator")
         met, table.rows = split(("who", self.person), table)
-        # An erasure waits for paused sinks, and cannot find records that a retention took.
-        assume(met and not any(world.relations[tag].is_paused for tag in world.below([table.tag])))
+        # An erasure waits for paused sinks, also those whose owners lack a right, and cannot find records that a retention took.
+        assume(met and not any(world.relations[tag].is_paused or world.relations[tag].is_behind for tag in world.below([table.tag])))
         assume(all(row.who != met[0].who for rows in table.lost.values() for row in rows))
         amend(world, table, self.user)
 
@@ -296,7 +296,7 @@ class Expire(Step):
 
     def apply(self, world: World) -> None:
         table = world.get(self.name)
-        assume(table.rows and not any(each.is_paused for each in world.relations.values() if each.kind == SINK))
+        assume(table.rows and not any(each.is_paused or each.is_behind for each in world.relations.values() if each.kind == SINK))
         world.excuse(table.retention == "retention" and world.archived & {self.name, *table.former_names}, "a former table has left an archive")
         world.disturb([table.tag], "a setting was changed")
         world.expiries += 1
