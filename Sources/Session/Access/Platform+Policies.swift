@@ -25,6 +25,38 @@ extension Platform {
             }
         } catch { throw SessionError(error) }
     }
+
+    /// These policies of a relation, as they must be written after a change of names to mean the same.
+    package func follow(
+        _ policies: [RowPolicy], on table: Relation, through renames: [CatalogOperation], _ before: Catalog
+    )
+        async throws(SessionError) -> [RowPolicy]
+    {
+        let whole: Catalog = before.with(sessions.system.objects)
+        let rewrites: [AccessOperation]
+        do throws(SQLError) {
+            rewrites = try await SQLCompiler.binding { () throws(Failure) in
+                try PolicyCheck(renames, whole).run(policies, on: table, [])
+            }
+        } catch { throw SessionError(error) }
+        return policies.map { policy in
+            for case .policy(_, policy.name, let rewritten?) in rewrites { return rewritten }
+            return policy
+        }
+    }
+}
+
+extension SQLText {
+    /// The statements that give a relation these policies, as the history has them.
+    package static func definition(ofPolicies policies: [RowPolicy], areEnabled: Bool, on relation: Relation) -> String
+    {
+        let name: String = typed(relation)
+        let enabling: [String] = areEnabled ? ["ALTER TABLE \(name) ENABLE ROW LEVEL SECURITY"] : []
+        let statements: [String] = policies.filter { !$0.roles.isEmpty }.sorted { $0.name < $1.name }.map {
+            $0.statement(on: name)
+        }
+        return (enabling + statements).map { $0 + ";" }.joined(separator: "\n")
+    }
 }
 
 extension PolicyCheck {

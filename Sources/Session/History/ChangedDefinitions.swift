@@ -133,10 +133,8 @@ struct ChangedDefinitions {
     }
 
     private func state(of security: RowSecurity?, on relation: Relation) -> DefinitionChange.State {
-        let name: String = SQLText.typed(relation)
-        let enabling: [String] = security?.isEnabled == true ? ["ALTER TABLE \(name) ENABLE ROW LEVEL SECURITY"] : []
-        let policies: [RowPolicy] = (security?.policies ?? []).filter { !$0.roles.isEmpty }.sorted { $0.name < $1.name }
-        let sql: String = (enabling + policies.map { $0.statement(on: name) }).map { $0 + ";" }.joined(separator: "\n")
+        let sql: String = SQLText.definition(
+            ofPolicies: security?.policies ?? [], areEnabled: security?.isEnabled == true, on: relation)
         return DefinitionChange.State(name: relation.name, kind: "policies", sql: sql, owner: relation.owner, access)
     }
 }

@@ -270,7 +270,9 @@ def test_a_release_reads_with_the_settings_of_its_role_but_moves_and_rebuilds_no
     second = first + "CREATE MATERIALIZED VIEW of_boss AS SELECT at::date AS day FROM orders;"
     changes = [user.sql(f"APPLY RELEASE '{text}' WITH (file = 'shop')")[0]["changes"] for user, text in [(admin, first), (boss, second)]]
     assert changes == [["added of_admin"], ["added of_boss"]]
-    admin.sql("ALTER TABLE sales.orders ADD note text")
+    for statement in ("SELECT 1", "ALTER TABLE sales.orders ADD note text"):
+        admin.sql(statement)
+        assert boss.sql(f"APPLY RELEASE '{second}' WITH (file = 'shop')")[0]["result"] == "unchanged"
     assert admin.sql("TABLE of_admin") + admin.sql("TABLE of_boss") == [{"day": "2024-07-01"}, {"day": "2024-07-02"}]
 
 

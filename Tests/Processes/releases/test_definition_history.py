@@ -129,7 +129,7 @@ def test_a_release_keeps_its_message_and_commit_and_can_be_released_again(bare: 
     check_replay(bare)
 
     bare.sql("ALTER MATERIALIZED VIEW revenue RENAME TO income")
-    for arguments, reason in [("2 revenue", 'is now named "income"'), ("99", "there is no change 99"), ("1 --before", "no definition of a relation before")]:
+    for arguments, reason in [("99", "there is no change 99"), ("1 --before", "no definition of a relation before")]:
         with pytest.raises(Refused) as refused:
             bare.command("history", "restore", *arguments.split())
         assert reason in refused.value.body
@@ -152,6 +152,52 @@ def test_a_project_has_uncommitted_edits_if_a_file_is_new_or_deleted(bare: Bare,
     (project / "b.sql").unlink()
     bare.command("release", "apply", project)
     assert [row["uncommitted_edits"] for row in history(bare)] == [False, False, True, False, True]
+
+
+def test_a_restored_definition_follows_the_renames_since(bare: Bare) -> None:
+    bare.start().sql(f"{SHOP} INSERT INTO orders VALUES ('north', 10), ('north', -3); CREATE INDEX by_total ON revenue (total)")
+    bare.sql("CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT region, sum(amount) AS total FROM orders WHERE amount > 0 GROUP BY region")
+    changed = history(bare)[-1]["change"]
+    bare.sql("ALTER TABLE orders ADD note text")
+    for statement in ("CREATE SCHEMA shop", "ALTER TABLE orders RENAME TO sales", "ALTER TABLE sales SET SCHEMA shop", "ALTER MATERIALIZED VIEW revenue RENAME TO income"):
+        bare.sql(statement)
+    # Other relations take the former names.
+    bare.sql(f"{SHOP.replace('amount int)', 'amount int) WITH (topic = $$other$$)')} INSERT INTO orders VALUES ('south', 99)")
+    assert 'keeps its present name "income"' in bare.command("history", "restore", str(changed), "--before")
+    assert [bare.sql(f"SELECT total::int FROM {view}") for view in ("income", "revenue")] == [[{"total": 7}], [{"total": 99}]]
+    bare.command("history", "restore", str(changed + 1), "--before", "--accept", "drop:shop.sales.note")
+    assert bare.sql("SELECT * FROM shop.sales ORDER BY amount") == [{"region": "north", "amount": -3}, {"region": "north", "amount": 10}]
+    assert bare.sql("SELECT tablename FROM pg_indexes WHERE indexname = 'by_total' AND schemaname = 'public'") == [{"tablename": "income"}]
+
+
+@pytest.mark.parametrize("is_renamed", [False, True], ids=["same names", "renamed"])
+def test_former_policies_are_restored_with_consent(bare: Bare, is_renamed: bool) -> None:
+    def seen() -> list[int]:
+        return [row["id"] for row in bare.sql(f"SET ROLE analyst; SELECT id FROM {table} ORDER BY id")]
+
+    table = "t"
+    bare.start().sql("CREATE ROLE analyst")
+    bare.sql("""CREATE TABLE t (id int); CREATE TABLE allowed (id int); INSERT INTO t VALUES (1), (2), (3); INSERT INTO allowed VALUES (1), (2);
+                GRANT SELECT ON t, allowed TO analyst""")
+    bare.sql("ALTER TABLE t ENABLE ROW LEVEL SECURITY")
+    enabled = history(bare)[-1]["change"]
+    bare.sql("CREATE POLICY listed ON t USING (id IN (SELECT id FROM allowed))")
+    bare.sql("DROP POLICY listed ON t")
+    bare.sql("CREATE POLICY last ON t USING (id = 3)")
+    if is_renamed:
+        table = "u"
+        for statement in ("ALTER TABLE t RENAME TO u", "ALTER TABLE allowed RENAME TO permitted", "CREATE TABLE allowed (id int) WITH (topic = 'other')"):
+            bare.sql(statement)
+    with pytest.raises(Refused):
+        bare.command("history", "restore", str(enabled + 1))
+    assert f"policy:{table}.listed is not accepted" in bare.sql("SHOW RELEASES")[-1]["note"]
+    assert seen() == [3]
+    bare.command("history", "restore", str(enabled + 1), "--accept", f"policy:{table}.listed")
+    assert seen() == [1, 2]
+    bare.command("history", "restore", str(enabled), "--before", "--accept", f"policies:{table}")
+    assert seen() == [1, 2, 3]
+    bare.command("release", "rollback")
+    assert seen() == [1, 2]
 
 
 def test_dropped_views_come_back_with_their_time_zone(bare: Bare) -> None:

@@ -5,7 +5,7 @@ package import SQL
 package import Session
 
 /// Names definitions of the history that are to be released again. Such a release is like that of a text without a file: it
-/// drops nothing, and each harmful effect needs consent.
+/// drops no relation, and each harmful effect needs consent.
 package struct FormerDefinitions: Sendable {
     /// The number of a change.
     var change: Int64?
@@ -14,25 +14,94 @@ package struct FormerDefinitions: Sendable {
     /// nil for all objects of the change.
     var name: String?
 
-    /// The draft that brings them back, each with the settings under which it was read.
+    private typealias State = DefinitionChange.State
+
+    /// The draft that brings them back, each with the settings under which it was read. Relations keep their present names.
     func draft(of change: Int64, _ options: ReleaseOptions, for releaser: Releaser) async throws(SessionError)
         -> ReleaseDraft
     {
+        let history = History(releaser.platform.sessions, try await releaser.platform.caller.rights())
+        let lines: [HistoryLine]
+        let names: [String: String]
+        do throws(CoordinationError) {
+            try await releaser.services.readControlLog()
+            lines = try await history.lines(of: name, at: change)
+            names = try await history.presentNames(before: isBefore ? change : change + 1)
+        } catch { throw SessionError(error) }
         let catalog: Catalog = await releaser.platform.catalog().0
+        var (definitions, policies): ([State], [State]) = try states(in: lines, of: change)
+        var notes: [String] = []
+        if let former = FormerNames(names, catalog) {
+            notes = definitions.filter { former.presentName(of: $0.name) != $0.name }.map {
+                "\"\($0.name)\" keeps its present name \"\(former.presentName(of: $0.name))\""
+            }
+            let restored: Catalog = try await releaser.compile(
+                try draft(of: definitions, former.catalog, options, releaser), former.catalog
+            ).after
+            let present: Catalog = restored.applying(former.renaming(restored))
+            for (index, old) in definitions.enumerated() {
+                definitions[index].name = former.presentName(of: old.name)
+                guard old.kind != "schema", old.kind != "connection",
+                    let relation: Relation = present[named: definitions[index].name]
+                else { continue }
+                definitions[index].sql = SQLText.definition(of: relation, in: present)
+            }
+            for (index, old) in policies.enumerated() {
+                policies[index] = try await renamed(policies: old, in: restored, by: former, releaser)
+            }
+        }
+        var draft: ReleaseDraft = try draft(of: definitions, catalog, options, releaser)
+        draft.source = "the definitions \(isBefore ? "before" : "after") change \(change)"
+        draft.notes += notes
+        for state in policies { draft.rights += try statements(restoring: state, catalog, releaser) }
+        draft.terms?.rights = draft.rights.map(\.text)
+        return draft
+    }
+
+    /// Those of the wanted side: first of relations, schemas and connections, and then of policies.
+    private func states(in lines: [HistoryLine], of change: Int64) throws(SessionError) -> ([State], [State]) {
+        guard !lines.isEmpty else {
+            throw SessionError(
+                .statement, .undefinedObject,
+                "there is no change \(change)\(name.map { " of \"\($0)\"" } ?? "") that you may see",
+                hint: "dataprism history lists the changes.")
+        }
+        func states(_ subjects: [DefinitionChange.Subject]) -> [State] {
+            lines.map(\.definition).filter { subjects.contains($0.subject) }.compactMap {
+                isBefore ? $0.before : $0.after
+            }
+        }
+        guard !states([.relation, .policies]).isEmpty else {
+            throw SessionError.refusal(
+                "change \(change) has no definition of a relation \(isBefore ? "before" : "after") it",
+                hint:
+                    "A relation that it has dropped has one only before it. For schemas and connections, run the SQL that dataprism history show \(change) prints."
+            )
+        }
+        return (states([.relation, .schema, .connection]), states([.policies]))
+    }
+
+    private func parse(_ sql: String, _ releaser: Releaser) throws(SessionError) -> [ParsedStatement] {
+        do throws(SQLError) {
+            return try SQLCompiler.parse(sql, own: releaser.platform.sessions.features.statements)
+        } catch { throw SessionError(error) }
+    }
+
+    /// The draft of these definitions, for a catalog that has their names.
+    private func draft(of states: [State], _ catalog: Catalog, _ options: ReleaseOptions, _ releaser: Releaser)
+        throws(SessionError) -> ReleaseDraft
+    {
+        guard !states.isEmpty else { return options.emptyDraft }
         var statements: [ParsedStatement] = []
         var styles: [String: TextStyle] = [:]
         var paths: [String: [String]] = [:]
-        for (line, state) in try await states(of: change, releaser) {
-            let parsed: [ParsedStatement]
-            do throws(SQLError) {
-                parsed = try SQLCompiler.parse(state.sql, own: releaser.platform.sessions.features.statements)
-            } catch { throw SessionError(error) }
+        for state in states {
             var settings = SessionSettings()
             settings.searchPath = [Namespace.standard]
             // Without a style, a new version would keep that of the present one.
-            let present: Relation? = line.presentName.flatMap { catalog[named: $0] }
+            let present: Relation? = catalog[named: state.name]
             var needsStyle: Bool = present?.zone != nil || present?.readsDayFirst == true
-            for statement in parsed {
+            for statement in try parse(state.sql, releaser) {
                 if case .set(let name, let value?, _)? = statement.command {
                     settings.take([StoredSetting(name: name, value: value, isForDatabase: false)])
                     needsStyle = needsStyle || settings.style != .standard
@@ -47,7 +116,6 @@ package struct FormerDefinitions: Sendable {
         let order: [Int]
         do { order = try StatementOrder.of(statements) } catch { order = Array(statements.indices) }
         var draft: ReleaseDraft = try options.draft(order.map { statements[$0].text + ";\n" }.joined(), for: releaser)
-        draft.source = "the definitions \(isBefore ? "before" : "after") change \(change)"
         for (index, statement) in draft.statements.enumerated() {
             draft.statements[index].style = styles[statement.text]
             draft.statements[index].searchPath = paths[statement.text]
@@ -55,41 +123,47 @@ package struct FormerDefinitions: Sendable {
         return draft
     }
 
-    private func states(of change: Int64, _ releaser: Releaser) async throws(SessionError)
-        -> [(line: HistoryLine, state: DefinitionChange.State)]
+    // MARK: Policies
+
+    /// The statements that give a relation just these policies.
+    private func statements(restoring state: State, _ catalog: Catalog, _ releaser: Releaser) throws(SessionError)
+        -> [ParsedStatement]
     {
-        let history = History(releaser.platform.sessions, try await releaser.platform.caller.rights())
-        let lines: [HistoryLine]
-        do throws(CoordinationError) {
-            try await releaser.services.readControlLog()
-            lines = try await history.lines(of: name, at: change)
-        } catch { throw SessionError(error) }
-        guard !lines.isEmpty else {
-            throw SessionError(
-                .statement, .undefinedObject,
-                "there is no change \(change)\(name.map { " of \"\($0)\"" } ?? "") that you may see",
-                hint: "dataprism history lists the changes.")
+        var texts: [String] = []
+        if let table: Relation = catalog[named: state.name],
+            let present: RowSecurity = releaser.services.lastPolicy?.access.rowSecurity?[table.id.rawValue]
+        {
+            let name: String = SQLText.typed(table)
+            texts = present.policies.map { "DROP POLICY IF EXISTS \(SQLText.identifier($0.name)) ON \(name);" }
+            if present.isEnabled { texts.append("ALTER TABLE \(name) DISABLE ROW LEVEL SECURITY;") }
         }
-        var found: [(line: HistoryLine, state: DefinitionChange.State)] = []
-        for line in lines where line.definition.subject != .policies {
-            guard let state: DefinitionChange.State = isBefore ? line.definition.before : line.definition.after else {
-                continue
+        return try parse((texts + [state.sql]).joined(separator: "\n"), releaser)
+    }
+
+    /// The same policies, with the present names of their relation and of what their conditions read.
+    private func renamed(policies state: State, in catalog: Catalog, by former: FormerNames, _ releaser: Releaser)
+        async throws(SessionError) -> State
+    {
+        guard let table: Relation = catalog[named: state.name],
+            let access: Access = releaser.services.lastPolicy?.access
+        else { return state }
+        let rights: Rights? = try await releaser.platform.caller.rights()
+        var policies: [RowPolicy] = []
+        var isEnabled: Bool = false
+        for statement in try parse(state.sql, releaser) {
+            for operation in try await releaser.operations(of: statement.text, catalog, access, rights) {
+                if case .policy(_, _, let policy?) = operation { policies.append(policy) }
+                if case .rowSecurity(_, true) = operation { isEnabled = true }
             }
-            if let present: String = line.presentName, present != state.name {
-                throw SessionError.refusal(
-                    "\"\(state.name)\" is now named \"\(present)\", so its former definition would create a second \(state.kind)",
-                    hint: "Give it the former name again first, or copy the SQL and release it under the new name.")
-            }
-            found.append((line, state))
         }
-        guard found.contains(where: { $0.line.definition.subject == .relation }) else {
-            throw SessionError.refusal(
-                "change \(change) has no definition of a relation \(isBefore ? "before" : "after") it",
-                hint:
-                    "A relation that it has dropped has one only before it. For policies, schemas and connections, run the SQL that dataprism history show \(change) prints."
-            )
-        }
-        return found
+        let renames: [CatalogOperation] = former.renaming(catalog)
+        let present: Relation = catalog.applying(renames)[table.id] ?? table
+        var renamed: State = state
+        renamed.name = present.name
+        renamed.sql = SQLText.definition(
+            ofPolicies: try await releaser.platform.follow(policies, on: table, through: renames, catalog),
+            areEnabled: isEnabled, on: present)
+        return renamed
     }
 }
 
@@ -102,6 +176,15 @@ extension ReleaseOptions {
                 .statement, .invalidParameterValue, "a release of a former change takes no text, file or schema")
         }
         return try await former.draft(of: change, self, for: releaser)
+    }
+
+    /// A draft without relations, for statements about rights.
+    fileprivate var emptyDraft: ReleaseDraft {
+        var draft = ReleaseDraft(source: "", tag: "APPLY RELEASE")
+        draft.terms = Release.Terms()
+        draft.keep = keep
+        setTerms(of: &draft)
+        return draft
     }
 
     /// Those that say why a release is made, or which former definitions it has.

@@ -85,29 +85,46 @@ package struct History: Sendable {
     package func lines(of name: String? = nil, at change: Int64? = nil, atMost count: Int = linesMax)
         async throws(CoordinationError) -> [HistoryLine]
     {
-        let (end, catalog): (HistoryLink?, CatalogState) = await services.historyEnd
-        var next: HistoryLink? = end
-        var fates: [Name: Fate] = [:]
         var lines: [HistoryLine] = []
-        // The records of one change, which must be judged together.
-        var parts: [HistoryRecord] = []
-        func finishChange() {
-            lines += self.lines(of: parts, catalog, &fates).filter { line in
+        _ = try await read(backTo: change ?? 0) { found in
+            lines += found.filter { line in
                 (change == nil || line.record.change == change)
                     && (name == nil || [line.name, line.definition.before?.name, line.presentName].contains(name))
             }
-            parts = []
+            return lines.count < count
         }
-        while let link: HistoryLink = next, link.change >= change ?? 0, lines.count < count {
+        return Array(lines.prefix(count))
+    }
+
+    /// For the names that relations had before a change, their present ones. Relations that no later change has touched are left out.
+    func presentNames(before change: Int64) async throws(CoordinationError) -> [String: String] {
+        var names: [String: String] = [:]
+        for (name, fate) in try await read(backTo: change, { _ in true }) where name.subject == .relation {
+            names[name.text] = fate.presentName
+        }
+        return names
+    }
+
+    /// Gives the lines of each change to `take`, until that returns false. Returns the fates by the names before the last change.
+    private func read(backTo first: Int64, _ take: ([HistoryLine]) -> Bool) async throws(CoordinationError) -> [Name:
+        Fate]
+    {
+        let (end, catalog): (HistoryLink?, CatalogState) = await services.historyEnd
+        var next: HistoryLink? = end
+        var fates: [Name: Fate] = [:]
+        // The records of one change, which must be judged together.
+        var parts: [HistoryRecord] = []
+        while let link: HistoryLink = next, link.change >= first {
             guard !Task.isCancelled else { throw CoordinationError(.stopped, "reading the history was cancelled") }
             let records: [HistoryRecord] = try await services.historyRecords(endingAt: link)
-            for record in records {
+            for record in records where record.change >= first {
                 parts.append(record)
-                if record.previous?.change != record.change { finishChange() }
+                guard record.previous?.change != record.change else { continue }
+                guard take(lines(of: exchange(&parts, with: []), catalog, &fates)) else { return fates }
             }
             next = records.last?.previous
         }
-        return Array(lines.prefix(count))
+        return fates
     }
 
     /// The visible lines of one change. `fates` is by the names after the change, and becomes that by the names before it.
