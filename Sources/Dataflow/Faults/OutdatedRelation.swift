@@ -25,7 +25,7 @@ package struct OutdatedRelation: Sendable {
         }
         return
             "\(cause). The node cannot compute it again: \(obstacle). Run CORRECT \(relation.name) to try once more. "
-            + "Add ACCEPT LOSS to compute it from the records that are left, or KEEP ROWS to leave it as it is"
+            + "Add KEEP ROWS to leave it as it is. As a last choice, ACCEPT LOSS computes it from the records that are left"
     }
 }
 

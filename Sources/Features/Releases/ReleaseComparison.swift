@@ -90,9 +90,29 @@ struct ReleaseComparison {
     }
 
     func run(samples: Int, onlyRuled: Bool) async throws(SessionError) -> ReleaseDiff {
+        try await atOneEpoch { () async throws(SessionError) in try await compareAll(samples, onlyRuled) }
+    }
+
+    /// How the versions of one relation differ, even if one of them lacks history. nil if they cannot be compared.
+    ///
+    /// - Parameter key: the columns by which to pair the rows, if the relation has no key of its own.
+    func difference(of member: Release.Member, key: [String]) async throws(SessionError) -> ReleaseDiff.Relation? {
+        var pair = Pair(member, catalog)
+        if pair.key.isEmpty, key.allSatisfy(pair.head.columns.contains) {
+            pair.key = key.compactMap(pair.head.columns.firstIndex)
+            pair.head.key = key
+        }
+        let found: ReleaseDiff.Relation = try await atOneEpoch { () async throws(SessionError) in
+            var epoch: Epoch?
+            return try await compare(pair, where: "true", 0, &epoch)
+        }
+        return found.notCompared != nil && found.differing == 0 ? nil : found
+    }
+
+    private func atOneEpoch<Value>(_ body: () async throws(SessionError) -> Value) async throws(SessionError) -> Value {
         try await session.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SAVEPOINT whole")
-        let result: Result<ReleaseDiff, SessionError>
-        do { result = .success(try await compareAll(samples, onlyRuled)) } catch { result = .failure(error) }
+        let result: Result<Value, SessionError>
+        do { result = .success(try await body()) } catch { result = .failure(error) }
         // A task of its own, because this one may have been cancelled.
         _ = await Task { [session] in try await session.execute("ROLLBACK") }.result
         return try result.get()

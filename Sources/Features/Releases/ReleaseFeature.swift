@@ -31,7 +31,9 @@ package struct ReleaseFeature: DraftFeature {
     package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform)
         async throws(SessionError) -> [ReleaseEffect]
     {
-        try await Releaser(platform).effects(onPlanned: TableChange.all(of: operations, catalog))
+        let releaser = Releaser(platform)
+        let effects: [ReleaseEffect] = try await releaser.effects(onPlanned: TableChange.all(of: operations, catalog))
+        return try await releaser.countingLosses(effects, ofTransaction: operations, catalog)
     }
 
     package func tryViews(of operations: [CatalogOperation], after version: Int64, _ platform: Platform)

@@ -127,7 +127,10 @@ extension Releaser {
             forecast.relations.append(line)
         }
         forecast.effects = try await step(of: plan, draft)?.effects
-        if measuring { forecast.effects = (forecast.effects ?? []) + (try await effects(onRowsOf: plan)) }
+        if measuring {
+            forecast.effects = try await countingLosses(
+                (forecast.effects ?? []) + effects(onRowsOf: plan), of: plan.release, planned: plan.after)
+        }
         (forecast.seconds, forecast.bytes) = (
             meter?.seconds ?? 0, forecast.relations.reduce(0) { $0 + ($1.bytes ?? 0) }
         )

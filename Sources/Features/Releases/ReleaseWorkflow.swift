@@ -86,7 +86,7 @@ package struct ReleaseWorkflow: Workflow {
         release.isOutdated
             && !catalog.releases.erasures.contains { $0.head.note == nil }
             && !catalog.releases.jobs.contains {
-                ($0.isRunning || $0.release?.isKept == true && $0.release?.keepsRivals == true)
+                ($0.isRunning || $0.release?.isKept == true && $0.release?.yields == true)
                     && $0.overlaps(.release(release), catalog)
             }
     }

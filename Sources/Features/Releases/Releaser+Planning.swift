@@ -124,8 +124,9 @@ extension Releaser {
         let change: (operations: [CatalogOperation], exchange: ReleaseExchange)
         do throws(SQLError) { change = try plan.atOnce() } catch { throw SessionError(error) }
         // COMMIT counts the rows that would be lost, because later statements may still mend them.
-        try consent(to: plan.release).check(
-            plan.release.onlyRebuilds ? Self.lostHistory(of: plan, draft) : try await step(change.exchange).effects)
+        try await requireConsent(
+            to: plan.release.onlyRebuilds ? Self.lostHistory(of: plan, draft) : try await step(change.exchange).effects,
+            of: plan.release, planned: plan.after)
         return way + change.operations
     }
 }

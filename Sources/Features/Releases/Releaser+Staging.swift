@@ -58,7 +58,9 @@ extension Releaser {
             if isAutomatic {
                 // The other effects of a single statement are judged at its switch.
                 let returning: [ReleaseEffect] = try await returningRows(of: plan.release, plan.after)
-                try consent(to: plan.release).check((step?.effects ?? Self.lostHistory(of: plan, draft)) + returning)
+                try await requireConsent(
+                    to: (step?.effects ?? Self.lostHistory(of: plan, draft)) + returning, of: plan.release,
+                    planned: plan.after)
             }
             for change in TableChange.all(of: plan) {
                 try await checkKey(of: change)

@@ -64,7 +64,7 @@ extension Releaser {
         // An automatic release is refused with all its effects at once. Otherwise the rows are counted last.
         let isRefused: Bool = release.isRunning && step.effects.contains { $0.verdict == .blocked }
         let ofRows: [ReleaseEffect] = isRefused ? try await effects(onRowsOf: release) : []
-        try consent(to: release, isRollback: !toNew).check(step.effects + ofRows)
+        try await requireConsent(to: step.effects + ofRows, of: release)
         return step
     }
 
@@ -72,8 +72,9 @@ extension Releaser {
     func effects(of release: Release) async throws(SessionError) -> [ReleaseEffect] {
         let catalog: Catalog = await platform.catalog().0
         let own: Release = catalog.releases[release.number] ?? release
-        return try await step(try await exchange(of: own, toNew: own.state != .switched, note: nil, catalog)).effects
-            + effects(onRowsOf: own)
+        let step: ReleaseStep = try await step(
+            try await exchange(of: own, toNew: own.state != .switched, note: nil, catalog))
+        return try await countingLosses(step.effects + effects(onRowsOf: own), of: own)
     }
 
     private func exchange(of release: Release, toNew: Bool, note: String?, _ catalog: Catalog)

@@ -31,7 +31,7 @@ extension Releaser {
         }
         try await locking(tables, checking: added) { session async throws(SessionError) in
             try await switching(tables, to: changes, in: session, after: version) { () async throws(SessionError) in
-                if try await mayLoseRows(changes, behind: ends) { try await checkRows(of: release) }
+                if try await mayLoseRows(changes, behind: ends) { try await checkRows(of: release, isUrgent: true) }
                 try await change(operations, access: step.access, after: version)
             }
         }
@@ -59,10 +59,14 @@ extension Releaser {
     }
 
     /// Refuses the next switch or rollback of a release if it would lose rows without consent.
-    func checkRows(of release: Release) async throws(SessionError) {
+    ///
+    /// - Parameter isUrgent: whether writers are waiting. The refusal then does not count the rows of views and targets.
+    func checkRows(of release: Release, isUrgent: Bool = false) async throws(SessionError) {
         // An amendment or a replay changes no definition.
         guard !release.isOfStatement || !release.onlyRebuilds else { return }
-        try consent(to: release, isRollback: release.state == .switched).check(try await effects(onRowsOf: release))
+        let effects: [ReleaseEffect] = try await effects(onRowsOf: release)
+        guard isUrgent else { return try await requireConsent(to: effects, of: release) }
+        try consent(to: release, isRollback: release.state == .switched).check(effects)
     }
 
     /// Where the topics end whose writers must wait for the next switch or rollback of a release.

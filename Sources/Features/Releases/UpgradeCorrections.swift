@@ -113,7 +113,7 @@ extension Releaser {
         throw SessionError.refusal(
             "a retention has deleted records that the rows of \(losing.joined(separator: ", ")) came from",
             hint:
-                "Add ACCEPT LOSS to compute them from the records that are left, or KEEP ROWS to leave them as they are."
+                "Add KEEP ROWS to leave them as they are. As a last choice, ACCEPT LOSS computes them from the records that are left."
         )
     }
 

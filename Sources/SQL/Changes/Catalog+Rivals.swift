@@ -15,6 +15,10 @@ extension Release {
     /// Whether those that overlap with it build their other versions again, and need not end.
     package var keepsRivals: Bool { onlyRebuilds || terms?.followsSource == true }
 
+    /// Whether it ends without a word when another release needs its relations. One that follows a source does not, while it keeps
+    /// the versions from before a loss.
+    package var yields: Bool { keepsRivals && (state != .switched || keep == 0) }
+
     /// Whether it is soon over by itself.
     package var isRunning: Bool { isAutomatic && isOpen }
 
@@ -78,7 +82,7 @@ extension Catalog {
         var all: [CatalogOperation] = []
         for other in others {
             let operations: [CatalogOperation]
-            if other.keepsRivals {
+            if other.yields {
                 operations = rest.ending(other)
             } else if !keeps {
                 operations = rest.ending(other, note: other.isOpen ? "\(cause) came first; stage it again" : nil)
@@ -151,7 +155,7 @@ extension Release {
 extension Catalog {
     /// What to tell the client about the releases that give way to its own.
     package func fates(ofRivalsOf release: Release) -> [String] {
-        rivals(of: release).filter { !$0.keepsRivals }.compactMap { other in
+        rivals(of: release).filter { !$0.yields }.compactMap { other in
             let loss: String = other.state == .switched ? "can no longer be rolled back" : "must be staged again"
             guard release.keepsRivals else { return other.isOpen ? "release \(other.number) \(loss)" : nil }
             if let obstacle: String = obstacle(toRebuilding: other) {

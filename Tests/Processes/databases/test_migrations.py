@@ -161,8 +161,9 @@ def test_a_staged_release_holds_a_new_column_back(bare: Bare, db: Database) -> N
     bare.sql("SWITCH RELEASE")
     until("another alert", lambda: "ACCEPT 'show:t.token,sink:out'" in alert(bare, "t"))
     # Each refusal names all effects, also those that were named.
-    with pytest.raises(Refused, match="show:t.token,sink:out"):
+    with pytest.raises(Refused) as refusal:
         bare.sql("ALTER SOURCE t ACCEPT 'sink:out'")
+    assert b"show:t.token,sink:out" in refusal.value.body
     assert "token" not in bare.sql("TABLE t")[0]
 
 
@@ -210,7 +211,7 @@ def test_only_a_column_that_is_read_stops_its_table(bare: Bare, db: Database, co
     same(bare, db, "SELECT * FROM other")
     until("an alert", lambda: "keeps its last good rows" in alert(bare, "t"))
     assert rows(bare, "TABLE total") == last and "keeps its old rows" in status(bare, "t")["error"]
-    assert bare.sql("SELECT state FROM dataprism.views WHERE name = 'total'") == [{"state": "stale"}]
+    assert bare.sql("SELECT state FROM dataprism.views WHERE name = 'total' AND schema = 'public'") == [{"state": "stale"}]
     if db.connector == "postgres":
         [(end,)] = db("SELECT pg_current_wal_lsn()::text")
         until("a slot that goes on", lambda: db(f"SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn >= '{end}'"))

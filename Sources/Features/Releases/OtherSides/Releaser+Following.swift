@@ -37,11 +37,25 @@ struct Following {
                 "Then " + $0
             }
             + Set(obstacles).sorted().prefix(2)
-        if !effects.isEmpty {
-            let ids: String = Set(effects.map(\.id)).sorted().joined(separator: ",")
-            parts.append("To accept that, run ALTER SOURCE \(SQLText.typed(table)) ACCEPT \(SQLText.literal(ids))")
+        return (parts + advice(for: table)).joined(separator: ". ")
+    }
+
+    /// The ways to go on, the harmless ones first. It gives no statement that accepts a loss while there is another way.
+    private func advice(for table: Relation) -> [String] {
+        let source: String = "ALTER SOURCE \(SQLText.typed(table))"
+        let added: [String] = waiting.filter { $0.kind == .added }.map { SQLText.typed($0.column.name) }
+        var sentences: [String] = []
+        if !added.isEmpty {
+            sentences.append(
+                "To go on without the new \(added.count == 1 ? "column" : "columns"), run \(source) DECLINE COLUMN \(added.joined(separator: ", "))"
+            )
         }
-        return parts.joined(separator: ". ")
+        guard !effects.isEmpty else { return sentences }
+        let ids: String = Set(effects.map(\.id)).sorted().joined(separator: ",")
+        if added.count == waiting.count, effects.contains(where: \.isLoss) {
+            return sentences + ["That loses nothing, unlike the effects \(ids)"]
+        }
+        return sentences + ["To accept that, run \(source) ACCEPT \(SQLText.literal(ids))"]
     }
 }
 
@@ -64,13 +78,17 @@ extension Releaser {
             }
             do throws(SessionError) {
                 let draft: ReleaseDraft = try await draft(own, of: table, catalog, accepted: accepted)
+                let plan: ReleasePlan = try await permitted(draft, catalog).plan
                 let harmful: [ReleaseEffect] =
-                    try await step(of: try await permitted(draft, catalog).plan, draft)?.effects.filter {
+                    try await step(of: plan, draft)?.effects.filter {
                         $0.verdict == .blocked || accepted?.contains($0.id) == true
                     } ?? []
                 if harmful.contains(where: { $0.verdict == .blocked }) {
                     // The next statement must name again what this one has accepted.
-                    result.effects += harmful.filter { !result.effects.contains($0) }
+                    let new: [ReleaseEffect] = harmful.filter { effect in
+                        !result.effects.contains { $0.id == effect.id && $0.text.hasPrefix(effect.text) }
+                    }
+                    result.effects += try await countingLosses(new, of: plan.release, planned: plan.after)
                     result.waiting += own
                 } else {
                     passing += own
@@ -83,7 +101,10 @@ extension Releaser {
         let draft: ReleaseDraft = try await draft(passing, of: table, catalog, accepted: accepted)
         // Counting rows reads the table's records, so it is done once for all columns.
         let ofRows: [ReleaseEffect]
-        do throws(SessionError) { ofRows = try await effects(onRowsOf: try await compile(draft, catalog)) } catch {
+        do throws(SessionError) {
+            let plan: ReleasePlan = try await compile(draft, catalog)
+            ofRows = try await countingLosses(try await effects(onRowsOf: plan), of: plan.release, planned: plan.after)
+        } catch {
             try result.hold(passing, because: error)
             return result
         }
@@ -150,6 +171,7 @@ extension Releaser {
             !findings.contains { $0.id == id }
         }
         draft.terms = terms
+        if accepted?.contains(where: ReleaseEffect.namesLoss) == true { draft.keep = Self.standardKeep }
         return draft
     }
 
@@ -178,7 +200,7 @@ extension Releaser {
     /// Other releases build their other versions again. Those that cannot must end.
     private func rivalFindings(of plan: ReleasePlan, _ table: Relation, _ catalog: Catalog) -> [Release.Finding] {
         catalog.rivals(of: plan.release).filter { other in
-            other.awaitsUser
+            other.awaitsUser && !other.yields
                 && (catalog.obstacle(toRebuilding: other) != nil
                     || other.members.contains {
                         $0.name == table.name && $0.change != .renamed && other.sides(of: $0).standing != nil
@@ -237,7 +259,12 @@ struct AcceptChanges: OwnStatement {
             guard let draft: ReleaseDraft = following.draft else {
                 throw SessionError.refusal("nothing has changed: " + (rest ?? "no change of \"\(table.name)\" waits"))
             }
-            var notes: [String] = try await releaser.runWithNotes(draft).1 + (rest.map { [$0] } ?? [])
+            var (release, notes): (Release?, [String]) = try await releaser.runWithNotes(draft)
+            if let rest { notes.append(rest) }
+            if let number: Int = release?.number, draft.keep > 0 {
+                notes.append(
+                    "the former versions are kept for an hour, and ROLLBACK RELEASE \(number) brings them back")
+            }
             if !table.hasFoundColumns, changes.contains(where: { $0.kind != .replaced }),
                 let file: Release.File = catalog.releases.files.first(where: { $0.relations.contains(table.name) })
             {

@@ -111,9 +111,18 @@ struct SchemaWatch: Job {
         record.members = [Release.Member(.changed, old: Release.Version(table, kind: "TABLE", statement: ""), new: nil)]
         record.note = following.note(for: table)
         record.failure = changes.contains(where: \.stopsTable) ? SessionError.refusal("").failure : nil
+        if Self.withRoughCounts(record.note) == Self.withRoughCounts(old?.note) { record.note = old?.note }
         guard record != old else { return false }
         try await releaser.change([.release(record)], after: version)
         return true
+    }
+
+    /// The words of a note, with only the length of each count. Rows keep coming, and not each one is worth a change of the catalog.
+    private static func withRoughCounts(_ note: String?) -> [String] {
+        let words: [Substring] = note?.split(separator: " ") ?? []
+        return zip([""] + words, words).map { before, word in
+            word.allSatisfy(\.isNumber) && before.lowercased() != "release" ? "\(word.count) digits" : String(word)
+        }
     }
 
     private func end(_ pending: Release, after version: Int64) async throws(SessionError) -> Wake {

@@ -97,6 +97,7 @@ package struct ReleasePlan: Sendable {
             additions += found
         }
         for rule in draft.rules { try check(rule, limit) }
+        release.keepLonger(ifLossIsAcceptedBy: draft)
     }
 
     /// Whether it changes no relation, and adds nothing.
@@ -324,10 +325,8 @@ package struct ReleasePlan: Sendable {
 
     /// The switch as it would follow the staging now.
     package func exchange() throws(SQLError) -> ReleaseExchange {
-        let created: [CatalogOperation] = versions.filter { $0.new.relation.kind != .sink }.map { version in
-            var new: Deployment = standing(version)
-            new.relation.since = after[new.relation.id]?.since
-            return .create(new)
+        let created: [CatalogOperation] = versions.filter { $0.new.relation.kind != .sink }.map {
+            .create(withHistory(standing($0)))
         }
         let schemas: [CatalogOperation] = isDirect ? before.opening(schema: schema) : opening
         var exchange = ReleaseExchange(release, before.applying(schemas + created + [.release(release)]), connectors)
@@ -341,8 +340,16 @@ package struct ReleasePlan: Sendable {
         for operation in opening { catalog.apply(operation) }
         var exchange: ReleaseExchange = ReleaseExchange(release.stored, catalog, connectors)
         try exchange.run(
-            toNew: true, by: release.staged, creating: versions.map(\.new).filter { $0.relation.kind != .sink })
+            toNew: true, by: release.staged,
+            creating: versions.map(\.new).filter { $0.relation.kind != .sink }.map(withHistory))
         return (prelude + draft.operations + opening + exchange.operations, exchange)
+    }
+
+    /// A new version that says which history it will lack, as it does once it is in the control log. Effects are judged by that.
+    private func withHistory(_ given: Deployment) -> Deployment {
+        var new: Deployment = given
+        new.relation.since = after[new.relation.id]?.since
+        return new
     }
 }
 

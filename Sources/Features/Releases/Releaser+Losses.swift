@@ -1,0 +1,253 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+extension Releaser {
+    /// The effects, with the numbers of rows that their losses take from each view and from each sink's target.
+    ///
+    /// - Parameter planned: the catalog with the new versions, if these are not built. The present rows are then the only bound
+    ///   that is known.
+    func countingLosses(_ effects: [ReleaseEffect], of release: Release, planned: Catalog? = nil)
+        async throws(SessionError)
+        -> [ReleaseEffect]
+    {
+        guard effects.contains(where: \.isLoss) else { return effects }
+        var counter = LossCounter(
+            self, release, planned: planned, await platform.catalogForQueries(), try await platform.caller.rights())
+        var counted: [ReleaseEffect] = []
+        for effect in effects {
+            let numbers: String? = effect.isLoss ? try await counter.describe(effect.id) : nil
+            counted.append(numbers.map { ReleaseEffect(effect.id, "\(effect.text). \($0)", effect.verdict) } ?? effect)
+        }
+        return counted
+    }
+
+    /// The same for the effects of a transaction's change, which may have several releases.
+    func countingLosses(_ effects: [ReleaseEffect], ofTransaction operations: [CatalogOperation], _ catalog: Catalog)
+        async throws(SessionError) -> [ReleaseEffect]
+    {
+        var all: Release?
+        for case .job(.release(let release)) in operations where catalog.releases[release.number] == nil {
+            if all == nil { all = release } else { all?.members += release.members }
+        }
+        guard let all else { return effects }
+        return try await countingLosses(effects, of: all, planned: catalog)
+    }
+
+    /// Refuses a step of a release unless its consent covers these effects. The refusal counts what would be lost.
+    func requireConsent(to effects: [ReleaseEffect], of release: Release, planned: Catalog? = nil)
+        async throws(SessionError)
+    {
+        let consent: Consent = consent(to: release, isRollback: planned == nil && release.state == .switched)
+        let blocked: [ReleaseEffect] = consent.judge(effects).filter { $0.verdict == .blocked }
+        try consent.check(try await countingLosses(blocked, of: release, planned: planned))
+    }
+}
+
+extension Release {
+    /// A single statement's old versions are kept only briefly. If it accepts a loss, they stay as long as those of a file.
+    mutating func keepLonger(ifLossIsAcceptedBy draft: ReleaseDraft) {
+        guard isOfStatement, keep > 0 else { return }
+        let names: [String] = members.map(\.name)
+        let isAccepted: Bool = draft.accepted.contains { id in
+            ReleaseEffect.namesLoss(id) && names.contains { id.subject == $0 || id.subject.hasPrefix($0 + ".") }
+        }
+        if isAccepted || draft.acceptsLoss { keep = max(keep, Releaser.standardKeep) }
+    }
+}
+
+extension ReleaseEffect {
+    /// Whether an effect with this id takes rows or values away.
+    static func namesLoss(_ id: String) -> Bool {
+        ["history:", "rows:", "drop:", "values:", "retention:"].contains(where: id.hasPrefix)
+    }
+
+    var isLoss: Bool { verdict != .harmless && Self.namesLoss(id) }
+}
+
+extension String {
+    /// For the id of an effect, what follows its kind.
+    fileprivate var subject: String { String(drop { $0 != ":" }.dropFirst()) }
+}
+
+/// Counts the rows that the next switch or rollback of a release takes from its relations.
+///
+/// It reads with the node's rights, so that no policy hides a row. It tells the client only of relations that the client may read.
+private struct LossCounter {
+    private enum Count {
+        case exact(gone: Int64, changed: Int64, of: Int64)
+        case atMost(Int64)
+        case unknown(String)
+    }
+
+    private let releaser: Releaser
+    private let release: Release
+    private let planned: Catalog?
+    private let catalog: Catalog
+    private let rights: Rights?
+    /// By view or sink.
+    private var counts: [RelationID: Count] = [:]
+
+    init(_ releaser: Releaser, _ release: Release, planned: Catalog?, _ catalog: Catalog, _ rights: Rights?) {
+        self.releaser = releaser
+        self.release = release
+        self.planned = planned
+        self.catalog = catalog
+        self.rights = rights
+    }
+
+    private var isBuilt: Bool { planned == nil }
+
+    /// A transaction's release is called switched before it has any versions.
+    private var isRollback: Bool { isBuilt && release.state == .switched }
+
+    /// The version that serves now. nil if the step adds the relation.
+    private func present(_ member: Release.Member) -> Relation? {
+        guard let version: Release.Version = isRollback ? member.new : member.old else { return nil }
+        return if let id: RelationID = version.id { catalog[id] } else { catalog[named: version.name] }
+    }
+
+    private func isDropped(_ member: Release.Member) -> Bool { (isRollback ? member.old : member.new) == nil }
+
+    /// Sentences for the effect with this id. nil if there is nothing to count.
+    mutating func describe(_ id: String) async throws(SessionError) -> String? {
+        let subject: String = id.subject
+        func names(_ member: Release.Member) -> [String] { [member.old?.name, member.new?.name].compactMap { $0 } }
+        if let member: Release.Member = release.members.first(where: { names($0).contains(subject) }) {
+            guard let relation: Relation = present(member) else { return nil }
+            switch id.prefix(while: { $0 != ":" }) {
+            case "history": return try await list([member] + readers(of: relation, throughViews: false))
+            case "rows": return try await list(readers(of: relation, throughViews: true))
+            case "drop": return try await list([member] + readers(of: relation, throughViews: true))
+            case "retention": return try await expiringRows(of: relation, member)
+            default: return nil
+            }
+        }
+        for member in release.members where id.hasPrefix("drop:") {
+            guard let table: Relation = present(member),
+                let column: ColumnSchema = table.columns.first(where: { own in
+                    names(member).contains { "\($0).\(own.name)" == subject }
+                })
+            else { continue }
+            let query: String = "SELECT count(\(SQLText.typed(column.name))) FROM \(SQLText.typed(table))"
+            var sentences: [String] = []
+            if case .atMost(let count) = try await bound(query), mayRead(table) {
+                sentences.append("\(count) \(count == 1 ? "row has" : "rows have") a value in it")
+            }
+            if let lost: String = try await list(readers(of: table, throughViews: true).filter(isDropped)) {
+                sentences.append(lost)
+            }
+            return sentences.isEmpty ? nil : sentences.joined(separator: ". ")
+        }
+        return nil
+    }
+
+    /// The materialized views and sinks of the release that read a relation. Without `throughViews`, only the sinks that have
+    /// no materialized view in between, because each such view has an effect of its own.
+    private func readers(of input: Relation, throughViews: Bool) -> [Release.Member] {
+        var open: [RelationID] = [input.id]
+        var found: Set<RelationID> = []
+        while let id: RelationID = open.popLast() {
+            for case let reader? in catalog.state.readers(of: id).map({ catalog[$0] })
+            where throughViews || reader.isInlined || reader.kind == .sink {
+                if found.insert(reader.id).inserted { open.append(reader.id) }
+            }
+        }
+        return release.members.filter { member in
+            present(member).map { found.contains($0.id) && [.materializedView, .sink].contains($0.kind) } == true
+        }
+    }
+
+    /// nil for a sink of dead letters.
+    private func input(of sink: Relation) -> Relation? {
+        guard case .sink(let own)? = catalog.state.node(sink.node)?.kind, own.deadLetters == nil else { return nil }
+        return catalog.state.input(ofSink: sink)
+    }
+
+    private func mayRead(_ relation: Relation) -> Bool { rights?.allows(.read(relation.id), in: catalog) != false }
+
+    private mutating func list(_ members: [Release.Member]) async throws(SessionError) -> String? {
+        var parts: [String] = []
+        var hasHidden: Bool = false
+        var hasBounds: Bool = false
+        for member in members {
+            // A dropped sink leaves its target as it is.
+            guard let relation: Relation = present(member), relation.kind != .sink || !isDropped(member),
+                let rows: Relation = relation.kind == .sink ? input(of: relation) : relation
+            else { continue }
+            guard mayRead(rows), rights?.allows(.see(relation.id), in: catalog) != false else {
+                hasHidden = true
+                continue
+            }
+            let place: String = (relation.kind == .sink ? "the target of sink " : "") + "\"\(relation.name)\""
+            // A sink whose own statement changes may have another input.
+            let isComparable: Bool = relation.kind != .sink || member.change != .changed
+            switch isComparable ? try await count(rows, for: relation) : try await bound(onRowsOf: rows) {
+            case .exact(let gone, let changed, let all):
+                parts.append(
+                    "\(gone) of \(all) from \(place)" + (changed == 0 ? "" : " (and \(changed) with other values)"))
+            case .atMost(let all):
+                parts.append("at most \(all) from \(place)")
+                hasBounds = true
+            case .unknown(let reason): parts.append("an unknown number from \(place) (\(reason))")
+            }
+        }
+        if hasHidden { parts.append("an unknown number from relations that you may not read") }
+        guard !parts.isEmpty else { return nil }
+        return "Rows that go: " + parts.joined(separator: ", ")
+            + (hasBounds && !isBuilt ? ". A staged release gives the exact numbers" : "")
+    }
+
+    /// - Parameter user: the relation itself, or a sink that writes its rows.
+    private mutating func count(_ relation: Relation, for user: Relation) async throws(SessionError) -> Count {
+        if let known: Count = counts[user.id] { return known }
+        let key: [String] = user.key.map { user.columns[$0].name }
+        let member: Release.Member? = release.members.first { present($0)?.id == relation.id }
+        var compared: Count?
+        if isBuilt, let member, !isDropped(member) {
+            let comparison = ReleaseComparison(release, catalog, Platform(releaser.platform.sessions, for: .node))
+            compared = try await comparison.difference(of: member, key: key).map { found in
+                .exact(
+                    gone: (isRollback ? found.onlyNew : found.onlyOld) - found.changed, changed: found.changed,
+                    of: isRollback ? found.rowsNew : found.rowsOld)
+            }
+        }
+        var count: Count = if let compared { compared } else { try await bound(onRowsOf: relation) }
+        if case .atMost(let all) = count, member.map(isDropped) == true {
+            count = .exact(gone: all, changed: 0, of: all)
+        }
+        counts[user.id] = count
+        return count
+    }
+
+    private func bound(onRowsOf relation: Relation) async throws(SessionError) -> Count {
+        try await bound("SELECT count(*) FROM \(SQLText.typed(relation))")
+    }
+
+    private func bound(_ query: String) async throws(SessionError) -> Count {
+        do throws(SessionError) {
+            guard case .bigint(let count)? = try await releaser.rows(of: query).first?.first else { return .atMost(0) }
+            return .atMost(count)
+        } catch {
+            guard error.isFinal else { throw error }
+            return .unknown(error.message)
+        }
+    }
+
+    /// A retention deletes records. Only a table without a key has no other rows than those.
+    private func expiringRows(of table: Relation, _ member: Release.Member) async throws(SessionError) -> String? {
+        let others: String =
+            "No row goes from a view or a target, but these can then no longer be computed from all records"
+        guard table.key.isEmpty else { return "The table keeps its rows. \(others)" }
+        var next: TableSchema? = (isRollback ? member.old : member.new)?.id.flatMap { (planned ?? catalog)[$0]?.schema }
+        for option in member.options ?? [] { next?.options[option.name] = isRollback ? option.old : option.new }
+        guard mayRead(table), let retention: Int64 = next?.retention else { return others }
+        let limit: String = SQLText.literal(TextFormat.string(.timestamp(WallClock.microseconds - retention)))
+        let query: String = "SELECT count(*) FROM \(SQLText.typed(table)) WHERE _append_time < \(limit)"
+        guard case .atMost(let old) = try await bound(query), case .atMost(let all) = try await bound(onRowsOf: table)
+        else { return others }
+        return "Rows that are older than that now, and go: \(old) of \(all) from \"\(table.name)\". \(others)"
+    }
+}

@@ -1,0 +1,194 @@
+"""A loss says how many rows go, from which views and targets, and it can be undone. The targets are tables of PostgreSQL."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg
+import pytest
+from mirrors import alert, blocked, step
+from test_sharing import forget, rows
+from users import User
+
+from testbed.clock import Clock
+from testbed.databases import Database, capture, database
+from testbed.node import Refused
+from testbed.postgres_client import connect
+from testbed.support import Bare, until
+
+pytestmark = pytest.mark.seconds(8)
+TABLE = "CREATE TABLE t (id int, amount {}) WITH (partitions = 1);"
+VIEW = "MATERIALIZED VIEW sums AS SELECT id % 7 AS slot, sum(amount) AS total FROM t {} GROUP BY 1"
+READERS = """CREATE MATERIALIZED VIEW slots AS SELECT count(*) FROM sums; CREATE VIEW low AS SELECT * FROM sums WHERE slot < 3;
+    CREATE SINK out FROM low WITH (connection = 'shop', table = 'out');"""
+AMOUNTS = {id: 2**40 if id in (2, 4, 9) else id for id in range(1, 11)}
+
+
+def project(kind: str = "bigint", condition: str = "") -> str:
+    return f"{TABLE.format(kind)} CREATE {VIEW.format(condition)}; {READERS}"
+
+
+def sums(ids: list[int] | range) -> list[tuple[int, int]]:
+    return [(slot, sum(AMOUNTS[id] for id in ids if id % 7 == slot)) for slot in sorted({id % 7 for id in ids})]
+
+
+def written(shop: Database, wanted: list[tuple[int, int]]) -> None:
+    until("the target's rows", lambda: shop("SELECT to_regclass('out')")[0][0] and shop("TABLE out ORDER BY 1") == [row for row in wanted if row[0] < 3])
+
+
+@pytest.fixture
+def clock(bare: Bare, folder: Path) -> Clock:
+    clock = Clock(folder)
+    bare.environment = {**bare.environment, **clock.environment}
+    return clock
+
+
+@pytest.fixture
+def shop(bare: Bare, clock: Clock) -> Iterator[Database]:
+    with database("postgres") as own:
+        own.name_in(bare.start())
+        yield own
+
+
+@pytest.fixture
+def pipeline(bare: Bare, shop: Database) -> None:
+    assert step(bare, "apply", project(), accept="sink:out")[0] == 200
+    bare.sql("FINISH RELEASE")
+    bare.append("t", [{"id": id, "amount": amount} for id, amount in AMOUNTS.items()])
+    written(shop, sums(range(1, 11)))
+
+
+def staged(node: Bare, text: str) -> dict[str, str]:
+    """The blocked effects, once both versions are built."""
+    return blocked(step(node, "apply", text)[1])
+
+
+def outlast_a_statement(node: Bare, clock: Clock) -> None:
+    """Lets so much time pass that the old versions of an ordinary statement are gone."""
+    node.sql("CREATE TABLE other (id int)")
+    node.sql("ALTER TABLE other ALTER id TYPE bigint")
+    clock.shift(600)
+    node.kill()
+    node.start()
+    until("the end of a later release", lambda: len(node.sql("SELECT schema FROM dataprism.relations WHERE name = 'other'")) == 1, 30)
+
+
+def test_lost_history_is_counted(bare: Bare, pipeline: None) -> None:
+    forget(bare, t=8)
+    changed = project(condition="WHERE id > 0")
+    assert 'at most 7 from "sums", at most 3 from the target of sink "out". A staged release' in blocked(step(bare, "plan", changed)[1])["history:sums"]
+    # The ids 9 and 10 are left. They are in the slots 2 and 3, which have other sums without the ids 2 and 3.
+    effects = staged(bare, changed)
+    assert '5 of 7 from "sums" (and 2 with other values), 2 of 3 from the target of sink "out" (and 1 with other values)' in effects["history:sums"]
+    assert 'from "slots"' in effects["history:slots"]
+
+
+def test_refused_rows_are_counted_in_views_and_targets(bare: Bare, pipeline: None) -> None:
+    assert 'at most 7 from "sums", at most 1 from "slots", at most 3 from the target' in blocked(step(bare, "plan", project("int"))[1])["rows:t"]
+    # The slots 2 and 4 have only ids whose amounts do not fit.
+    text = staged(bare, project("int"))["rows:t"]
+    assert "would lose 3 of them" in text and '2 of 7 from "sums",' in text and '1 of 3 from the target of sink "out"' in text
+
+
+def test_drops_and_a_shorter_retention_are_counted(bare: Bare, clock: Clock, pipeline: None) -> None:
+    assert '10 of 10 from "t", 7 of 7 from "sums", 1 of 1 from "slots"\n' in blocked(step(bare, "plan", "CREATE TABLE u (other text)")[1])["drop:t"]
+    column = blocked(step(bare, "plan", "CREATE TABLE t (id int) WITH (partitions = 1)")[1])["drop:t.amount"]
+    assert '10 rows have a value in it. Rows that go: 7 of 7 from "sums"' in column
+    clock.shift(7200)
+    bare.sql("INSERT INTO t VALUES (11, 11)")
+    shorter = project().replace("partitions = 1", "partitions = 1, retention = '1 hour'")
+    assert '10 of 11 from "t". No row goes from a view or a target' in blocked(step(bare, "plan", shorter)[1])["retention:t"]
+
+
+def test_a_shorter_retention_deletes_nothing_while_it_can_be_rolled_back(bare: Bare) -> None:
+    def text(retention: str) -> str:
+        return f"CREATE TABLE t (id int) WITH (partitions = 1{retention}); CREATE TABLE brief (id int) WITH (retention = '1 second')"
+
+    def expires(table: str) -> None:
+        until(f"the retention of {table}", lambda: bare.request("POST", "/admin/v1/snapshots/create") and not bare.sql(f"TABLE {table}"))
+
+    bare.start()
+    assert step(bare, "apply", text(""))[0] == 200
+    bare.sql("INSERT INTO t VALUES (1)")
+    assert step(bare, "apply", text(", retention = '1 second'"), accept="retention:t")[0] == 200
+    for _ in range(2):
+        bare.sql("INSERT INTO brief VALUES (1)")
+        expires("brief")
+    assert bare.sql("TABLE t") == [{"id": 1}]
+    bare.sql("FINISH RELEASE")
+    expires("t")
+
+
+def test_a_count_tells_nothing_of_a_view_that_the_client_may_not_read(bare: Bare) -> None:
+    bare.start().sql("CREATE USER ada")
+    admin = User.keeper(bare)
+    admin.sql("GRANT CREATE ON SCHEMA public TO ada")
+    ada = admin.token("FOR ada")
+    ada.sql("CREATE TABLE t (id int)")
+    ada.sql("INSERT INTO t VALUES (NULL), (1)")
+    admin.sql("CREATE MATERIALIZED VIEW secret AS SELECT id FROM t")
+    with pytest.raises(Refused) as refusal:
+        ada.sql("APPLY RELEASE 'CREATE TABLE t (id int NOT NULL)'")
+    assert b"relations that you may not read" in refusal.value.body and b"secret" not in refusal.value.body
+
+
+@pytest.mark.parametrize("form", ["{}", "BEGIN; {}; COMMIT"], ids=["alone", "transaction"])
+def test_the_loss_of_a_statement_can_be_undone_for_an_hour(bare: Bare, clock: Clock, shop: Database, pipeline: None, form: str) -> None:
+    forget(bare, t=8)
+    db = connect(bare)
+    statement = form.format(f"CREATE OR REPLACE {VIEW.format('WHERE id > 0')}")
+    with pytest.raises(psycopg.Error, match='at most 7 from "sums", at most 3 from the target'):
+        db.execute(statement)
+    db.execute("ROLLBACK; SET accept = 'history:sums,history:slots'")
+    db.execute(statement)
+    number = bare.sql("SELECT max(number) AS number FROM dataprism.releases")[0]["number"]
+    written(shop, sums([9, 10]))
+    outlast_a_statement(bare, clock)
+    bare.sql(f"ROLLBACK RELEASE {number}")
+    assert rows(connect(bare), "sums") == sums(range(1, 11))
+    written(shop, sums(range(1, 11)))
+
+
+def test_the_loss_of_a_source_can_be_undone_after_accept(bare: Bare, clock: Clock, shop: Database) -> None:
+    shop("CREATE TABLE t (id int, amount bigint)", f"INSERT INTO t VALUES {', '.join(map(str, AMOUNTS.items()))}")
+    capture(bare, "t", partitions="1")
+    bare.sql(f"CREATE {VIEW.format('')}; {READERS}")
+    written(shop, sums(range(1, 11)))
+    forget(bare, t=bare.sql("SELECT max(_offset) + 1 AS n FROM t")[0]["n"])
+    shop("ALTER TABLE t ALTER id TYPE bigint")
+    until("an alert with the counts", lambda: 'at most 7 from "sums", at most 3 from the target of sink "out"' in alert(bare, "t"))
+    notice = str(bare.sql("ALTER SOURCE t ACCEPT 'history:sums,history:slots'"))
+    written(shop, [])
+    number = max(row["number"] for row in bare.sql("SHOW RELEASES") if row["state"] == "switched")
+    assert f"ROLLBACK RELEASE {number}" in notice
+    outlast_a_statement(bare, clock)
+    bare.sql(f"ROLLBACK RELEASE {number}")
+    written(shop, sums(range(1, 11)))
+    until("the alert again", lambda: alert(bare, "t"))
+
+
+WINDOWS = """CREATE TABLE orders (id int, customer int, placed timestamp{column}) WITH (event_time = 'placed', lateness = '1 minute', partitions = 1);
+CREATE TABLE payments (id int, paid timestamp) WITH (event_time = 'paid', lateness = '1 minute');
+CREATE VIEW once AS SELECT DISTINCT ON (id, placed) id, customer, placed FROM orders {condition};
+CREATE MATERIALIZED VIEW unpaid AS SELECT o.id, o.customer, o.placed FROM once o
+LEFT JOIN payments p ON p.id = o.id AND p.paid BETWEEN o.placed AND o.placed + INTERVAL '1 hour' WHERE p.id IS NULL EMIT ON WINDOW CLOSE;
+CREATE MATERIALIZED VIEW bursts AS SELECT window_start, customer, count(*)
+FROM hop(once, placed, INTERVAL '1 minute', INTERVAL '5 minutes') {having} GROUP BY 1, 2"""
+
+
+@pytest.mark.parametrize("change", [
+    {"column": ", channel text"}, {"condition": "WHERE customer > 0"}, {"column": ", channel text", "having": "WHERE id >= 0"},
+    {"column": ", channel text", "condition": "WHERE channel IS NULL"},
+], ids=["column", "shared view", "column and one view", "column and shared view"])
+def test_a_release_whose_effects_are_accepted_is_switched(bare: Bare, change: dict[str, str]) -> None:
+    """Two views share the operator that removes duplicates, and the first records are gone."""
+    first = {"column": "", "condition": "", "having": ""}
+    assert step(bare.start(), "apply", WINDOWS.format(**first))[0] == 200
+    bare.sql("FINISH RELEASE")
+    token = bare.append("orders", [{"id": hour, "customer": 1, "placed": f"2026-03-01 1{hour}:00"} for hour in range(4)])["token"]
+    bare.sql("TABLE bursts", after=token)
+    forget(bare, orders=3)
+    text = WINDOWS.format(**first | change)
+    status, answer = step(bare, "apply", text, accept=",".join(blocked(step(bare, "plan", text)[1])) or "history:none")
+    assert (status, answer.get("result")) == (200, "switched"), answer
+    token = bare.append("orders", [{"id": 9, "customer": 2, "placed": "2026-03-01 19:00"}])["token"]
+    assert bare.sql("SELECT count(*) AS n FROM bursts WHERE customer = 2", after=token) == [{"n": 5}]
