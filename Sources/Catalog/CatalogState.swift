@@ -164,6 +164,15 @@ package struct CatalogState: Sendable {
         }
     }
 
+    /// A table with a ``Succession`` begins to serve at these offsets, or ceases to.
+    package mutating func add(border: [Int: Int64], to id: RelationID) {
+        update(id) { table in
+            guard var schema: TableSchema = table.schema else { return }
+            schema.add(border: border)
+            table.set(schema: schema)
+        }
+    }
+
     /// Columns hold their enum, so they get its new name.
     private mutating func spreadName(ofType id: RelationID) {
         guard let own: Relation = relations[id], let type: EnumType = own.enumType else { return }

@@ -240,6 +240,9 @@ extension SnapshotSource {
     func formerName(ofTable name: String) -> String {
         let number: Substring = name.prefix { $0 != "." }
         for (id, heir) in heirs ?? [:] {
+            if heir.sameColumns != nil, name == "\(ShardSet.Kind.deadLetters.rawValue)/\(id.rawValue)" {
+                return "\(ShardSet.Kind.deadLetters.rawValue)/\(heir.from.rawValue)"
+            }
             if let old: Int = Int(number).flatMap({ heir.operators[$0] }) {
                 return "\(old)\(name.dropFirst(number.count))"
             }

@@ -194,6 +194,7 @@ final class Lane {
         for (table, offsets) in plan.dismissed ?? [:] {
             shards.deadLetters[table]?.assumeIsolated { $0.dismiss(offsets) }
         }
+        if let borders = plan.borders { catchUp(withBorders: borders) }
         for rows in lent { rows.epoch = plan.epoch.rawValue }
         for tap in taps.rows { tap.rows.isSaved = plan.hasCheckpoints == true }
         if plan.copiesErrors == true { copyErrors() }

@@ -429,13 +429,9 @@ package actor Processor {
                 }
             }
             for partition in 0..<source.partitionCount where lane.owns(partition) {
-                let tables = zip(source.tables, dead).map { table, dead in
-                    SourceTable(
-                        schema: table.schema, node: table.node, start: table.start[partition] ?? 0, dead: dead,
-                        known: table.known?[partition])
-                }
-                let feed = makeFeed(source, partition: partition, tables: tables, lane: id)
                 let key = TopicPartition(source.name, partition)
+                let tables = zip(source.tables, dead).map { lane.sourceTable($0, in: key, dead: $1) }
+                let feed = makeFeed(source, partition: partition, tables: tables, lane: id)
                 (feed as? StoredFeed)?.suspects = (setup.suspects ?? []).filter { $0.partition == key }.map(\.offsets)
                 if let existing = lane.feeds[key] {
                     existing.adopt(Set(tables.map(\.schema.id)), from: feed)
@@ -460,6 +456,7 @@ package actor Processor {
             memory?.admit(Set(shards.views.keys).union(setup.copies.map { [$0.account] } ?? []))
         }
         lane.add(shards)
+        lane.copyDeadLetters(for: setup.sources.flatMap(\.tables))
         lane.sinks.merge(sinks) { $1 }
         lane.routeErrors()
         return shards

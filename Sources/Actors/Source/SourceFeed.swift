@@ -3,7 +3,7 @@ internal import Log
 
 /// A table that reads a partition: its operator in the lane's graph, and where its dead letters go.
 struct SourceTable {
-    let schema: TableSchema
+    var schema: TableSchema
     let node: OperatorID
     /// The table skips records below this offset.
     let start: Int64

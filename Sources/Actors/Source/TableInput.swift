@@ -8,7 +8,7 @@ final class TableInput {
     /// Between two batches whose NULLs are counted lies so many times what the last one took.
     private static let sampleShare: Int64 = 400
 
-    let table: SourceTable
+    private(set) var table: SourceTable
     /// The feed skips records below this offset.
     var start: Int64
     let decoder: SourceDecoder
@@ -43,6 +43,14 @@ final class TableInput {
     }
 
     var unknownFields: [String: Int64] { decoder.unknownFields.merging(otherFields, uniquingKeysWith: +) }
+
+    /// See ``StepPlan/borders``.
+    func catchUp(withBorders borders: [[Int: Int64]]) {
+        guard borders.count > table.schema.borders.count else { return }
+        table.schema.catchUp(withBorders: borders)
+        decoder.catchUp(withBorders: borders)
+        form = table.schema.form
+    }
 
     /// Rows that are ready for the operators.
     struct Judged {

@@ -75,7 +75,7 @@ extension ControlRecord.Change {
                 for (partition, end) in era.ends ?? [:] {
                     left[partition] = left[partition]?.clamped(to: end..<Int64.max)
                 }
-                return before.contains { $0.value.count != left[$0.key]?.count }
+                return era.isOpen || before.contains { $0.value.count != left[$0.key]?.count }
             }
             deployment.relation.set(schema: schema)
             operations[place] = .create(deployment)

@@ -334,6 +334,10 @@ package struct ControlState: Sendable {
                 try next.access.apply(steps, next.catalog, time: appendTime)
             }
         } catch { return .rejected(error.message) }
+        for (id, border) in change.borders ?? [:] where next.catalog[id] != nil {
+            next.catalog.add(border: border, to: id)
+            if let reason: String = next.followOptions(of: id) { return .rejected(reason) }
+        }
         for (topic, ends) in change.keyChanges ?? [:] where topics[topic]?.keyChanges.last != ends {
             next.topics[topic]?.keyChanges.append(ends)
         }

@@ -137,6 +137,14 @@ package struct SourceReports: Sendable {
         if former?.highestEventTime != report.highestEventTime { changed.insert(report.table) }
     }
 
+    /// A new version goes on where its former version is.
+    mutating func copy(from former: RelationID, to table: RelationID) {
+        for var report in (reports[former] ?? [:]).values {
+            report.table = table
+            take(report)
+        }
+    }
+
     mutating func remove(_ tables: Set<RelationID>) {
         for table in tables where reports.removeValue(forKey: table) != nil { changed.insert(table) }
     }

@@ -240,6 +240,9 @@ package struct MainLane: Sendable {
     mutating func install(_ setup: LaneSetup, isNew: Bool = false, _ pass: inout Pass) {
         nodes.formUnion(setup.nodes.map(\.id))
         sources.open(setup.sources.map(\.name))
+        for table in setup.sources.flatMap(\.tables) {
+            if let former: RelationID = table.predecessor { sources.reports.copy(from: former, to: table.schema.id) }
+        }
         pass.effects.append(.command(.install(setup, isNew: isNew), .main))
     }
 

@@ -29,8 +29,8 @@ struct BackfillPlanner {
     func decide() -> Decision {
         let decision: Decision =
             switch change.change {
-            case .deploy(_, let nodes): decide(nodes, resuming: nil)
-            case .build(_, let nodes): decide(again: nodes)
+            case .deploy(_, let nodes): decide(forSuccessor: nodes) ?? decide(nodes, resuming: nil)
+            case .build(_, let nodes): decide(forSuccessor: nodes) ?? decide(again: nodes)
             case .drop: preconditionFailure("a drop needs no rows")
             }
         guard case .backfill(var backfill) = decision else { return decision }

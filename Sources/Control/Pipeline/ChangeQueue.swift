@@ -96,7 +96,8 @@ struct ChangeQueue: Sendable {
     }
 
     /// Adds an accepted change. Some of its relations need changes of their own.
-    mutating func add(_ change: Activation) {
+    mutating func add(_ whole: Activation) {
+        let change: Activation = addSuccessors(of: whole)
         // A sink that goes on where another one has stopped is no new one.
         for part in separate(change.ids.filter { change.catalog[$0]?.history != nil }, from: change) {
             // A view that takes the state of its former version needs a lane of its own, after its tables are there.

@@ -248,7 +248,9 @@ struct GraphChanges: Sendable {
             queue.backfill(backfill.ids.subtracting(idle), beside: idle, pass.fold)
         case .failed where backfill.resumed != nil: queue.waiting.append(Activation(again: backfill, pass.fold))
         case .failed(let error):
-            guard backfill.hasCopies else { return fail(backfill.ids, backfill.version, error, &lane, &pass) }
+            guard backfill.hasCopies || backfill.setup.baseline != nil else {
+                return fail(backfill.ids, backfill.version, error, &lane, &pass)
+            }
             guard let epoch: Epoch = backfill.setup.baseline?.epoch else {
                 return suspend(backfill.ids, backfill.version, error.message, &lane, &pass)
             }

@@ -1,11 +1,12 @@
 internal import Actors
 internal import Dataflow
 
-/// Tells the workers of the rules for event times that their tables have got since a lane was set up.
+/// Tells the workers of the rules for event times, and of the borders, that their tables have got since a lane was set up.
 struct TimeRuleOrders: Sendable {
     /// Of the catalog, when it was last read.
     private var version: Int64?
     private var rules: [RelationID: [TimeRule]] = [:]
+    private var borders: [RelationID: [[Int: Int64]]] = [:]
     /// The lanes that know these rules.
     private var told: Set<LaneID> = []
 
@@ -14,9 +15,15 @@ struct TimeRuleOrders: Sendable {
         if exchange(&version, with: fold.catalogVersion) != fold.catalogVersion {
             rules = [:]
             told = []
-            for table in fold.orderedTopics.lazy.flatMap(\.tables) { rules[table.schema.id] = table.schema.timeRules }
+            borders = [:]
+            for table in fold.orderedTopics.lazy.flatMap(\.tables) {
+                rules[table.schema.id] = table.schema.timeRules
+                if !table.schema.borders.isEmpty { borders[table.schema.id] = table.schema.borders }
+            }
         }
-        if !rules.isEmpty, told.insert(plan.lane).inserted { plan.timeRules = rules }
+        guard !rules.isEmpty || !borders.isEmpty, told.insert(plan.lane).inserted else { return }
+        if !rules.isEmpty { plan.timeRules = rules }
+        if !borders.isEmpty { plan.borders = borders }
     }
 
     /// The main lane has got tables, whose definitions may be older than the rules.

@@ -138,6 +138,7 @@ internal import Log
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
         try await noteKeyChanges(in: &change)
+        try await noteBorders(in: &change)
         if !deployments.isEmpty {
             try checkCount(deployments.count - request.operations.dropped.count)
             try await resolveTopics(of: &change)

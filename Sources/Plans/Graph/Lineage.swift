@@ -117,6 +117,7 @@ extension TableSchema {
         for column in inputs { table.columns[column].isNullable = true }
         if hasGeneratedKey { table.hasNullKeys = true }
         table.primaryKey = Set(primaryKey.flatMap { era.values[$0].columns } + inputs).sorted()
+        for column in table.primaryKey { table.columns[column].isTolerant = nil }
         table.lineage?.fields = era.fields
         return table
     }

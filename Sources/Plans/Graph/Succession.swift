@@ -18,3 +18,44 @@ extension Lineage {
         set { successions = newValue.map { [$0] } }
     }
 }
+
+extension Lineage.Era {
+    /// It begins the name of a column that no field is to find.
+    package static var unusedMark: Character { "\u{1}" }
+
+    /// Whether it covers all records that are still to come.
+    package var isOpen: Bool { ends?.values.contains(.max) == true }
+}
+
+extension TableSchema {
+    /// The offsets at which it has begun and ceased to serve. Empty unless it has a ``Succession``.
+    package var borders: [[Int: Int64]] { lineage?.succession?.borders ?? [] }
+
+    /// This version begins to serve at these offsets, or ceases to.
+    package mutating func add(border: [Int: Int64]) {
+        guard var next: Lineage = lineage, let succession: Succession = next.succession else { return }
+        var ended: Lineage.Era = next.eras.last?.isOpen == true ? next.eras.removeLast() : presentEra
+        ended.ends = border
+        let start: [Int: Int64] = next.eras.last?.ends ?? [:]
+        if border.contains(where: { $0.value > start[$0.key] ?? 0 }) { next.eras.append(ended) }
+        if !succession.borders.count.isMultiple(of: 2) {
+            var open: Lineage.Era = succession.era
+            open.ends = border.mapValues { _ in .max }
+            next.eras.append(open)
+        }
+        next.succession?.borders.append(border)
+        lineage = next
+    }
+
+    /// Adds those of all its borders that it does not have yet.
+    package mutating func catchUp(withBorders all: [[Int: Int64]]) {
+        for border in all.dropFirst(borders.count) { add(border: border) }
+    }
+}
+
+extension TableSchema {
+    /// Of the counted fields that a former version did not know, those that match no column of this version either.
+    package func unknown(among fields: [String: Int64]) -> [String: Int64] {
+        fields.filter { field in !columns.contains { $0.name.lowercased() == field.key.lowercased() } }
+    }
+}

@@ -1,6 +1,8 @@
 /// Reads the records of a ``Lineage/Era``, and converts their rows to the table's columns.
 final class EraReader {
     let parser: any RecordParser
+    /// The parser that judges the records. nil for comma-separated values by the first rules.
+    let textParser: TextRecordParser?
     /// The offset at which it ends in this partition.
     let end: Int64
     private let era: Lineage.Era
@@ -10,7 +12,10 @@ final class EraReader {
 
     init(_ era: Lineage.Era, of table: TableSchema, end: Int64) {
         (self.era, self.table, self.end) = (era, table, end)
-        parser = table.logForm.parser(for: table.reading(era))
+        let reading: TableSchema = table.reading(era)
+        let extended: AddedColumnsParser? = AddedColumnsParser(reading)
+        parser = extended ?? table.logForm.parser(for: reading)
+        textParser = (extended?.judge ?? parser) as? TextRecordParser
         compiled = era.values.map { value in
             if case .column = value { nil } else { value.readsClock ? nil : Self.compile(value) }
         }

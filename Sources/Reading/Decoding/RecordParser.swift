@@ -100,7 +100,8 @@ final class TextRecordParser: RecordParser {
             }
             return made
         }
-        if isUnambiguous { dp_decoder_check_names(decoder) }
+        // A record need not have a field for any of the columns that were added after it.
+        if isUnambiguous, columns.contains(where: { $0.isTolerant != true }) { dp_decoder_check_names(decoder) }
         for (index, value) in defaults where !value.readsClock { setDefault(index, value) }
     }
 

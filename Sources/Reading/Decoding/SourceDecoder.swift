@@ -6,12 +6,12 @@
 /// time accepted before (``Origins``)? Only accepted records raise that highest time. Refused records become dead
 /// letters. Tombstones are never too early or late, and upsert tables accept late records.
 package final class SourceDecoder {
-    package let schema: TableSchema
+    package private(set) var schema: TableSchema
     package let partition: Int
     private let parser: any RecordParser
     private let textParser: TextRecordParser?
     /// For the records that former versions of the table have written, oldest first.
-    private let eras: [EraReader]
+    private var eras: [EraReader]
     private let generated: GeneratedColumns?
     /// Reads present records, if the table has generated columns.
     private let present: EraReader?
@@ -100,14 +100,31 @@ package final class SourceDecoder {
         present = generated.map { _ in EraReader(schema.presentEra, of: schema, end: .max) }
         parser = present?.parser ?? schema.logForm.parser(for: schema)
         textParser = parser as? TextRecordParser
-        eras = (schema.lineage?.eras ?? []).compactMap { era in
+        eras = Self.readers(ofErasOf: schema, in: partition)
+    }
+
+    private static func readers(ofErasOf schema: TableSchema, in partition: Int) -> [EraReader] {
+        (schema.lineage?.eras ?? []).compactMap { era in
             era.ends?[partition].map { EraReader(era, of: schema, end: $0) }
         }
     }
 
+    /// The table has begun or ceased to serve, behind the records that were decoded so far.
+    package func catchUp(withBorders borders: [[Int: Int64]]) {
+        givenFields.merge(unknownFieldsOfEras, uniquingKeysWith: +)
+        schema.catchUp(withBorders: borders)
+        eras = Self.readers(ofErasOf: schema, in: partition)
+        needs = nil
+    }
+
     /// Fields of records that match no column, and how many records had each.
     package var unknownFields: [String: Int64] {
-        givenFields.merging(textParser?.unknownFields ?? [:], uniquingKeysWith: +)
+        let own: [String: Int64] = givenFields.merging(textParser?.unknownFields ?? [:], uniquingKeysWith: +)
+        return eras.isEmpty ? own : own.merging(unknownFieldsOfEras, uniquingKeysWith: +)
+    }
+    private var unknownFieldsOfEras: [String: Int64] {
+        schema.unknown(
+            among: eras.reduce(into: [:]) { $0.merge($1.textParser?.unknownFields ?? [:], uniquingKeysWith: +) })
     }
     /// Those of the records whose values it was given.
     private var givenFields: [String: Int64] = [:]
@@ -188,6 +205,8 @@ package final class SourceDecoder {
             if valueLength < 0, let row: UnsafeRawBufferPointer = Replacement.row(in: key) {
                 if amendments?.admits(records.firstOffset + Int64(index)) != true {
                     markCount += 1
+                } else if let refused = RefusedRecord(row) {
+                    dead.add(index, .malformed, refused.message, refused.text)
                 } else if let problem = parser.add(row, readable: row.count + total - valueStart, isTombstone: false) {
                     dead.add(index, .malformed, problem, row)
                 } else {
@@ -227,7 +246,7 @@ package final class SourceDecoder {
                 ? noValue
                 : parser.add(row, readable: total - start - (record.count - row.count), isTombstone: isTombstone)
             if let problem {
-                let isTooLarge: Bool = !row.isEmpty && (parser as? TextRecordParser)?.wasTooLarge == true
+                let isTooLarge: Bool = !row.isEmpty && (era?.textParser ?? textParser)?.wasTooLarge == true
                 dead.add(index, isTooLarge ? .tooLarge : .malformed, problem, row)
             } else {
                 if let partial, !schema.primaryKey.isEmpty {

@@ -47,10 +47,20 @@ package struct NewConstraint: Sendable {
 }
 
 extension Relation {
+    /// Whether this version of a table has not served yet, and accepts exactly the records that the `old` one accepts.
+    package func keepsRecords(of old: Relation) -> Bool {
+        inheritance?.from == old.id && inheritance?.sameColumns != nil && schema?.borders.isEmpty == true
+    }
+
     /// Whether this version of a table may accept records that the `old` one has refused, or read other values from them.
     package func mayHaveOtherRows(than old: Relation) -> Bool {
         // The constraints that earlier releases have stored for sources are not enforced.
         guard let own: TableSchema = schema, let former: TableSchema = old.schema, own.connector == "http" else {
+            return false
+        }
+        if keepsRecords(of: old), let origins = own.lineage?.origins, let same = inheritance?.sameColumns,
+            zip(origins, same).allSatisfy({ $0 == nil || $1 != nil })
+        {
             return false
         }
         guard own.topic == former.topic, own.options == former.options,

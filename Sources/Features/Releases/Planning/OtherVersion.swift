@@ -88,6 +88,7 @@ extension Relation {
         lineage.fields = own.fields
         lineage.retired = own.retired
         lineage.eras = own.eras
+        lineage.succession = nil
         lineage.keyTypes = own.keyTypes
         lineage.timeName = own.timeName
         lineage.firstNames = own.firstNames

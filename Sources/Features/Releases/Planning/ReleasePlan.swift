@@ -262,6 +262,8 @@ package struct ReleasePlan: Sendable {
                     .dependentObjectsStillExist, "\(subject): unique index \"\(name)\" no longer fits; drop it first")
             }
         }
+        // A table that is built again must read its records, also if its definition is the same.
+        if let old, old.schema != nil, draft.rebuilt.contains(old.id) { new.relation.inheritance?.sameColumns = nil }
         if new.relation.kind != .sink { try draft.adjust?(&new, old, after) }
         if let notice: String = new.notice, old != nil, new.relation.kind == .sink { notes.append(notice) }
         if let notice: String = new.relation.schema.flatMap({ TopicName.notice(ofNew: $0, own) }) {

@@ -57,7 +57,7 @@ enum TableBinder {
                     "changing how the log holds the records of \"\(name)\"", at: create.name.location,
                     hint: "Give the new version another topic.")
             }
-            version = try TableVersion(schema, after: old, was, catalog)
+            version = try TableVersion(schema, newestBy: try newestBy(schema, create), after: old, was, catalog)
             schema.lineage = try version?.lineage()
         }
         schema.nameDeadLetters(after: version == nil ? nil : old?.schema, catalog)

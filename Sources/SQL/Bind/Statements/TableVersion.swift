@@ -2,14 +2,18 @@ internal import Dataflow
 
 /// Makes a table the next version of another one: it reads the same topic, and knows how the old records are read.
 struct TableVersion {
-    private let old: Relation
-    private let was: TableSchema
-    private let new: TableSchema
-    private let origins: [Int?]
+    let old: Relation
+    let was: TableSchema
+    let new: TableSchema
+    let origins: [Int?]
     /// For `ALTER TABLE`, the rows that are there keep their values. A file says how all records are read.
-    private let isAltered: Bool
+    let isAltered: Bool
+    /// Whether all nodes know ``Succession``.
+    let mayKeepVerdicts: Bool
+    /// The columns of the option `newest_by`.
+    let newestBy: (old: Int?, new: Int?)
     /// Each column's value over the old columns.
-    private var values: [Expression] = []
+    private(set) var values: [Expression] = []
     /// The columns that read the fields of old records as they read new ones.
     private var rereads: Set<Int> = []
     /// Whether values can be made of the old ones.
@@ -17,9 +21,15 @@ struct TableVersion {
     /// The new columns that must not read old records.
     private var reused: [String] = []
 
-    init(_ new: TableSchema, after old: Relation, _ was: TableSchema, _ catalog: Catalog) throws(Failure) {
+    init(_ new: TableSchema, newestBy: Int?, after old: Relation, _ was: TableSchema, _ catalog: Catalog)
+        throws(Failure)
+    {
         let changes: ColumnChanges? = catalog.columnChanges
         (self.old, self.was, self.new, isAltered) = (old, was, new, changes != nil)
+        mayKeepVerdicts = !catalog.hasFormerNodes
+        var formerNewestBy: Int?
+        if case .upsert(_, let column)? = catalog.state.node(old.node)?.kind { formerNewestBy = column }
+        self.newestBy = (formerNewestBy, newestBy)
         origins = changes?.origins ?? Self.match(new.columns, was.columns, catalog.columnFates)
         for (place, column) in new.columns.enumerated() {
             guard let origin: Int = origins[place], new.isField(place) else {
@@ -46,7 +56,7 @@ struct TableVersion {
             converts = converts && (changes?.values[place] ?? cast) != nil
             values.append(changes?.values[place] ?? cast ?? .literal(.null, type: column.type))
         }
-        guard new.hasGeneratedKey || was.hasGeneratedKey else { return }
+        guard new.hasGeneratedKey || was.hasGeneratedKey, !startsFromRows else { return }
         guard keepsKey, new.primaryKey.allSatisfy(keepsValues) else {
             throw .unsupported(
                 "changing how the key of \"\(old.name)\" is generated", at: nil, hint: "Create another table.")
@@ -64,7 +74,7 @@ struct TableVersion {
     }
 
     /// Whether a column has the values of its origin, be they read or generated.
-    private func keepsValues(_ place: Int) -> Bool {
+    func keepsValues(_ place: Int) -> Bool {
         guard let origin: Int = origins[place] else { return false }
         let former: ColumnSchema = was.columns[origin]
         if former.generated != nil, new.primaryKey.contains(place), new.columns[place].generated == nil { return false }
@@ -126,13 +136,22 @@ struct TableVersion {
             lineage.timeName = before.timeName ?? was.columns[time].name
         }
         guard new.options["storage"] != "virtual" else { return lineage }
+        if keepsVerdicts {
+            keepVerdicts(in: &lineage)
+            return lineage
+        }
         let eras: [Lineage.Era] = (before.eras + [was.presentEra]).map { follow($0, retired: lineage.retired) }
         lineage.eras = isNeeded(eras[eras.count - 1], lineage) ? eras : eras.dropLast()
         return lineage
     }
 
-    private var keepsKey: Bool { new.primaryKey.map { origins[$0] } == was.primaryKey }
-    private var keepsTimes: Bool {
+    var keepsKey: Bool { new.primaryKey.map { origins[$0] } == was.primaryKey }
+    /// Whether it has another key, and gets copies of the present rows if the records would not give these.
+    private var startsFromRows: Bool {
+        !keepsKey && mayKeepVerdicts && new.options["storage"] != "virtual"
+            && new.primaryKey.allSatisfy { origins[$0] != nil }
+    }
+    var keepsTimes: Bool {
         guard new.eventTime.map({ origins[$0.column] ?? -1 }) == was.eventTime?.column else { return false }
         guard let time: Int = new.eventTime?.column, new.columns[time].generated != nil else { return true }
         return keepsValues(time)
@@ -167,6 +186,8 @@ struct TableVersion {
                 values[place].substituting(was.columns.map { _ in value })
             }
             era.columns[own].defaultValue = keepsDefault && converts ? converted : column.defaultValue
+            // Such a column has no value to put in the place of a field that does not fit.
+            if !era.columns[own].isNullable, era.columns[own].defaultValue == nil { era.columns[own].isTolerant = nil }
             if isFree { era.fields.aliases[column.name] = read.name }
             return .column(own, type: column.type)
         }
@@ -196,13 +217,16 @@ struct TableVersion {
     func inherit(_ table: inout Relation) {
         var heir: Inheritance = Inheritance(from: old.id, sequence: old.sequence)
         heir.keepsTimes = keepsTimes
+        heir.sameColumns = sameColumns
         let clock: Datum = .timestamptz(old.cut?.time ?? 0)
         let others: [Expression] = new.sourceColumns.dropFirst(new.columns.count).map { column in
             was.sourceColumns.lastIndex { $0.name == column.name }.map { .column($0, type: column.type) }
                 ?? .literal(.integer(0), type: column.type)
         }
-        if keepsKey, converts { heir.values = rowValues + others }
-        if let all: [Expression] = heir.values, !new.primaryKey.isEmpty, let own = table.node, let former = old.node {
+        if keepsKey || startsFromRows, converts { heir.values = rowValues + others }
+        if let all: [Expression] = heir.values, keepsKey, !new.primaryKey.isEmpty, let own = table.node,
+            let former = old.node
+        {
             heir.operators = [own.rawValue: former.rawValue]
             heir.rows = Inheritance.Rows(
                 types: was.sourceColumns.map(\.type), key: was.primaryKey, values: all.map { $0.at(clock: clock) })
@@ -220,12 +244,19 @@ struct TableVersion {
                 }
             }
             let all: [Expression]? = first.values.flatMap { earlier in heir.values?.map { $0.substituting(earlier) } }
+            let same: [Int?]? = first.sameColumns.flatMap { earlier in
+                heir.sameColumns?.map { $0.flatMap { earlier[$0] } }
+            }
             heir = heir.following(first)
+            heir.sameColumns = same
             (heir.rows, heir.values) = (rows, all)
         }
         (table.inheritance, table.cut) = (heir, old.cut)
         let losesRows: Bool = heir.rows == nil && !(was.primaryKey.isEmpty && new.primaryKey.isEmpty)
         table.since = losesRows ? old.cut?.time ?? old.since : old.since
+        guard startsFromRows else { return }
+        table.cut = nil
+        if !was.primaryKey.isEmpty { table.since = old.since }
     }
 }
 

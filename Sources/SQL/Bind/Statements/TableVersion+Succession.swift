@@ -1,0 +1,103 @@
+internal import Dataflow
+
+/// Changes of columns under which every old record keeps its verdict: an added, renamed or dropped column, a dropped NOT NULL,
+/// and another default. The new version judges old records by the columns of their time. See ``Succession``.
+extension TableVersion {
+    /// Whether the change is one of those, or leaves the columns as they are.
+    var keepsVerdicts: Bool {
+        guard case .table = old.kind, mayKeepVerdicts, new.options["storage"] != "virtual", new.format != .native,
+            keepsKey, was.hasNullKeys == new.hasNullKeys
+        else { return false }
+        let dropped: [Int] = was.columns.indices.filter { !origins.contains($0) }
+        return new.columns.indices.allSatisfy(keepsVerdicts(ofColumn:))
+            && dropped.allSatisfy { was.columns[$0].generated == nil && !mayRefuseConversion(ofFormer: $0) }
+    }
+
+    private func keepsVerdicts(ofColumn index: Int) -> Bool {
+        let column: ColumnSchema = new.columns[index]
+        guard let origin: Int = origins[index] else {
+            return column.generated == nil && (column.isNullable || column.defaultValue != nil)
+        }
+        let former: ColumnSchema = was.columns[origin]
+        guard column.type == former.type, column.modifier == former.modifier, keepsValues(index),
+            (column.generated == nil) == (former.generated == nil)
+        else { return false }
+        // The present version computes a generated column for records of all eras, and names it in dead letters.
+        if column.generated != nil { return column.name == former.name && column.isNullable == former.isNullable }
+        if column.isNullable != former.isNullable, former.isNullable || mayRefuseConversion(ofFormer: origin) {
+            return false
+        }
+        let decidesRows: Bool =
+            new.primaryKey.contains(index) || new.eventTime?.column == index || newestBy.new == index
+            || new.inputs(of: new.columns.indices).contains(index)
+        return !decidesRows || !givesOldRowsItsDefault(index)
+    }
+
+    /// Whether an earlier change of a former column's type may refuse records.
+    private func mayRefuseConversion(ofFormer column: Int) -> Bool {
+        (was.lineage?.eras ?? []).contains { era in
+            if case .column = era.values[column] { false } else { !era.values[column].columns.isEmpty }
+        }
+    }
+
+    /// A file says how all records are read, so its new default also holds for old records that lack the field.
+    private func givesOldRowsItsDefault(_ index: Int) -> Bool {
+        !isAltered && origins[index].map { was.columns[$0].defaultValue != new.columns[index].defaultValue } == true
+    }
+
+    /// See ``Inheritance/sameColumns``.
+    var sameColumns: [Int?]? {
+        guard keepsVerdicts, keepsTimes, was.eventTime?.lateness == new.eventTime?.lateness,
+            was.eventTime?.skew == new.eventTime?.skew, was.rules == new.rules, was.hasPlaces == new.hasPlaces,
+            was.connector == new.connector, was.formatName == new.formatName,
+            ReadingOptions(was.options) == ReadingOptions(new.options),
+            newestBy.new.map({ origins[$0] ?? -1 }) == newestBy.old
+        else { return nil }
+        return new.columns.indices.map { givesOldRowsItsDefault($0) ? nil : origins[$0] }
+            + (was.columns.count..<was.sourceColumns.count).map { $0 }
+    }
+
+    /// Gives the new version its eras, and a ``Succession`` if it would read a record in another way than the old version.
+    func keepVerdicts(in lineage: inout Lineage) {
+        let retired: [String] = lineage.retired
+        lineage.eras = (was.lineage?.eras ?? []).map { extend($0, retired: retired) }
+        guard new.columns != was.columns || origins != was.columns.indices.map({ $0 }) else { return }
+        let last: Lineage.Era = extend(was.presentEra, retired: retired)
+        lineage.eras.append(last)
+        lineage.succession = Succession(era: last)
+    }
+
+    /// An era that accepts the same records, and gives the values of the new columns.
+    private func extend(_ former: Lineage.Era, retired: [String]) -> Lineage.Era {
+        var era: Lineage.Era = former
+        let hasOnlyLines: Bool = was.format == .csv && former.fields.ofLines == nil
+        let read: [String] = former.values.flatMap(\.columns).map { former.columns[$0].name }
+        let aliases: [String] = former.fields.aliases.filter { read.contains($0.value) }.map(\.key)
+        // A field finds a column whose name differs only in case.
+        let takenNames = Set((retired + read + aliases).map { $0.lowercased() })
+        era.values = new.columns.enumerated().map { index, column in
+            guard new.isField(index) else { return values[index] }
+            guard let origin: Int = origins[index] else {
+                guard !hasOnlyLines, !takenNames.contains(column.name.lowercased()) else { return values[index] }
+                era.columns.append(column)
+                era.columns[era.columns.count - 1].isTolerant = true
+                return .column(era.columns.count - 1, type: column.type)
+            }
+            // Where a value is required, whether there is a default decides the verdict.
+            if givesOldRowsItsDefault(index), case .column(let own, _) = former.values[origin],
+                era.columns[own].isNullable || era.columns[own].defaultValue != nil && column.defaultValue != nil
+            {
+                era.columns[own].defaultValue = column.defaultValue
+            }
+            return former.values[origin]
+        }
+        // An added column judges nothing, so one that was dropped again need not be read.
+        let used = Set(era.values.flatMap(\.columns))
+        for index in era.columns.indices where era.columns[index].isTolerant == true && !used.contains(index) {
+            let name: Substring = era.columns[index].name.drop { $0 == Lineage.Era.unusedMark }
+            era.columns[index] = ColumnSchema(name: "\(Lineage.Era.unusedMark)\(name)", type: .text)
+            era.columns[index].isTolerant = true
+        }
+        return era
+    }
+}
