@@ -109,6 +109,15 @@ extension SQLSession {
 
     /// Runs a statement outside of a transaction, as one of its own.
     func writeAtOnce(_ statement: ParsedStatement) async throws(SessionError) -> StatementResult {
+        while true {
+            do throws(SessionError) { return try await commitAlone(statement) } catch {
+                guard Self.hasMetNewKey(error) else { throw error }
+                if let open: Transaction = transaction { _ = try await end(open, commits: false) }
+            }
+        }
+    }
+
+    private func commitAlone(_ statement: ParsedStatement) async throws(SessionError) -> StatementResult {
         let own: Transaction = Transaction(settings.transactionModes, isImplicit: true)
         transaction = own
         var result: StatementResult = try await execute(statement, in: own)

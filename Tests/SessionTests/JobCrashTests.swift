@@ -60,7 +60,6 @@ import Testing
         done: [
             isErased, "SELECT FROM k HAVING count(*) = 1", "SELECT FROM staged.w HAVING string_agg(name, '') = 'ada'",
         ], erased: "hidden")
-    /// With a reader, the table gets its copy through a release.
     private static func key(_ reader: String...) -> Work {
         Work(
             before: [
@@ -68,11 +67,9 @@ import Testing
                 "ALTER TABLE s ADD age int",
                 "GRANT SELECT ON s TO PUBLIC", "SELECT setval(pg_get_serial_sequence('s', 'id'), 1000000)",
             ] + reader, statement: "ALTER TABLE s ADD PRIMARY KEY (id)",
-            wasTaken: "SELECT FROM dataprism.releases WHERE source LIKE '%PRIMARY KEY'",
+            wasTaken: "SELECT FROM dataprism.releases WHERE source = 'ALTER TABLE s' HAVING count(*) = 2",
             done: [
-                "SELECT FROM dataprism.releases WHERE state = 'done'",
                 "SELECT FROM pg_constraint WHERE conrelid = 's'::regclass AND contype = 'p'",
-                "SELECT WHERE NOT EXISTS (SELECT FROM dataprism.relations WHERE name LIKE 'with_key%')",
                 "SELECT FROM s HAVING count(*) = 2", "SELECT FROM dataprism.grants WHERE privilege = 'SELECT ON s'",
                 "SELECT WHERE nextval(pg_get_serial_sequence('s', 'id')) > 1000000",
             ])

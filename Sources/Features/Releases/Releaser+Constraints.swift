@@ -18,10 +18,16 @@ extension Releaser {
     /// Runs `body` while the writers of these tables, and of those of the `added` constraints, wait. It gets the session that
     /// has the locks.
     ///
+    /// - Parameter holder: a session that has some of the locks already. It gets the others too, and keeps them all.
     /// - Throws: if a row breaks one of the constraints.
     func locking(
-        _ tables: [Relation], checking added: [NewConstraint], _ body: (SQLSession) async throws(SessionError) -> Void
+        _ tables: [Relation], checking added: [NewConstraint], in holder: SQLSession? = nil,
+        _ body: (SQLSession) async throws(SessionError) -> Void
     ) async throws(SessionError) {
+        if let holder {
+            try await holder.lockAndCheck(added, alsoLocking: tables)
+            return try await body(holder)
+        }
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = .seconds(86_400)
         // No policy may hide a row from the check.

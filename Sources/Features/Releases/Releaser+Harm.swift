@@ -61,24 +61,27 @@ extension Releaser {
     }
 
     private func effects(on change: TableChange, isBuilt: Bool) async throws(SessionError) -> [ReleaseEffect] {
+        if change.next.keepsRecords(of: change.serving) { return [] }
         try await checkKey(of: change)
         if !isBuilt { try await checkConversions(of: change) }
         // The other system keeps the records of an external table.
         guard isStored(change.servingSchema) else { return [] }
         let id: String = "rows:\(change.name)"
+        // The version that stands by may differ until the switch gives it copies of the rows.
+        let getsCopies: Bool = await !keyChanges(among: [change]).isEmpty
         let lost: Int64
         do throws(SessionError) {
             try await services.catchUp(beforeAmending: change.servingSchema)
             lost =
-                isBuilt && !change.changesNewestBy
-                ? try await lostRows(comparing: change) : try await lostRows(predicting: change)
+                isBuilt && !change.changesNewestBy && !getsCopies
+                ? try await lostRows(comparing: change) : try await lostRows(predicting: change, fromCopies: getsCopies)
         } catch {
             guard error.isFinal else { throw error }
             let text: String = "\"\(change.name)\" may lose rows, which cannot be counted: \(error.message)"
             return [ReleaseEffect(id, text, .blocked)]
         }
         guard lost > 0 || change.changesNewestBy else { return [] }
-        let replaced: Int64 = try await replacedRecords(of: change)
+        let replaced: Int64 = getsCopies ? 0 : try await replacedRecords(of: change)
         guard lost > 0 else {
             let text: String =
                 "\"\(change.name)\" gets another newest_by, so up to \(replaced) of its rows become other versions"
@@ -92,7 +95,8 @@ extension Releaser {
         }
         let all: Int64 = try await number(of: "SELECT count(*) FROM \(SQLText.typed(change.serving))")
         let cause: String =
-            change.changesKey ? "refuses their records, or has one row for each key" : "refuses their records"
+            change.changesKey && !getsCopies
+            ? "refuses their records, or has one row for each key" : "refuses their records"
         let text: String =
             "\"\(change.name)\" has \(all) \(all == 1 ? "row" : "rows") and would lose \(lost) of them, because the other version \(cause)"
         return [ReleaseEffect(id, text, .blocked)]
@@ -121,18 +125,25 @@ extension Releaser {
     }
 
     /// Counts the rows whose records the next version would refuse, and those that would share its key with another row.
-    private func lostRows(predicting change: TableChange) async throws(SessionError) -> Int64 {
+    private func lostRows(predicting change: TableChange, fromCopies: Bool) async throws(SessionError) -> Int64 {
         // Such a version reads no old record, and ``checkConversions(of:)`` has found that all rows fit.
         guard change.inheritedRows == nil else { return 0 }
         var schema: TableSchema = change.nextSchema
         schema.amendments = schema.amendments ?? change.servingSchema.amendments
-        let trial: TableTrial = try await readRecords(of: change.serving, as: schema, findsReplaced: change.changesKey)
+        if fromCopies {
+            schema.amendments = change.servingSchema.amendments
+            // A copy counts at any event time.
+            schema.eventTime = nil
+        }
+        let trial: TableTrial = try await readRecords(
+            of: change.serving, as: schema, findsReplaced: change.changesKey && !fromCopies)
         return trial.refused + trial.replaced == 0 ? 0 : try await countRows(of: change.serving, where: trial.isLost)
     }
 
     /// Refuses a next version that must convert the present rows, if some of them do not fit. It could not be built.
     func checkConversions(of change: TableChange) async throws(SessionError) {
-        guard let inherited: Inheritance.Rows = change.inheritedRows else { return }
+        guard let inherited: Inheritance.Rows = change.inheritedRows, !change.next.keepsRecords(of: change.serving)
+        else { return }
         var values: [CompiledExpression] = []
         do throws(GraphError) {
             for value in inherited.values.prefix(change.next.columns.count) {

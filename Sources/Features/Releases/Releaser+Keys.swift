@@ -8,22 +8,24 @@ internal import Session
 /// Changes of a table's primary key.
 ///
 /// The next version reads all records again under its own key. A deletion names only the key under which it was written, and a
-/// replaced row may differ from its successor in the new key. Both rows would come back. So a key may change only while every
-/// record that the table has accepted is one of its rows.
+/// replaced row may differ from its successor in the new key. Both rows would come back. So the next version then begins with
+/// copies of the present rows: see ``startingFromRows(_:of:in:)``.
 extension Releaser {
-    /// Refuses a change of the key that would bring rows back. No consent allows that.
+    /// Refuses a change of the key that the present rows do not fit, or that would bring rows back. No consent allows either.
     func checkKey(of change: TableChange) async throws(SessionError) {
         guard change.changesKey else { return }
         let subject: String = "the primary key of \"\(change.name)\" cannot change"
         try await services.catchUp(beforeAmending: change.servingSchema)
-        let count: Int64 = try await replacedRecords(of: change)
-        guard count == 0 else {
-            throw SessionError.refusal(
-                "\(subject), because rows that were deleted or replaced would come back: \(count) of its records "
-                    + "\(count == 1 ? "is" : "are") no longer among its rows",
-                hint: isPushed(change.servingSchema)
-                    ? "Create a table with another name and that key, and copy the rows with INSERT … SELECT."
-                    : "Give the source that key and another name or topic, so that it reads its rows anew.")
+        if let obstacle: (reason: String, hint: String) = await obstacle(toCopying: change) {
+            let count: Int64 = try await replacedRecords(of: change)
+            guard count == 0, change.serving.cut == nil || change.next.cut != nil else {
+                let danger: String =
+                    count == 0
+                    ? "the rows of deleted records would be lost" : "rows that were deleted or replaced would come back"
+                throw SessionError.refusal("\(subject) \(obstacle.reason), because \(danger)", hint: obstacle.hint)
+            }
+        } else {
+            try await checkRowsFitKey(of: change)
         }
         // A connector that runs on would go on placing records by the former key.
         guard isStored(change.servingSchema), !isPushed(change.servingSchema),
@@ -32,6 +34,52 @@ extension Releaser {
         throw SessionError.refusal(
             "\(subject) while its source is running",
             hint: "Run ALTER SOURCE \(SQLText.typed(change.serving)) PAUSE first, and RESUME it afterwards.")
+    }
+
+    /// Why the table's topic cannot take copies of its rows. nil if it can.
+    func obstacle(toCopying change: TableChange) async -> (reason: String, hint: String)? {
+        if await !services.keepsHistory {
+            return ("while a node runs a release before 0.7.0", "Upgrade all nodes first.")
+        }
+        let isForeign: Bool = await services.reasonToKeep(topic: change.servingSchema.topic) != nil
+        if !isStored(change.servingSchema) || isForeign {
+            return (
+                "while another system keeps its records",
+                "Create a table with another name and that key, and copy the rows with INSERT … SELECT."
+            )
+        }
+        guard change.nextKeyColumns == nil else { return nil }
+        return ("to a column that is new", "Add the column and fill it first. Then change the key.")
+    }
+
+    /// Gives PostgreSQL's errors for rows that have NULL in the next key, or that share it.
+    private func checkRowsFitKey(of change: TableChange) async throws(SessionError) {
+        guard let columns: [Int] = change.nextKeyColumns, !columns.isEmpty else { return }
+        let table: String = SQLText.typed(change.serving)
+        var values: [String] = []
+        for (former, own) in zip(
+            columns.map { change.serving.columns[$0] }, change.next.key.map { change.next.columns[$0] })
+        {
+            let name: String = SQLText.typed(former.name)
+            values.append(former.typeName == own.typeName ? name : "CAST(\(name) AS \(own.typeName))")
+            guard former.isNullable, !own.isNullable,
+                try await !rows(of: "SELECT 1 FROM \(table) WHERE \(name) IS NULL LIMIT 1").isEmpty
+            else { continue }
+            throw SessionError(
+                .statement, .notNullViolation,
+                "column \"\(own.name)\" of relation \"\(change.serving.localName)\" contains null values",
+                hint: "Update or delete those rows first.")
+        }
+        let isWider: Bool = !change.serving.key.isEmpty && Set(change.serving.key).isSubset(of: columns)
+        if isWider, !values.contains(where: { $0.hasPrefix("CAST(") }) { return }
+        let list: String = values.joined(separator: ", ")
+        let query: String = "SELECT \(list) FROM \(table) GROUP BY \(list) HAVING count(*) > 1"
+        guard try await !rows(of: query + " LIMIT 1").isEmpty else { return }
+        let stored: String? = change.next.constraints?.first { $0.kind == .primaryKey }?.name
+        throw SessionError(
+            .statement, .uniqueViolation,
+            "could not create unique index \"\(stored ?? change.serving.localName + "_pkey")\"",
+            hint: "Several rows have the same key. Update or delete them first. This finds them: \(query)")
     }
 
     /// Counts the accepted records that are not rows of the version that serves: deletions, and the rows that they or later
@@ -51,6 +99,7 @@ extension Releaser {
         guard let schema: TableSchema = table.schema, let topic: ControlState.Topic = await services.topic(of: schema),
             let own: ControlState.Topic.Table = topic.tables.first(where: { $0.schema.id == table.id })
         else { return false }
+        if schema.amendments?.contains(where: { $0.kind == .rekey }) == true { return false }
         // A version takes the rows of the one before it, unless it has another key or cannot convert them.
         if let last: Inheritance = table.inheritance, last.values == nil { return true }
         // The ends of a topic with several partitions were noted whenever its tables differed in the names of their keys.

@@ -129,10 +129,10 @@ extension Releaser {
     private func stage(_ plan: ReleasePlan, _ prelude: [CatalogOperation], isAutomatic: Bool, after version: Int64)
         async throws(SessionError)
     {
+        let operations: [CatalogOperation] = try await startingFromRows(
+            prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count), of: TableChange.all(of: plan))
         do throws(SessionError) {
-            try await change(
-                prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count), of: plan.release,
-                after: version)
+            try await change(operations, of: plan.release, after: version)
         } catch {
             guard [.node(.indefinite), .node(.stopped)].contains(error.origin) else { throw error }
             let failure: SessionError = error

@@ -35,7 +35,16 @@ extension Releaser {
                 return nil
             }
             let step: ReleaseStep = try await checked(release, toNew: toNew, note: note, catalog)
-            try await exchange(release, by: step, counted: counted, catalog, after: version)
+            let keyed: [TableChange] = await keyChanges(among: TableChange.all(of: release, in: catalog))
+            if keyed.isEmpty {
+                try await exchange(release, by: step, counted: counted, catalog, after: version)
+            } else {
+                if counted == nil { try await checkRows(of: release) }
+                try await exchange(release, changingKeys: keyed, after: version) {
+                    own, now async throws(SessionError) in
+                    try await checked(own, toNew: toNew, note: note, now)
+                }
+            }
             return await platform.catalog().0.releases[number] ?? release
         }
         if platform.caller.client.identity != .node || !release.isAutomatic {

@@ -18,7 +18,8 @@ extension Releaser {
     ///
     /// - Parameter counted: as for ``exchange(_:toNew:note:counted:)``.
     func exchange(
-        _ release: Release, by step: ReleaseStep, counted: Frontier?, _ catalog: Catalog, after version: Int64
+        _ release: Release, by step: ReleaseStep, counted: Frontier?, _ catalog: Catalog, after version: Int64,
+        in holder: SQLSession? = nil
     ) async throws(SessionError) {
         let changes: [TableChange] = written(TableChange.all(of: release, in: catalog))
         let ends: Frontier = if let counted { counted } else { try await self.ends(of: changes) }
@@ -29,7 +30,7 @@ extension Releaser {
         guard !tables.isEmpty || !added.isEmpty else {
             return try await change(operations, access: step.access, after: version)
         }
-        try await locking(tables, checking: added) { session async throws(SessionError) in
+        try await locking(tables, checking: added, in: holder) { session async throws(SessionError) in
             try await switching(tables, to: changes, in: session, after: version) { () async throws(SessionError) in
                 if try await mayLoseRows(changes, behind: ends) { try await checkRows(of: release, isUrgent: true) }
                 try await change(operations, access: step.access, after: version)
@@ -46,10 +47,11 @@ extension Releaser {
         let changes: [TableChange] = written(TableChange.all(of: operations, catalog))
         let counted: Frontier = try await ends(of: changes)
         try await checkConsent()
-        let all: [CatalogOperation] = catalog.keepingDroppedViews(of: operations, by: try await platform.caller.act())
+        var all: [CatalogOperation] = catalog.keepingDroppedViews(of: operations, by: try await platform.caller.act())
         let tables: [Relation] = changes.map(\.serving) + Self.retimed(by: operations, catalog)
         guard !tables.isEmpty else { return try await platform.change(all, access: access, after: version) }
         try await session.holdWriters(of: tables)
+        all = try await startingFromRows(all, of: changes, in: session)
         var troubles: [String] = []
         try await switching(tables, to: changes, in: session, after: version) { () async throws(SessionError) in
             if try await mayLoseRows(changes, behind: counted) { try await checkConsent() }

@@ -79,8 +79,18 @@ struct TableChange {
             || servingSchema.eventTime != nextSchema.eventTime || servingSchema.options != nextSchema.options
     }
 
-    /// Whether the table gets a primary key, loses it, or gets one of other columns.
-    var changesKey: Bool { nextKey != serving.key.map { serving.columns[$0].name } }
+    /// Whether the table gets a primary key, loses it, or gets one of other columns. A transaction may also drop the key and
+    /// add it again, which leaves the next version without the rows of deleted records.
+    var changesKey: Bool {
+        nextKey != serving.key.map { serving.columns[$0].name }
+            || serving.cut != nil && next.cut == nil && next.inheritance?.from == serving.id
+    }
+
+    /// The columns of the version that serves from which the next version's key comes. nil if that key has a new column.
+    var nextKeyColumns: [Int]? {
+        let columns: [Int] = nextKey.compactMap { name in serving.columns.firstIndex { $0.name == name } }
+        return columns.count == next.key.count ? columns : nil
+    }
 }
 
 extension Release.Member {

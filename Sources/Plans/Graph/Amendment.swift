@@ -26,6 +26,8 @@ package struct Amendment: Hashable, Sendable, Codable {
     package var time: Int64
     package var user: String?
     package var topic: String?
+    /// For a `rekey`: the names that the columns of the former primary key had then.
+    package var formerKey: [String]?
     /// How many amendments it stands for. nil for one, if the table's old ones were not merged when it was made.
     package var count: Int?
 
@@ -102,7 +104,7 @@ extension Amendment {
 extension TableSchema {
     /// For each partition, the offset below which the table was truncated.
     package var truncatedBelow: [Int: Int64] {
-        let last: Amendment? = amendments?.last { $0.kind == .truncate }
+        let last: Amendment? = amendments?.last { $0.kind == .truncate || $0.kind == .rekey }
         return last?.void.ranges.compactMapValues { $0.last?.upperBound } ?? [:]
     }
 }

@@ -98,10 +98,21 @@ extension Catalog {
     }
 
     /// Why the other version of a release cannot be built again. nil if it can.
-    package func obstacle(toRebuilding release: Release) -> String? {
+    ///
+    /// - Parameter copied: versions of tables that will begin with copies of the rows, and so need no old record.
+    package func obstacle(toRebuilding release: Release, besides copied: [RelationID] = []) -> String? {
         for member in release.members where member.change != .renamed {
             let (own, serving): (Release.Version?, Release.Version?) = release.sides(of: member)
             guard let relation: Relation = own?.id.flatMap({ self[$0] }) else { continue }
+            if let present: Relation = serving?.id.flatMap({ self[$0] }),
+                copied.contains(relation.id) || present.cut == nil && present.hasCopies(unknownTo: relation)
+            {
+                let kept = Set(present.columnNames(in: relation).values)
+                guard release.state == .switched,
+                    let lost = relation.columns.first(where: { $0.generated == nil && !kept.contains($0.name) })
+                else { continue }
+                return "the present rows of \"\(member.name)\" lack its column \"\(lost.name)\""
+            }
             if relation.cut != nil || readsDeletedRecords(relation) {
                 return "its version of \"\(member.name)\" was made of records that were deleted"
             }
@@ -121,7 +132,7 @@ extension Catalog {
     }
 
     /// Drops the versions that stand by. The record keeps what ``OtherVersion`` needs to build them again.
-    private func settingAside(_ release: Release) -> [CatalogOperation] {
+    package func settingAside(_ release: Release) -> [CatalogOperation] {
         let places: [Int] = release.members.indices.filter { release.members[$0].change != .renamed }
         var named: Catalog = self
         for case let id? in places.map({ release.sides(of: release.members[$0]).serving?.id }) {
@@ -164,5 +175,13 @@ extension Catalog {
             let stands: Bool = other.isOutdated || other.ids.contains { standsBy($0) }
             return stands ? "The other version of release \(other.number) is being built again." : nil
         }
+    }
+}
+
+extension Relation {
+    /// Whether this table begins with copies of its rows, and the other version with older records.
+    fileprivate func hasCopies(unknownTo other: Relation) -> Bool {
+        guard let last: Amendment = schema?.amendments?.last(where: { $0.kind == .rekey }) else { return false }
+        return other.schema?.amendments?.contains(last) != true
     }
 }

@@ -28,6 +28,7 @@ struct AlteredTable {
     private var columns: [Column] = []
     private var options: [(String, String)]
     private var constraints: [String] = []
+    private var dropsKey: Bool = false
     private var dropped: Set<RelationID> = []
     private var changesRows: Bool = false
     /// Whether a record may give other values than before.
@@ -132,6 +133,19 @@ struct AlteredTable {
         }
     }
 
+    /// Takes the primary key away, gives the table one, or does both. `clause` is the new key as in CREATE TABLE.
+    mutating func changeKey(dropping: Bool, adding clause: String?) throws(Failure) {
+        dropsKey = dropping
+        // As in PostgreSQL, the columns of the former key stay NOT NULL.
+        for index in table.key where dropping && !table.columns[index].isNullable {
+            let notNull: ColumnDefinition = try parse(column: columns[index].name, "text NOT NULL")
+            columns[index].replace(.nullability, by: notNull.clauses)
+        }
+        if let clause { constraints.append(clause) }
+        changesRows = true
+        changesValues = true
+    }
+
     /// Whether the source goes on at its option `start`.
     private var seeks: Bool = false
 
@@ -161,7 +175,7 @@ struct AlteredTable {
     private mutating func drop(_ origin: Int, _ cascades: Bool) throws(Failure) {
         let name: String = table.columns[origin].name
         guard !table.key.contains(origin) else {
-            throw .unsupported("dropping a column of the primary key", at: nil, hint: "Create another table.")
+            throw .unsupported("dropping a column of the primary key", at: nil, hint: "Drop the key first.")
         }
         let users: [RelationID] = readers.filter { $0.uses(column: origin, of: table, in: binder.catalog) }.map(\.id)
         guard users.isEmpty || cascades else { throw dependedOn(name, by: binder.catalog.names(of: users)) }
@@ -194,7 +208,7 @@ struct AlteredTable {
         for (place, column) in table.columns.enumerated() { renamed.columns[place].name = names[column.name] ?? "" }
         let droppedNames: [String] = table.columns.map(\.name).filter { names[$0] == nil }
         var lines: [String] = columns.map(\.definition.text)
-        for var constraint in table.allConstraints {
+        for var constraint in table.allConstraints where !dropsKey || constraint.kind != .primaryKey {
             let check: RowExpression? = constraint.check.map { RowExpression($0) }
             let read = Set(constraint.columns.map { table.columns[$0].name }).union(check?.columns ?? [])
             guard read.isDisjoint(with: droppedNames) else { continue }

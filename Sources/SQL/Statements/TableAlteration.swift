@@ -61,26 +61,12 @@ package struct TableAlteration: Sendable {
         guard case .table = table.kind else {
             throw Failure(.wrongObjectType, "\"\(name.text)\" is not a table", at: name.location)
         }
+        if steps.contains(where: { changesKey($0, of: table) }) { return try bindKey(of: table, binder) }
         var constraints = ConstraintBinder(
             table: table, catalog: binder.catalog, text: binder.text)
         var (operations, notices): ([CatalogOperation], [String]) = ([], [])
         for step in steps {
             switch step {
-            case .add(let syntax) where syntax.constraint.kind == .primaryKey && table.isTemporary && steps.count == 1:
-                var next: AlteredTable = try AlteredTable(table, binder)
-                let head: String =
-                    syntax.constraint.name.isEmpty ? "" : "CONSTRAINT \(SQLText.typed(syntax.constraint.name)) "
-                try next.apply(
-                    .constraint("\(head)PRIMARY KEY (\(syntax.columns.map(SQLText.typed).joined(separator: ", ")))"))
-                return try next.statement()
-            case .add(let syntax) where syntax.constraint.kind == .primaryKey:
-                throw table.key.isEmpty
-                    ? .unsupported(
-                        "ADD PRIMARY KEY among other changes", at: syntax.location,
-                        hint: "Give it a statement of its own.")
-                    : Failure(
-                        .invalidTableDefinition,
-                        "multiple primary keys for table \"\(table.localName)\" are not allowed", at: syntax.location)
             case .add(let syntax): operations.append(.addConstraint(table.id, try constraints.add(syntax)))
             case .validate(let name):
                 guard var known: Constraint = constraints.table.allConstraints.first(where: { $0.name == name }) else {
@@ -90,9 +76,6 @@ package struct TableAlteration: Sendable {
                 known.isNotValid = nil
                 operations += [.dropConstraint(table.id, name: name), .addConstraint(table.id, known)]
             case .nothing(let reason): notices.append("\(reason), skipping")
-            case .drop(let name, _) where name == table.primaryKeyName:
-                throw .unsupported(
-                    "dropping a primary key", at: nil, hint: "Create a table without one, and copy the rows.")
             case .drop(let name, let ifExists):
                 if let known: Constraint = constraints.table.allConstraints.first(where: {
                     DerivedName.fitting($0.name) == name
@@ -110,21 +93,80 @@ package struct TableAlteration: Sendable {
             ? .nothing(notice: notices.joined(separator: "; ")) : .change(operations, tag: "ALTER TABLE")
     }
 
-    /// nil unless the statement only gives a table its first key. `clause` is that key in CREATE TABLE.
+    // MARK: The primary key
+
+    private func changesKey(_ step: Step, of table: Relation) -> Bool {
+        switch step {
+        case .add(let syntax): syntax.constraint.kind == .primaryKey
+        case .drop(let name, _): name == table.primaryKeyName
+        case .validate, .nothing: false
+        }
+    }
+
+    private func bindKey(of table: Relation, _ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        // As in PostgreSQL, drops come first, whatever their order.
+        let drops: Bool = steps.contains { if case .drop = $0 { changesKey($0, of: table) } else { false } }
+        var clause: String?
+        for step in steps {
+            switch step {
+            case .add(let syntax) where syntax.constraint.kind == .primaryKey:
+                guard clause == nil, drops || table.key.isEmpty else {
+                    throw Failure(
+                        .invalidTableDefinition,
+                        "multiple primary keys for table \"\(table.localName)\" are not allowed", at: syntax.location)
+                }
+                clause = try self.clause(of: syntax, table, binder)
+            case .drop where changesKey(step, of: table): break
+            case .drop(let name, true) where !table.allConstraints.contains { DerivedName.fitting($0.name) == name }:
+                break
+            default:
+                throw .unsupported(
+                    "changing the primary key among other changes", at: nil, hint: "Give it a statement of its own.")
+            }
+        }
+        try binder.catalog.check(.read, table.id, at: name.location)
+        if drops { try checkUnreferenced(keyOf: table, binder.catalog) }
+        var next: AlteredTable = try AlteredTable(table, binder)
+        try next.changeKey(dropping: drops, adding: clause)
+        return try next.statement()
+    }
+
+    private func checkUnreferenced(keyOf table: Relation, _ catalog: Catalog) throws(Failure) {
+        let users: [Relation] = catalog.relations(with: .refers(table.id)).filter { user in
+            user.standby == nil
+                && (user.constraints ?? []).contains {
+                    $0.target == table.id && Set($0.targetColumns) == Set(table.key)
+                }
+        }
+        guard !users.isEmpty else { return }
+        throw Failure(
+            .dependentObjectsStillExist,
+            "cannot drop constraint \(table.primaryKeyName ?? "") on table \(table.localName) because other objects depend on it",
+            hint: "Drop those foreign keys first.",
+            detail:
+                "Foreign keys of these tables refer to it: \(catalog.names(of: users.map(\.id)).joined(separator: ", "))."
+        )
+    }
+
+    /// A new key as CREATE TABLE has it.
+    private func clause(of syntax: ConstraintSyntax, _ table: Relation, _ binder: StatementBinder) throws(Failure)
+        -> String
+    {
+        let places: [Int] = try ConstraintBinder.places(syntax.columns, in: table, syntax)
+        let name: String = syntax.constraint.name
+        let columns: String = places.map { SQLText.typed(table.columns[$0].name) }.joined(separator: ", ")
+        return (name.isEmpty ? "" : "CONSTRAINT \(SQLText.typed(name)) ") + "PRIMARY KEY (\(columns))"
+    }
+
+    /// Nodes before 0.7.0 cannot start a table from copies of its rows. While one is a member, a table gets its first key
+    /// together with a new topic. nil for any other statement. `clause` is that key in CREATE TABLE.
     package func newKey(_ binder: StatementBinder) throws(Failure) -> (table: Relation, clause: String)? {
-        guard steps.count == 1, case .add(let syntax) = steps[0], syntax.constraint.kind == .primaryKey,
-            let table: Relation = binder.catalog[name], table.schema?.primaryKey.isEmpty == true, !table.isTemporary
+        guard binder.catalog.hasFormerNodes, steps.count == 1, case .add(let syntax) = steps[0],
+            syntax.constraint.kind == .primaryKey, let table: Relation = binder.catalog[name],
+            table.schema?.primaryKey.isEmpty == true, !table.isTemporary,
+            binder.connectors.first(where: { $0.name == table.schema?.connector })?.source?.isPushed == true
         else { return nil }
         try binder.catalog.check(.read, table.id, at: name.location)
-        var key: Constraint = syntax.constraint
-        key.columns = try ConstraintBinder.places(syntax.columns, in: table, syntax)
-        key.deferral = nil
-        guard binder.connectors.first(where: { $0.name == table.schema?.connector })?.source?.isPushed == true else {
-            throw .unsupported(
-                "adding a primary key to a table whose rows come from a connector", at: syntax.location,
-                hint: "Create a table with the key, and copy the rows with INSERT … SELECT.")
-        }
-        let head: String = key.name.isEmpty ? "" : "CONSTRAINT \(SQLText.typed(key.name)) "
-        return (table, head + key.definition(of: table, in: binder.catalog))
+        return (table, try clause(of: syntax, table, binder))
     }
 }

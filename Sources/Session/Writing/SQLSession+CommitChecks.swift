@@ -26,7 +26,12 @@ extension SQLSession {
     /// A version of the table that serves now, or is about to, must take the rows too.
     private func checkVersions(of rows: TransactionWork.Rows, _ topic: String, _ catalog: Catalog) throws(SessionError)
     {
-        let coming: [RelationID] = catalog.releases.open.filter(\.isAutomatic).flatMap(\.ids)
+        let written: [TableSchema] = rows.tables.compactMap { catalog[$0]?.schema }
+        for table in written { try requireSameKey(as: table, catalog) }
+        // A version with another key gets the table's rows at its switch.
+        let coming: [RelationID] = catalog.releases.open.filter(\.isAutomatic).flatMap(\.ids).filter { id in
+            catalog[id]?.schema.map { written.allSatisfy($0.hasSameKey) } == true
+        }
         // A rollback may have brought back a first version, which inherits nothing.
         let successors: [RelationID] = rows.tables.map(catalog.serving(for:))
         for table in catalog.relations(with: .topic(topic))

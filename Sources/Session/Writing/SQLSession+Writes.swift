@@ -141,6 +141,7 @@ extension SQLSession {
                 $0 == target.schema.id || $0 == target.relation.inheritance?.from
             } == true
         try await takeTurn(on: target.schema, in: open, readsRows: readsTable || !onlyAdds && plan.verb != .truncate)
+        try requireSameKey(as: target.schema, await platform.catalog().0)
         write.keys = try await ownTable(target.schema, in: open)
         try write.keys?.index(open.work.topics[target.schema.topic]?.records ?? TopicRecords())
         return write

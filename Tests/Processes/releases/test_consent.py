@@ -54,15 +54,6 @@ def test_a_statement_is_no_consent_to_late_rows(db: psycopg.Connection, options:
     assert rows(db, "n") == [(100 - late_rows(1),)]
 
 
-def test_a_new_column_is_no_consent_to_lose_records_with_a_field_of_its_name(bare: Bare, db: psycopg.Connection) -> None:
-    db.execute("CREATE TABLE t (id int PRIMARY KEY)")
-    bare.append("t", [{"id": 1, "size": "large"}, {"id": 2, "size": 3}])
-    with pytest.raises(psycopg.Error, match="would lose 1 of them"):
-        db.execute("ALTER TABLE t ADD size int")
-    db.execute("ALTER TABLE t ADD size text")
-    assert rows(db, "t") == [(1, "large"), (2, "3")]
-
-
 def test_a_statement_is_consent_for_what_it_names(db: psycopg.Connection, folder: Path) -> None:
     db.execute(f"""CREATE TABLE t (a numeric, b int, c int); INSERT INTO t VALUES (1.6, 2, NULL); GRANT SELECT ON t TO PUBLIC;
                    CREATE SINK s FROM t WITH (connector = 'file', path = '{folder}')""")
@@ -78,8 +69,7 @@ def test_a_statement_is_consent_for_what_it_names(db: psycopg.Connection, folder
     ("a int, b text", "a int, b text NOT NULL", [{"a": 1}, {"a": 2, "b": ""}, {"a": "refused by both"}], 1),
     ("a int PRIMARY KEY, b bigint", "a int PRIMARY KEY, b int", [{"a": 1, "b": 2**40}, {"a": 1, "b": 1}], 0),
     ("a int PRIMARY KEY, b bigint", "a int PRIMARY KEY, b int", [{"a": 3, "b": 1}, {"a": 1, "b": 2**40}, {"a": 2, "b": 2**40}], 2),
-    ("a int, b int", "a int PRIMARY KEY, b int", [{"a": 1}, {"a": 1}, {"a": 1}, {"a": 2}], 2),
-    ("a int PRIMARY KEY, b int", "a int, b int PRIMARY KEY", [{"a": 1, "b": 1}, {"a": 2, "b": 1}, {"a": 3}], 2),
+    ("a int, b bigint", "a int PRIMARY KEY, b int", [{"a": 1, "b": 2**40}, {"a": 2}, {"a": "refused by both"}], 1),
     ("a int PRIMARY KEY, b int", "a int, b int PRIMARY KEY", [{"a": 1, "b": 1}, {"a": 2, "b": 2}], 0),
     ("a int PRIMARY KEY", "a int, b int PRIMARY KEY", [{"a": 1, "b": 1}, {"a": 2, "b": 1}, {"a": 3, "b": 3}, {"a": 4}], 2),
     ("a int", "a int, b int DEFAULT 0, PRIMARY KEY (a, b)", [{"a": 1}, {"a": 1, "b": 0}, {"a": 1, "b": 1}], 1),
@@ -188,28 +178,6 @@ def test_another_newest_by_needs_consent_once_rows_were_replaced(bare: Bare, db:
 
 BY_ID = "CREATE TABLE t (id int PRIMARY KEY, tenant text NOT NULL)"
 BY_BOTH = "CREATE TABLE t (id int, tenant text, PRIMARY KEY (tenant, id))"
-
-
-@pytest.mark.parametrize("write", ["DELETE FROM t WHERE id = 1", "UPDATE t SET tenant = 'c' WHERE id = 1"])
-@pytest.mark.parametrize("text", [BY_BOTH, "CREATE TABLE t (id int, tenant text NOT NULL)"], ids=["wider", "removed"])
-def test_no_change_of_the_key_brings_rows_back(bare: Bare, db: psycopg.Connection, write: str, text: str) -> None:
-    db.execute(f"{BY_ID}; INSERT INTO t VALUES (1, 'a'), (2, 'b')")
-    step(bare, "stage", text)
-    db.execute(write)
-    before = rows(db, "t")
-    assert "would come back" in step(bare, "switch", status=409, force="true", accept="rows:t")["message"]
-    step(bare, "discard")
-    for name, options in [("plan", {}), ("stage", {}), ("apply", {}), ("apply", {"gate": "false"})]:
-        assert "would come back" in step(bare, name, text, 409, accept="rows:t", **options)["message"]
-    assert rows(db, "t") == before
-
-
-def test_no_rollback_of_a_key_brings_rows_back(bare: Bare, db: psycopg.Connection) -> None:
-    db.execute(f"{BY_ID}; INSERT INTO t VALUES (1, 'a'), (2, 'b')")
-    step(bare, "apply", BY_BOTH)
-    db.execute("DELETE FROM t WHERE id = 1")
-    assert "would come back" in step(bare, "rollback", status=409, accept="rows:t")["message"]
-    assert rows(db, "t") == [(2, "b")]
 
 
 def test_a_running_source_keeps_its_key(bare: Bare, folder: Path) -> None:

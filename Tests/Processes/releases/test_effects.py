@@ -11,7 +11,6 @@ import pytest
 from test_harm import project
 from users import User
 
-from testbed.node import Refused
 from testbed.support import Bare, until
 
 
@@ -144,15 +143,13 @@ def test_the_same_rows_in_other_words_lose_no_condition(bare: Bare) -> None:
     assert [kind for kind in kinds if not kind.startswith("change:")] == [] and len(kinds) == 2 * len(queries)
 
 
-def test_a_rollback_asks_before_it_loses_the_writes_since_a_new_key(bare: Bare) -> None:
+def test_a_rollback_keeps_the_writes_since_a_new_key(bare: Bare) -> None:
     bare.start().sql("CREATE TABLE r (id int); CREATE MATERIALIZED VIEW m AS SELECT count(*) FROM r")
-    for text in ("INSERT INTO r VALUES (1)", "ALTER TABLE r ADD PRIMARY KEY (id)", "INSERT INTO r VALUES (2)"):
+    for text in ("INSERT INTO r VALUES (1)", "ALTER TABLE r ADD PRIMARY KEY (id)", "INSERT INTO r VALUES (2)", "DELETE FROM r WHERE id = 1"):
         bare.sql(text)
-    with pytest.raises(Refused, match="loses all that was written since it got its key"):
-        bare.sql("ROLLBACK RELEASE")
-    assert len(bare.sql("TABLE r")) == 2
-    bare.sql("ROLLBACK RELEASE WITH (accept = 'drop:r')")
-    assert bare.sql("TABLE r") == [{"id": 1}]
+    bare.sql("ROLLBACK RELEASE")
+    assert bare.sql("TABLE r") == [{"id": 2}]
+    assert bare.sql("TABLE m") == [{"count": 1}]
 
 
 def test_a_source_comes_back(bare: Bare, folder: Path) -> None:

@@ -3,6 +3,7 @@
 import itertools
 import json
 import random
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -282,20 +283,22 @@ def test_no_row_of_another_node_slips_past_a_new_check(cluster: Cluster) -> None
 @pytest.mark.parametrize("view", ["", "; CREATE MATERIALIZED VIEW v AS TABLE t"])
 def test_no_accepted_push_is_lost_while_a_table_gets_a_key(bare: Bare, view: str) -> None:
     bare.start().sql(f"CREATE TABLE t (id int){view}")
-    accepted, refusals, dice = [], [], random.Random(1)
+    accepted, is_over = [], threading.Event()
 
-    def push_until_refused() -> None:
-        # On a slow machine, no pause may be long enough for the statement, so the pushes end after some refusals.
-        for id in itertools.takewhile(lambda _: len(refusals) < 8, itertools.count()):
-            if not succeeds(lambda id=id: bare.append("t", [{"id": id}]), "has moved to topic", "no table reads topic"):
-                return
+    def push() -> None:
+        for id in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count()):
+            bare.append("t", [{"id": id}])
             accepted.append(id)
-            time.sleep(dice.random() * min(id * 0.02, 3))
 
     with ThreadPoolExecutor(1) as pool:
-        pushing = pool.submit(push_until_refused)
-        until("the key", lambda: succeeds(lambda: bare.sql("ALTER TABLE t ADD PRIMARY KEY (id)"), "while it got its key") or refusals.append(1))
+        pushing = pool.submit(push)
+        try:
+            until("some pushes", lambda: len(accepted) > 10)
+            bare.sql("ALTER TABLE t ADD PRIMARY KEY (id)")
+        finally:
+            is_over.set()
         pushing.result()
+    until("the last push", lambda: len(column(bare, "SELECT id FROM t")) >= len(accepted))
     assert column(bare, "SELECT id FROM t ORDER BY 1") == accepted
 
 

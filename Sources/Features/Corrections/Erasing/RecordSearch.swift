@@ -79,10 +79,42 @@ struct RecordSearch: Sendable {
             }
         }
         try await addVersions(of: keys.union(deleted), deleted: deleted, to: &found, services, below: frontier)
+        for amendment in (table.amendments ?? []).reversed() {
+            try await addVersions(before: amendment, to: &found, services)
+        }
         try await addRefused(to: &found, live: live, services, below: frontier)
 
         found.rows.merge(try await services.erasedElsewhere(table), uniquingKeysWith: +)
         return found
+    }
+
+    /// If the amendment has given the table another primary key, adds the records that the copied rows had under the former one.
+    private func addVersions(before amendment: Amendment, to found: inout Found, _ services: CorrectionServices)
+        async throws
+    {
+        let aliases: [String: String] = table.lineage?.fields.aliases ?? [:]
+        var former: TableSchema = table
+        former.primaryKey = (amendment.formerKey ?? []).compactMap { name in
+            table.columns.firstIndex { $0.name == aliases[name] ?? name }
+        }
+        guard !former.primaryKey.isEmpty, former.primaryKey.count == amendment.formerKey?.count else { return }
+        let going: OffsetSet = found.all
+        var keys: Set<[UInt8]> = []
+        let search = RecordSearch(table: former, plan: plan)
+        try await search.scan(services, below: nil) { batch, partition, _ in
+            for row in 0..<batch.rows.count {
+                let offset: Int64 = Self.number(batch.rows, table.columns.count + 1, row)
+                guard going.contains(offset, in: partition), amendment.admitted.contains(offset, in: partition) else {
+                    continue
+                }
+                keys.insert(former.key(of: batch.rows, row))
+            }
+        }
+        var end = Frontier()
+        for (partition, ranges) in amendment.void.ranges {
+            end[TopicPartition(table.topic, partition)] = ranges.last?.upperBound ?? 0
+        }
+        try await search.addVersions(of: keys, deleted: keys, to: &found, services, below: end)
     }
 
     /// Adds the records of each key up to the end of the row that was found, and those of that row's former keys.

@@ -79,7 +79,9 @@ private struct Letters {
 
     /// A letter that was closed a moment ago may still be listed.
     private func offsets(_ batches: [Delta], at column: Int = 0) -> OffsetSet {
-        let closed: OffsetSet = OffsetSet(joining: (schema.amendments ?? []).flatMap { [$0.void, $0.admitted] })
+        // A new key copies the open letters together with the rows.
+        let closed = OffsetSet(
+            joining: (schema.amendments ?? []).flatMap { $0.kind == .rekey ? [$0.void] : [$0.void, $0.admitted] })
         var found: [Int: [Int64]] = [:]
         for (partition, offset) in batches.flatMap({ $0.places(at: column) })
         where !closed.contains(offset, in: partition) {
@@ -300,7 +302,8 @@ struct UndoAmendment: OwnStatement {
                 hint: "The newest \(Amendment.separateMax) can be undone.")
         }
         guard let undone: Amendment = all.first(where: { $0.number == number }),
-            ![.erase, .undo, .copy].contains(undone.kind)
+            ![.erase, .undo, .copy].contains(undone.kind),
+            !all.contains(where: { $0.kind == .rekey && $0.number >= number })
         else {
             throw Failure(
                 .undefinedObject, "\"\(table.name)\" has no amendment \(number) that can be undone",

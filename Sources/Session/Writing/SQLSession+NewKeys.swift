@@ -1,0 +1,32 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// A statement's records say what they mean only under the primary key that it was bound with. An UPDATE of a column of the
+/// next key, for example, would leave the former row there. So no write goes across a change of the key.
+extension SQLSession {
+    private static let newKeyDetail: String = "The table has got another primary key."
+
+    /// Fails if the version that serves in the place of this one has another key.
+    func requireSameKey(as table: TableSchema, _ catalog: Catalog) throws(SessionError) {
+        guard let serving: Relation = catalog[catalog.serving(for: table.id)], serving.id != table.id,
+            let now: TableSchema = serving.schema, now.topic == table.topic, !now.hasSameKey(as: table)
+        else { return }
+        var error: SessionError = Self.concurrent("table \"\(serving.name)\" was altered")
+        error.detail = Self.newKeyDetail
+        throw error
+    }
+
+    /// Whether a statement that is its own transaction has failed only for that reason, and can be bound again.
+    static func hasMetNewKey(_ error: SessionError) -> Bool { error.detail == newKeyDetail }
+}
+
+extension TableSchema {
+    /// For two versions of a table: whether their keys have the same columns, whatever these are called now.
+    func hasSameKey(as other: TableSchema) -> Bool {
+        func firstNames(_ table: TableSchema) -> Set<String> {
+            Set(table.primaryKey.map { table.columns[$0].name }.map { table.lineage?.firstNames?[$0] ?? $0 })
+        }
+        return firstNames(self) == firstNames(other)
+    }
+}

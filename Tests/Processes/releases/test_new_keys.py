@@ -1,0 +1,244 @@
+"""A table with another primary key has exactly the rows that it had at the switch. PostgreSQL runs the same statements."""
+
+import itertools
+import random
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg
+import pytest
+from test_releases import step
+from test_sharing import forget, restart, rows
+
+from testbed.postgres_client import connect
+from testbed.support import Bare, until
+
+COLUMNS = "id int NOT NULL, tenant text NOT NULL, code int NOT NULL, amount numeric, tags text[], at timestamptz"
+VIEW = "VIEW totals AS SELECT tenant, count(*) AS n, sum(amount) AS total FROM t GROUP BY tenant"
+KEYS = ["id", "tenant, id", "code", "", "id"]
+
+
+def definition(key: str) -> str:
+    return f"CREATE TABLE t ({COLUMNS}{f', PRIMARY KEY ({key})' if key else ''}) WITH (partitions = 3)"
+
+
+def alteration(old: str, new: str) -> str:
+    return "ALTER TABLE t " + ", ".join(["DROP CONSTRAINT t_pkey"] * bool(old) + [f"ADD PRIMARY KEY ({new})"] * bool(new))
+
+
+class Both:
+    def __init__(self, bare: Bare, real: psycopg.Connection) -> None:
+        self.bare, self.real, self.ours = bare, real, connect(bare.start())
+        self.dice, self.numbers = random.Random(5), itertools.count()
+        self.ours.execute(f"{definition('id')}; CREATE MATERIALIZED {VIEW}")
+        real.execute(f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (id)); CREATE {VIEW}")
+
+    def execute(self, text: str) -> None:
+        self.ours.execute(text)
+        self.real.execute(text)
+
+    def write(self, count: int = 6) -> None:
+        for _ in range(count):
+            number, other = next(self.numbers), next(self.numbers)
+            self.execute(f"INSERT INTO t VALUES ({number}, 'a', {number}, {number}.50, '{{x,NULL}}', '2026-01-01 10:00+02'), ({other}, 'b', {other}, NULL, NULL, NULL)")
+            self.execute(self.dice.choice([
+                f"DELETE FROM t WHERE id = {self.dice.randrange(other)}",
+                f"UPDATE t SET tenant = tenant || 'x', code = -code - 1 WHERE id = {self.dice.randrange(other)}",
+                f"UPDATE t SET amount = 1 WHERE id = {self.dice.randrange(other)}"]))
+
+    def compare(self) -> None:
+        for query in ("SELECT * FROM t ORDER BY id, tenant", "SELECT * FROM totals ORDER BY length(tenant), tenant", "SELECT count(*) FROM t"):
+            assert self.ours.execute(query).fetchall() == self.real.execute(query).fetchall()
+        assert self.ours.execute("TABLE t.dead").fetchall() == []
+
+    def trim(self) -> None:
+        forget(self.bare)
+        for partition, end in self.ours.execute("SELECT _partition, max(_offset) + 1 FROM t GROUP BY 1").fetchall():
+            assert self.bare.request("POST", f"/admin/v1/topics/t/trim?partition={partition}&below={end}")[0] == 200
+
+    def verify(self) -> None:
+        assert [row["result"] for row in self.bare.sql("VERIFY totals")] == ["equal"]
+
+
+@pytest.fixture
+def both(bare: Bare, postgres: str) -> Iterator[Both]:
+    with psycopg.connect(postgres, autocommit=True) as real:
+        yield Both(bare, real)
+
+
+@pytest.mark.parametrize("form", ["statement", "transaction", "file"])
+@pytest.mark.parametrize("is_trimmed", [False, True], ids=["whole", "trimmed"])
+def test_a_new_key_keeps_the_rows(both: Both, form: str, is_trimmed: bool) -> None:
+    for workers, (old, new) in enumerate(itertools.pairwise(KEYS), start=1):
+        both.write()
+        # A table without a key would lose its rows with their records.
+        if is_trimmed and old:
+            both.trim()
+        both.real.execute(alteration(old, new))
+        if form == "file":
+            step(both.bare, "apply", definition(new))
+        elif form == "transaction":
+            both.ours.execute(f"BEGIN; {alteration(old, '') if old else 'SELECT'}; {alteration('', new) if new else 'SELECT'}; COMMIT")
+        else:
+            both.ours.execute(alteration(old, new))
+        both.compare()
+        both.write(3)
+        both.ours = restart(both.bare, workers)
+        both.compare()
+    both.verify()
+
+
+@pytest.mark.parametrize("key", ["tenant, id", "code", ""], ids=["wider", "other", "none"])
+@pytest.mark.parametrize("is_trimmed", [False, True], ids=["whole", "trimmed"])
+def test_a_switch_and_a_rollback_take_the_rows_of_their_moment(both: Both, key: str, is_trimmed: bool) -> None:
+    both.write()
+    if is_trimmed:
+        both.trim()
+    step(both.bare, "stage", definition(key))
+    until("the staged version", lambda: step(both.bare, "diff"))
+    assert both.bare.sql("SELECT * FROM staged.t ORDER BY id") == both.bare.sql("SELECT * FROM t ORDER BY id")
+    for name, old, new in [("switch", "id", key), ("rollback", key, "id"), ("switch", "id", key)]:
+        both.write()
+        both.ours = restart(both.bare, 3)
+        step(both.bare, name)
+        both.real.execute(alteration(old, new))
+        both.compare()
+    both.write()
+    both.compare()
+    both.verify()
+
+
+@pytest.mark.parametrize("key", ["tenant", "amount", "id, at"])
+def test_rows_that_do_not_fit_the_key_give_postgresqls_error(both: Both, key: str) -> None:
+    both.write()
+    both.execute("UPDATE t SET amount = id WHERE amount IS NOT NULL")
+    with pytest.raises(psycopg.Error) as real:
+        both.real.execute(alteration("id", key))
+    for text in (alteration("id", key), f"APPLY RELEASE '{definition(key)}' WITH (accept = 'rows:t')"):
+        with pytest.raises(psycopg.Error) as ours:
+            both.ours.execute(text)
+        assert (ours.value.sqlstate, ours.value.diag.message_primary) == (real.value.sqlstate, real.value.diag.message_primary)
+    both.compare()
+
+
+def test_a_rollback_is_refused_if_rows_share_the_former_key(both: Both) -> None:
+    step(both.bare, "apply", definition("tenant, id"))
+    both.real.execute(alteration("id", "tenant, id"))
+    both.execute("INSERT INTO t (id, tenant, code) VALUES (1, 'a', 1), (1, 'b', 2)")
+    with pytest.raises(psycopg.errors.UniqueViolation):
+        both.ours.execute("ROLLBACK RELEASE WITH (accept = 'rows:t')")
+    both.compare()
+
+
+@pytest.mark.parametrize("is_killed", [False, True], ids=["running", "killed"])
+def test_keys_change_under_statements_and_pushes(bare: Bare, db: psycopg.Connection, is_killed: bool) -> None:
+    """Each writer has its own rows and its own model. A kill comes between the staging and the switch."""
+    db.execute(f"{definition('id')}; CREATE MATERIALIZED {VIEW}")
+    is_over = threading.Event()
+    written: dict[int, str] = {}
+    pushed: list[int] = []
+    failures: list[Exception] = []
+    # A writer's outcome must be known, so it rests while the node is killed.
+    locks = [threading.Lock(), threading.Lock()]
+
+    def write(number: int) -> None:
+        text = ["INSERT INTO t (id, tenant, code) VALUES ({0}, 'a', {0})", "UPDATE t SET tenant = 'b' WHERE id = {0}", "DELETE FROM t WHERE id = {0}"]
+        row, action = divmod(number, 3)
+        if action == 2 and row % 2:
+            return
+        bare.sql(text[action].format(row))
+        written[row] = "ab"[min(action, 1)]
+        if action == 2:
+            del written[row]
+
+    def push(number: int) -> None:
+        bare.append("t", [{"id": -number - 1, "tenant": "p", "code": -number - 1}])
+        pushed.append(-number - 1)
+
+    def repeat(work, lock: threading.Lock) -> None:
+        try:
+            for number in itertools.takewhile(lambda _: not is_over.wait(0.002), itertools.count()):
+                with lock:
+                    work(number)
+        except Exception as error:  # noqa: BLE001
+            failures.append(error)
+
+    threads = [threading.Thread(target=repeat, args=pair) for pair in zip((write, push), locks, strict=True)]
+    for thread in threads:
+        thread.start()
+    try:
+        for old, new in itertools.pairwise(["id", "tenant, id", "code", "id"]):
+            count = len(written)
+            until("more rows", lambda count=count: failures or len(written) > count + 3)
+            if not is_killed:
+                bare.sql(alteration(old, new))
+                continue
+            step(bare, "stage", definition(new))
+            with locks[0], locks[1]:
+                bare.kill()
+                bare.start()
+            step(bare, "switch")
+    finally:
+        is_over.set()
+        for thread in threads:
+            thread.join()
+    assert failures == []
+    db = restart(bare, 3)
+    expected = sorted([*written.items(), *((number, "p") for number in pushed)])
+    assert db.execute("SELECT id, tenant FROM t ORDER BY 1").fetchall() == expected
+    assert db.execute("SELECT sum(n) FROM totals").fetchall() == [(len(expected),)]
+
+
+def test_a_sink_and_open_dead_letters_go_on(bare: Bare, db: psycopg.Connection, folder: Path) -> None:
+    db.execute(f"{definition('id')}; CREATE MATERIALIZED {VIEW}")
+    (folder / "out").mkdir()
+    db.execute(f"CREATE SINK out FROM totals WITH (connector = 'file', path = '{folder}/out')")
+    db.execute("INSERT INTO t (id, tenant, code) VALUES (1, 'a', 1), (2, 'a', 2); DELETE FROM t WHERE id = 1")
+    token = bare.append("t", [{"id": 3, "tenant": "b", "code": "three"}])["token"]
+    letters = bare.sql("SELECT message, record FROM t.dead", after=token)
+
+    def written() -> str:
+        return "".join(path.read_text() for path in sorted(folder.glob("out/*json")))
+
+    until("the sink", lambda: '"n":1' in written().replace(" ", ""))
+    before = written()
+    db.execute(alteration("id", "tenant, id"))
+    assert bare.sql("SELECT message, record FROM t.dead") == letters
+    db.execute("FINISH RELEASE")
+    db.execute("CORRECT DEAD LETTERS OF t SET record = replace(record, '\"three\"', '3')")
+    until("the corrected row", lambda: '"b"' in written())
+    assert len(written().removeprefix(before).splitlines()) == 1
+    assert [row[:2] for row in rows(db, "t")] == [(2, "a"), (3, "b")]
+
+
+def test_an_erasure_finds_the_records_under_both_keys(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, tenant text NOT NULL, name text) WITH (partitions = 2)")
+    db.execute("INSERT INTO t VALUES (1, 'a', 'Zebedee Former'), (2, 'a', 'Kept Person')")
+    db.execute("UPDATE t SET tenant = 'b', name = 'Zebedee Present' WHERE id = 1")
+    db.execute(alteration("id", "tenant, id"))
+    db.execute("ERASE FROM t WHERE name = 'Zebedee Present' CONFIRM")
+    assert rows(db, "t") == [(2, "a", "Kept Person")]
+    bare.stop()
+    stored = b"".join(path.read_bytes() for path in Path(bare.data).rglob("*") if path.is_file())
+    assert b"Kept Person" in stored
+    assert b"Zebedee" not in stored
+    assert rows(connect(bare.start()), "t") == [(2, "a", "Kept Person")]
+
+
+def test_a_key_that_others_need_stays(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE child (id int PRIMARY KEY, parent int REFERENCES t)")
+    with pytest.raises(psycopg.errors.DependentObjectsStillExist):
+        db.execute(alteration("id", ""))
+    with pytest.raises(psycopg.errors.InvalidTableDefinition, match="multiple primary keys"):
+        db.execute(alteration("", "id"))
+
+
+def test_a_transaction_does_not_write_across_a_new_key(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL); INSERT INTO t VALUES (1, 1)")
+    for first, second in itertools.permutations([alteration("id", "n"), "DELETE FROM t"]):
+        with pytest.raises(psycopg.Error) as refusal:
+            db.execute(f"BEGIN; {first}; {second}; COMMIT")
+        db.execute("ROLLBACK")
+        assert refusal.value.diag.message_hint == "COMMIT first."
+    assert rows(db, "t") == [(1, 1)]
