@@ -4,6 +4,8 @@ package struct Alteration: Hashable, Sendable, Codable {
     package var statement: String?
     /// A table's event time with another lateness or skew.
     package var eventTime: TableSchema.EventTime?
+    /// All options of a sink, under the names that it stores.
+    package var sinkOptions: [String: String]?
     /// A rule that is added to the table's ``TableSchema/timeRules``. Only the driver adds one.
     package var timeRule: TimeRule?
     /// The generation whose driver has chosen where `timeRule` starts. A later driver may have read further.
@@ -29,5 +31,28 @@ package struct OptionChange: Hashable, Sendable, Codable {
 extension Relation {
     mutating func apply(_ alteration: Alteration) {
         if let text: String = alteration.statement { statement = text }
+        guard var table: TableSchema = schema else { return }
+        if let time: TableSchema.EventTime = alteration.eventTime { table.restate(eventTime: time) }
+        if let rule: TimeRule = alteration.timeRule { table.timeRules = table.allTimeRules + [rule] }
+        set(schema: table)
+    }
+}
+
+extension Release.Member {
+    /// What happens to the relation, as plans and lists of releases say it.
+    package var word: String { options != nil && old?.name == new?.name ? "in place" : change.rawValue }
+}
+
+extension [CatalogOperation] {
+    /// Whether nodes of 0.6.0 could not follow them, because they change something in place or keep rules for event times.
+    package var needAlterations: Bool {
+        contains { operation in
+            switch operation {
+            case .alter: true
+            case .create(let new): new.relation.schema?.timeRules != nil
+            case .job(.release(let release)): release.members.contains { $0.options != nil }
+            default: false
+            }
+        }
     }
 }

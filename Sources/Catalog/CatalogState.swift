@@ -122,7 +122,15 @@ package struct CatalogState: Sendable {
             (bindings[before], bindings[name]) = (nil, id)
             update(id) { $0.rename(to: name, statement: statement) }
             spreadName(ofType: id)
-        case .alter(let id, let alteration): update(id) { $0.apply(alteration) }
+        case .alter(let id, let alteration):
+            update(id) { $0.apply(alteration) }
+            if let options: [String: String] = alteration.sinkOptions, let node: OperatorID = relations[id]?.node {
+                graph.update(node) { own in
+                    guard case .sink(var sink) = own.kind else { return }
+                    sink.options = options
+                    own.kind = .sink(sink)
+                }
+            }
         case .setDeadLetters(let id, let areDropped): update(id) { $0.dropsDeadLetters = areDropped ? true : nil }
         case .order(let id, let orders): update(id) { $0.orders = orders == SinkOrders() ? nil : orders }
         case .move(let id, let schema, let name, let statement):

@@ -155,6 +155,8 @@ package struct Relation: Hashable, Sendable {
         let (new, source): (RelationID, OperatorID) = (catalog.newID(for: name), OperatorID(catalog.nextOperator))
         var empty: Relation = self
         table.id = new
+        // No record of a former rule is left.
+        if table.timeRules != nil { table.timeRules = [table.statedTimeRule] }
         empty.ownID = new
         empty.node = source
         empty.set(schema: table)

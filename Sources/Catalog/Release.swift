@@ -16,7 +16,9 @@ package struct Release: Hashable, Sendable, Codable {
     /// A relation that the release adds, drops or changes.
     package struct Member: Hashable, Sendable, Codable {
         package enum Change: String, Sendable, Codable {
-            case added, changed, renamed, dropped
+            case added, changed, dropped
+            /// It gets no new version, only another name or other ``Member/options``.
+            case renamed
             /// Its statement is the same, but something that it reads is not.
             case follows
             /// Its statement is the same, and its rows are computed again.

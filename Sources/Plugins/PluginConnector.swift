@@ -33,7 +33,8 @@ struct PluginConnector: ConnectorKind {
             }
             let rows: ConnectorOption = ConnectorOption(
                 "batch_rows", .integer(1...1_000_000), "About how many changes the plug-in gets at once.",
-                standard: "10000")
+                standard: "10000"
+            ).inPlace
             description.sink = .init(
                 help: part.signature.help, options: own + [rows, .interval("100 milliseconds"), .onError, .sinkTasks],
                 notice: { _ in "after a failure, a batch may reach the plug-in twice, with the same id" })

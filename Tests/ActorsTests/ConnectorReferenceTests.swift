@@ -87,7 +87,8 @@ import Testing
             let standard = option.example != nil ? "required" : option.standard.map { "`\($0)`" } ?? ""
             let choices = option.type.choices
             let values = choices.isEmpty ? "" : " One of " + choices.map { "`\($0)`" }.joined(separator: ", ") + "."
-            text += "| `\(option.name)` | \(standard) | \(option.help)\(values) |\n"
+            text +=
+                "| `\(option.name)` | \(standard) | \(option.help)\(values)\(option.touchesRows ? "" : " Changes in place.") |\n"
         }
         return text
     }

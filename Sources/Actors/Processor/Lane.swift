@@ -195,6 +195,7 @@ final class Lane {
             shards.deadLetters[table]?.assumeIsolated { $0.dismiss(offsets) }
         }
         if let borders = plan.borders { catchUp(withBorders: borders) }
+        if let rules: [RelationID: [TimeRule]] = plan.timeRules { follow(timeRules: rules) }
         for rows in lent { rows.epoch = plan.epoch.rawValue }
         for tap in taps.rows { tap.rows.isSaved = plan.hasCheckpoints == true }
         if plan.copiesErrors == true { copyErrors() }

@@ -120,11 +120,10 @@ final class RecordCursor {
     }
 
     var isAtEnd: Bool { position >= part.offsets.upperBound }
-    var highestEventTime: Int64? { decoder?.highestEventTime }
     var byteCount: Int { held.reduce(parsed?.byteCount ?? 0) { $0 + $1.records.bytes.count } }
 
     /// As a worker reports it: it waits for the records that amendments admit.
-    var watermark: Int64? { highestEventTime.map { min($0, decoder?.amendments?.watermarkMax(at: position) ?? .max) } }
+    var watermark: Int64? { decoder?.watermark(at: position) }
 
     /// Rows get their places in their requests, and perhaps the last column of ``OperatorKind/records(table:)``.
     func readAsWorkersDo(addingWatermarks: Bool) {

@@ -82,7 +82,7 @@ final class SharedRead {
             feed.receive(.failed(failure, alone: true))
             return .failed(failure, alone: true)
         }
-        if inputs.contains(where: { $0.table.schema.eventTime != nil }) {
+        if inputs.contains(where: { $0.table.schema.eventTime != nil || $0.table.schema.timeRules != nil }) {
             feed.divert = { [self] part in
                 parsed.append((part, part.withRecords { records in inputs.map { $0.parse(records, for: worker) } }))
                 parsedBytes += part.byteCount

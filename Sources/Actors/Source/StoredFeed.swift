@@ -119,7 +119,7 @@ final class StoredFeed: SourceFeed {
             if input.inheritedBelow > position { count = min(count, Int(input.inheritedBelow - position)) }
             if let gap = input.gaps.first { count = min(count, Int(max(gap.offsets.lowerBound - position, 1))) }
         }
-        for input in inputs where input.table.schema.lineage != nil {
+        for input in inputs where input.table.schema.lineage != nil || input.table.schema.timeRules != nil {
             count = min(count, Int(input.table.schema.endOfEra(at: position, in: partition.partition) - position))
         }
         return count
@@ -223,13 +223,8 @@ final class StoredFeed: SourceFeed {
         inputs.map { input in
             var report = SourceReport(
                 table: input.table.schema.id, partition: partition, position: position, counters: input.counters,
-                highestEventTime: input.decoder.highestEventTime)
-            if input.decoder.origins.hasMarks { report.origins = input.decoder.origins }
-            if let held: Int64 = input.decoder.amendments?.watermarkMax(at: position) {
-                (report.origins, report.highestEventTime) = (
-                    input.decoder.origins, report.highestEventTime.map { min($0, held) }
-                )
-            }
+                highestEventTime: input.decoder.watermark(at: max(position, input.start)))
+            report.origins = input.decoder.origins(at: max(position, input.start))
             let fields: [String: Int64] = input.unknownFields
             if !fields.isEmpty { report.unknownFields = fields }
             return report

@@ -42,6 +42,12 @@ final class TableInput {
         if table.schema.lateTime != nil { map = table.known?.map ?? TimeMap(knowsStart: table.known == nil) }
     }
 
+    func follow(timeRules: [TimeRule]) {
+        guard timeRules != table.schema.timeRules else { return }
+        table.schema.timeRules = timeRules
+        decoder.follow(timeRules: timeRules)
+    }
+
     var unknownFields: [String: Int64] { decoder.unknownFields.merging(otherFields, uniquingKeysWith: +) }
 
     /// See ``StepPlan/borders``.

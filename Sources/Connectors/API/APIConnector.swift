@@ -23,8 +23,9 @@ struct APIConnector: ConnectorKind {
                     "`state` deletes the rows that the API no longer has. `events` reads server-sent events.",
                     standard: "records"),
                 ConnectorOption(
-                    "interval", .interval(orNone: false), "The time between two rounds.", standard: "1 minute"),
-                ConnectorOption("schedule", .text, "Instead: the five fields of cron, in UTC."),
+                    "interval", .interval(orNone: false), "The time between two rounds.", standard: "1 minute"
+                ).inPlace,
+                ConnectorOption("schedule", .text, "Instead: the five fields of cron, in UTC.").inPlace,
                 ConnectorOption("records", .text, "The path to the records in an answer, such as `data.items`."),
                 ConnectorOption(
                     "id_field", .text, "The path to a record's id. Without it, equal records count as one."),
@@ -50,24 +51,28 @@ struct APIConnector: ConnectorKind {
                 ConnectorOption(
                     "overlap", .text, "How far each round goes back: an interval, or a number of ids.", standard: "0"),
                 ConnectorOption(
-                    "rate_limit", .number(0.0001...1_000_000), "Requests per second, of all tasks together."),
+                    "rate_limit", .number(0.0001...1_000_000), "Requests per second, of all tasks together."
+                ).inPlace,
                 ConnectorOption(
                     "timeout", .interval(orNone: false), "How long an answer may take, or events may pause.",
-                    standard: "1 minute"),
-                ConnectorOption("max_bytes", .integer(1...1 << 30), "The largest answer.", standard: "67108864"),
+                    standard: "1 minute"
+                ).inPlace,
+                ConnectorOption("max_bytes", .integer(1...1 << 30), "The largest answer.", standard: "67108864")
+                    .inPlace,
             ], columnOptions: ["parameter_column"], rules: ReadingRules.messages, complete: complete, check: check,
             notice: { $0.options["mode"] == "events" ? "events without an id may be missed or come twice" : nil }),
         connection: [
             ConnectorOption("base_url", .address, "What stands before `url`. Secrets then go only to this server."),
-            ConnectorOption("token", .secret, "Where the bearer token is."),
-            ConnectorOption("user", .text, "The user of a basic log-in."),
-            ConnectorOption("password", .secret, "Where the password is."),
-            ConnectorOption("oauth_url", .address, "Where OAuth tokens are given for client credentials."),
-            ConnectorOption("oauth_client_id", .text, "The client's id."),
-            ConnectorOption("oauth_client_secret", .secret, "Where the client's secret is."),
-            ConnectorOption("oauth_scope", .text, "The scopes to ask for."),
+            ConnectorOption("token", .secret, "Where the bearer token is.").inPlace,
+            ConnectorOption("user", .text, "The user of a basic log-in.").inPlace,
+            ConnectorOption("password", .secret, "Where the password is.").inPlace,
+            ConnectorOption("oauth_url", .address, "Where OAuth tokens are given for client credentials.").inPlace,
+            ConnectorOption("oauth_client_id", .text, "The client's id.").inPlace,
+            ConnectorOption("oauth_client_secret", .secret, "Where the client's secret is.").inPlace,
+            ConnectorOption("oauth_scope", .text, "The scopes to ask for.").inPlace,
             ConnectorOption(
-                "headers", .secret, "Where more headers for each request are. Each is a line `Name: value`."),
+                "headers", .secret, "Where more headers for each request are. Each is a line `Name: value`."
+            ).inPlace,
         ])
 
     @Sendable private static func complete(_ options: inout [String: String], _ table: String) throws(OptionProblem) {

@@ -17,8 +17,9 @@ struct BucketAccess: Sendable {
         ConnectorOption("endpoint", .address, "The server's URL, unless it is Amazon's."),
         ConnectorOption("region", .address, "The bucket's region.", standard: standardRegion),
         ConnectorOption(
-            "access_key_id", .text, "The key's id. Without it, see [whose key](buckets.md#sources-and-sinks)."),
-        ConnectorOption("secret_access_key", .secret, "Where the key's secret is."),
+            "access_key_id", .text, "The key's id. Without it, see [whose key](buckets.md#sources-and-sinks)."
+        ).inPlace,
+        ConnectorOption("secret_access_key", .secret, "Where the key's secret is.").inPlace,
     ]
 
     init(_ options: OptionValues, _ reach: Reach) throws(OptionError) {

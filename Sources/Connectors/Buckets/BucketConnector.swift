@@ -15,11 +15,13 @@ struct BucketConnector: ConnectorKind {
                     "path", .address, "A folder with all that is below it, or a pattern with `*` and `?`.",
                     example: "path = 's3://logs/2026/*.parquet'"),
                 ConnectorOption(
-                    "interval", .interval(orNone: false), "How often it looks for new objects.", standard: "10 seconds"),
+                    "interval", .interval(orNone: false), "How often it looks for new objects.", standard: "10 seconds"
+                ).inPlace,
                 ConnectorOption(
                     "overlap", .interval(orNone: false),
                     "How long it remembers an object that is no longer listed, counted from that object's time to the newest one's.",
-                    standard: "1 day"),
+                    standard: "1 day"
+                ).inPlace,
                 .tasks(),
             ],
             rules: ReadingRules.origins,

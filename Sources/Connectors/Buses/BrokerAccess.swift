@@ -22,15 +22,17 @@ struct BrokerAccess: Sendable {
             ConnectorOption(
                 "port", .integer(1...65_535),
                 "The server's port. By default \(port)" + (port == tlsPort ? "." : ", or \(tlsPort) with TLS.")),
-            ConnectorOption("user", .text, "The user to log in as."),
-            ConnectorOption("password", .secret, "Where the password is."),
+            ConnectorOption("user", .text, "The user to log in as.").inPlace,
+            ConnectorOption("password", .secret, "Where the password is.").inPlace,
             ConnectorOption(
-                "tls", .boolean, "Whether to use TLS. The server's certificate must fit `host`.", standard: "false"),
+                "tls", .boolean, "Whether to use TLS. The server's certificate must fit `host`.", standard: "false"
+            ).inPlace,
             ConnectorOption(
                 "ssl_ca_pem", .secret,
-                "Where the authorities are that sign the server's certificate. By default, the system's are used."),
-            ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is."),
-            ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is."),
+                "Where the authorities are that sign the server's certificate. By default, the system's are used."
+            ).inPlace,
+            ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is.").inPlace,
+            ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is.").inPlace,
         ]
     }
 

@@ -19,12 +19,14 @@ struct BusSource: SplitSource {
             .tasks(),
             ConnectorOption(
                 "prefetch", .integer(1...65_535), "How many messages a consumer may have that are not in the log yet.",
-                standard: "4096"),
+                standard: "4096"
+            ).inPlace,
             ConnectorOption(
                 "id_field", .text, "The field with a message's [id](buses.md#ids). A repeated id is left out."),
             ConnectorOption("id_header", .text, "The same for a header, such as `\(idHeader)`."),
             ConnectorOption(
-                "id_memory", .integer(1...10_000_000), "How many of the newest ids are remembered.", standard: "100000"),
+                "id_memory", .integer(1...10_000_000), "How many of the newest ids are remembered.", standard: "100000"
+            ).inPlace,
         ] + parts.map(\.option)
     }
 

@@ -19,17 +19,19 @@ struct DatabaseAccess: Sendable {
             ConnectorOption("host", .address, "The server's name or address.", example: "host = 'db'"),
             ConnectorOption("port", .integer(1...65_535), "Its port.", standard: "\(port)"),
             ConnectorOption("database", .text, "The database.", example: "database = 'shop'"),
-            ConnectorOption("user", .text, "The user to log in as.", example: "user = 'cdc'"),
-            ConnectorOption("password", .secret, "Where the password is."),
+            ConnectorOption("user", .text, "The user to log in as.", example: "user = 'cdc'").inPlace,
+            ConnectorOption("password", .secret, "Where the password is.").inPlace,
             ConnectorOption(
                 "sslmode", .oneOf(Security.allCases.map(\.rawValue)),
                 "Whether to use TLS. Only `verify-full` checks the server's certificate. That is the default, "
-                    + "but for `localhost` and other loopback addresses without an `ssl_ca_pem` it is `prefer`."),
+                    + "but for `localhost` and other loopback addresses without an `ssl_ca_pem` it is `prefer`."
+            ).inPlace,
             ConnectorOption(
                 "ssl_ca_pem", .secret,
-                "Where the authorities are that sign the server's certificate. By default, the system's are used."),
-            ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is."),
-            ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is."),
+                "Where the authorities are that sign the server's certificate. By default, the system's are used."
+            ).inPlace,
+            ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is.").inPlace,
+            ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is.").inPlace,
         ]
     }
 

@@ -17,7 +17,8 @@ struct DatabaseConnector: ConsumingConnector {
         let memory: ConnectorOption = ConnectorOption(
             "transaction_memory", .text,
             "For sources: the most memory for the changes that wait for a table's copy, and for counting the rows of a table without a key.",
-            standard: "1GB")
+            standard: "1GB"
+        ).inPlace
         let skipped: ConnectorOption = ConnectorOption(
             "skip_tables", .text, "Patterns of new tables that get no source by themselves, with commas between them.")
         let zeroDates = ConnectorOption(
@@ -32,19 +33,22 @@ struct DatabaseConnector: ConsumingConnector {
                     table, TableFamily.option,
                     ConnectorOption(
                         "tasks", .integer(1...64), "How many chunks of a copy are read at once, on all nodes together.",
-                        standard: "2"),
+                        standard: "2"
+                    ).inPlace,
                     ConnectorOption(
-                        "chunk_rows", .integer(1...1_000_000), "The most rows of a chunk.", standard: "50000"),
+                        "chunk_rows", .integer(1...1_000_000), "The most rows of a chunk.", standard: "50000"
+                    ).inPlace,
                     ConnectorOption(
                         "copy", .boolean, "Whether to begin with the rows that are there.", standard: "true"),
                     ConnectorOption(
                         "cursor", .text, "A column that grows with each change. With it, the table is polled instead."),
                     ConnectorOption(
-                        "interval", .interval(orNone: false), "The time between two polls.", standard: "1 second"),
+                        "interval", .interval(orNone: false), "The time between two polls.", standard: "1 second"
+                    ).inPlace,
                     ConnectorOption(
                         "overlap", .text,
                         "How far each poll goes back: an interval or a number, as the cursor. By default, 1 minute or 1000."
-                    ),
+                    ).inPlace,
                 ], hasFormat: false, copiesTables: true, rules: ReadingRules.origins, check: Self.check),
             sink: .init(
                 help: "Keeps a table of \(kind.product.name) [equal to its input](databases.md#sinks), exactly once.",

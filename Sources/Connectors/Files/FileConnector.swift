@@ -26,7 +26,8 @@ struct FileConnector: TopicOpener, FileGuard {
             ConnectorOption(
                 "settle_time", .interval(orNone: false),
                 "How long followed documents must stay the same before they are read.",
-                standard: "1 second"),
+                standard: "1 second"
+            ).inPlace,
             // Tables with the first reading rules have this option, too.
             ConnectorOption("header", .boolean, "CSV: whether the first line holds column names."),
             .tasks(),

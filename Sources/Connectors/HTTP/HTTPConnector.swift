@@ -20,11 +20,13 @@ struct HTTPConnector: ConnectorKind {
                 ConnectorOption(
                     "url", .address, "The address to post to.", example: "url = 'https://example.com/orders'"),
                 ConnectorOption(
-                    "headers", .secret, "Where more headers for each request are. Each is a line `Name: value`."),
+                    "headers", .secret, "Where more headers for each request are. Each is a line `Name: value`."
+                ).inPlace,
                 .interval("1 second"),
                 ConnectorOption(
                     "batch_rows", .integer(1...100_000), "About how many rows one request may have.",
-                    standard: "1000"),
+                    standard: "1000"
+                ).inPlace,
                 .onError, .sinkTasks,
             ],
             check: Self.check))

@@ -32,14 +32,16 @@ package struct Webhook: Sendable, Equatable {
         ConnectorOption(
             "webhook", .oneOf(Scheme.allCases.map(\.rawValue)),
             "Each push must be [signed](apis.md#webhooks) in this way, and then needs no log-in."),
-        ConnectorOption("webhook_secret", .secret, "Where the webhook's secret is. Each line is one that counts."),
+        ConnectorOption("webhook_secret", .secret, "Where the webhook's secret is. Each line is one that counts.")
+            .inPlace,
         ConnectorOption(
             "signature_header", .text, "For `hmac`: the header with the signature.", standard: "X-Signature"),
         ConnectorOption("delivery_header", .text, "The header with the delivery's id, if it is not the usual one."),
         ConnectorOption("delivery_field", .text, "The field with the delivery's id, if it is not the usual one."),
         ConnectorOption(
             "webhook_tolerance", .interval(orNone: false), "How far a signed time may be from the node's clock.",
-            standard: "5 minutes"),
+            standard: "5 minutes"
+        ).inPlace,
     ]
 
     private let scheme: Scheme

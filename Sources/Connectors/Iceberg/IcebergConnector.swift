@@ -14,11 +14,13 @@ struct IcebergConnector: ConnectorKind {
             options: IcebergAccess.places + [
                 ConnectorOption(
                     "interval", .interval(orNone: false), "How often it looks for new snapshots.",
-                    standard: "10 seconds"),
+                    standard: "10 seconds"
+                ).inPlace,
                 ConnectorOption(
                     "deletes_max", .integer(1...Int64(Int32.max)),
                     "The most rows in the table's delete files. Each takes 8 to 128 bytes of memory.",
-                    standard: "20000000"),
+                    standard: "20000000"
+                ).inPlace,
             ],
             hasFormat: false, rules: ReadingRules.origins,
             complete: { (options, _) throws(OptionProblem) in try IcebergAccess.check(options) }),
@@ -27,11 +29,13 @@ struct IcebergConnector: ConnectorKind {
             options: IcebergAccess.places + [
                 ConnectorOption(
                     "snapshots_kept", .integer(1...10_000), "How many of the table's snapshots stay at least.",
-                    standard: "10"),
+                    standard: "10"
+                ).inPlace,
                 ConnectorOption(
                     "rows_max", .integer(1...Int64(Int32.max)),
                     "The most rows of a table whose rows change. Each takes up to 32 bytes of memory.",
-                    standard: "30000000"),
+                    standard: "30000000"
+                ).inPlace,
                 ConnectorOption(
                     "partition_by", .text, "For a table that it creates, such as `region, day(placed), bucket(8, id)`."),
                 .interval("1 minute"), .takeOver,
@@ -106,17 +110,18 @@ struct IcebergAccess: Sendable {
     static let logIn: [ConnectorOption] = [
         ConnectorOption("catalog", .address, "The URL of a REST catalog, without `/v1`."),
         ConnectorOption("warehouse", .text, "The catalog's warehouse."),
-        ConnectorOption("token", .secret, "Where the catalog's bearer token is."),
-        ConnectorOption("client_id", .text, "Instead of a token: the client's id for OAuth 2."),
-        ConnectorOption("client_secret", .secret, "Where that client's secret is."),
-        ConnectorOption("scope", .text, "The scope that it asks for.", standard: "catalog"),
+        ConnectorOption("token", .secret, "Where the catalog's bearer token is.").inPlace,
+        ConnectorOption("client_id", .text, "Instead of a token: the client's id for OAuth 2.").inPlace,
+        ConnectorOption("client_secret", .secret, "Where that client's secret is.").inPlace,
+        ConnectorOption("scope", .text, "The scope that it asks for.", standard: "catalog").inPlace,
         ConnectorOption(
             "signing_name", .text,
             "For a catalog of AWS: `glue` or `s3tables`. The bucket's key, or the node's own, then signs its requests."),
         ConnectorOption(
             "vended_credentials", .boolean, "Whether the catalog gives out the key for a table's files.",
-            standard: "false"),
-        ConnectorOption("token_url", .address, "Where it asks, unless that is the catalog."),
+            standard: "false"
+        ).inPlace,
+        ConnectorOption("token_url", .address, "Where it asks, unless that is the catalog.").inPlace,
     ]
 
     @Sendable static func check(_ options: [String: String]) throws(OptionProblem) {

@@ -22,41 +22,51 @@ struct KafkaAccess: Sendable {
     static let properties: [ConnectorOption] = [
         ConnectorOption(
             "security_protocol", .oneOf(["plaintext", "ssl", "sasl_plaintext", "sasl_ssl"]),
-            "How to connect to the brokers.", standard: "plaintext"),
+            "How to connect to the brokers.", standard: "plaintext"
+        ).inPlace,
         ConnectorOption(
             "sasl_mechanism",
-            .oneOf(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", KafkaTokens.mechanism]), "How to log in."),
+            .oneOf(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", KafkaTokens.mechanism]), "How to log in."
+        ).inPlace,
         ConnectorOption(
             "sasl_oauthbearer_token_endpoint_url", .address,
-            "For `OAUTHBEARER`: where the OIDC provider gives out tokens."),
-        ConnectorOption("sasl_oauthbearer_scope", .text, "The scope to ask it for."),
+            "For `OAUTHBEARER`: where the OIDC provider gives out tokens."
+        ).inPlace,
+        ConnectorOption("sasl_oauthbearer_scope", .text, "The scope to ask it for.").inPlace,
         ConnectorOption(
             "sasl_oauthbearer_extensions", .text,
-            "What to tell the brokers besides, such as `logicalCluster=…,identityPoolId=…`."),
+            "What to tell the brokers besides, such as `logicalCluster=…,identityPoolId=…`."
+        ).inPlace,
         ConnectorOption(
-            "sasl_username", .text, "The user to log in as, the id of an OIDC client, or that of an AWS key."),
-        ConnectorOption("sasl_password", .secret, "Where its password or secret is."),
+            "sasl_username", .text, "The user to log in as, the id of an OIDC client, or that of an AWS key."
+        ).inPlace,
+        ConnectorOption("sasl_password", .secret, "Where its password or secret is.").inPlace,
         ConnectorOption(
             "ssl_ca_pem", .secret,
-            "Where the authorities are that sign the brokers' certificates. By default, the system's are used."),
-        ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is."),
-        ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is."),
-        ConnectorOption("ssl_key_password", .secret, "Where the password of the private key is."),
+            "Where the authorities are that sign the brokers' certificates. By default, the system's are used."
+        ).inPlace,
+        ConnectorOption("ssl_certificate_pem", .secret, "Where this client's certificate is.").inPlace,
+        ConnectorOption("ssl_key_pem", .secret, "Where this client's private key is.").inPlace,
+        ConnectorOption("ssl_key_password", .secret, "Where the password of the private key is.").inPlace,
         ConnectorOption(
             "ssl_endpoint_identification_algorithm", .oneOf(["https", "none"]),
-            "Whether the brokers' certificates must contain their host names.", standard: "https"),
-        ConnectorOption("client_id", .text, "The name that this client gives the brokers.", standard: "dataprism"),
-        ConnectorOption("client_rack", .text, "Where this client is, so that it reads from brokers nearby."),
+            "Whether the brokers' certificates must contain their host names.", standard: "https"
+        ).inPlace,
+        ConnectorOption("client_id", .text, "The name that this client gives the brokers.", standard: "dataprism")
+            .inPlace,
+        ConnectorOption("client_rack", .text, "Where this client is, so that it reads from brokers nearby.").inPlace,
     ]
 
     /// Properties only for writing.
     static let writing: [ConnectorOption] = [
         ConnectorOption(
             "compression_type", .oneOf(["none", "gzip", "snappy", "lz4", "zstd"]), "How records are compressed.",
-            standard: "none"),
+            standard: "none"
+        ).inPlace,
         ConnectorOption(
             "message_max_bytes", .integer(1_000...1_000_000_000),
-            "The largest record, in bytes. The topic must allow it too: `max.message.bytes`.", standard: "1000000"),
+            "The largest record, in bytes. The topic must allow it too: `max.message.bytes`.", standard: "1000000"
+        ).inPlace,
     ]
 
     private static let all = properties + writing

@@ -17,18 +17,21 @@ struct KafkaConnector: ConnectorKind {
             ConnectorOption(
                 "start", .text,
                 "Where to read from: `earliest`, `latest`, a time, `group:NAME`, or offsets such as `0:120,1:98`. `ALTER SOURCE … SET` moves a source there.",
-                standard: "earliest"),
+                standard: "earliest"
+            ).inPlace,
             ConnectorOption(
                 "on_gap", .oneOf(["stop", "continue"]),
                 "What to do if records were deleted before they were read, or a compacted topic may have forgotten deletions. `continue` reports the gap as a dead letter.",
-                standard: "stop"),
+                standard: "stop"
+            ).inPlace,
             ConnectorOption(
                 "kafka_topic", .text,
                 "Its name in Kafka, if `topic` is only its name in the log. It is set for you if another source has that name."
             ),
             ConnectorOption(
                 "group_id", .text,
-                "A consumer group to which it reports its offsets, for monitors of lag. It does not join the group."),
+                "A consumer group to which it reports its offsets, for monitors of lag. It does not join the group."
+            ).inPlace,
             ConnectorOption(
                 "key_format", .oneOf(KafkaKeyReader.formats),
                 "How keys are written. `java` is for Java's numbers. By default, each key's first bytes tell."),

@@ -18,6 +18,8 @@ struct KafkaTopic: ExpiringTopic {
         access = try KafkaAccess(OptionValues(table, KafkaConnector.tables), reach, of: table)
         var shared = table
         (shared.name, shared.id, shared.eventTime) = ("", "", nil)
+        shared.timeRules = nil
+        shared.formerLateness = nil
         (self.table, self.format, self.starts) = (shared, format, starts.map { Int64($0) ?? 0 })
     }
 

@@ -27,7 +27,8 @@ struct RedisConnector: ConnectorKind {
                 ConnectorOption("marker", .text, "The key in which the sink notes its last batch."),
                 ConnectorOption(
                     "batch_rows", .integer(1...10_000_000), "About how many changes one transaction may have.",
-                    standard: "100000"),
+                    standard: "100000"
+                ).inPlace,
                 .interval("100 milliseconds"), .takeOver,
             ], check: BrokerAccess.check,
             checkColumns: { (options, columns, key) throws(OptionProblem) in

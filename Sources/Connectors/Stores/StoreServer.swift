@@ -20,8 +20,8 @@ struct StoreServer: Sendable {
 
     static let options: [ConnectorOption] = [
         ConnectorOption("url", .address, "The server's HTTP or HTTPS address.", example: "url = 'https://server:8443'"),
-        ConnectorOption("user", .text, "The user to log in as."),
-        ConnectorOption("password", .secret, "Where the password is."),
+        ConnectorOption("user", .text, "The user to log in as.").inPlace,
+        ConnectorOption("password", .secret, "Where the password is.").inPlace,
     ]
 
     /// How long an answer may take, how long one may take that has all rows, and how much of one is in memory.

@@ -211,5 +211,6 @@ extension ConnectorOption {
     static let verify: ConnectorOption = ConnectorOption(
         "verify", .boolean,
         "Whether its sources and sinks are [compared with their tables](databases.md#verify-a-copy) in the background.",
-        standard: "true")
+        standard: "true"
+    ).inPlace
 }

@@ -306,7 +306,7 @@ package struct ControlState: Sendable {
                 case .review(let id, _): next.update(id, operation)
                 case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
                 case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
-                case .alter(let id, _): next.update(id, operation)
+                case .alter(let id, let alteration): next.alter(id, alteration)
                 case .job(.release(let release)):
                     (change.wire < WireVersions.workflows ? next.catalog.obstacle(to: release) : nil)
                         ?? next.changeSchemas(operation)
@@ -424,7 +424,7 @@ package struct ControlState: Sendable {
             if offset > 0 { starts[partition] = offset }
         }
         var table: Topic.Table = Topic.Table(schema: schema, node: source.id, start: former?.start ?? starts)
-        if deployment.relation.inheritance?.keepsTimes == true {
+        if deployment.relation.inheritance?.keepsTimes == true || schema.timeRules != nil {
             (table.highest, table.origins) = (former?.highest, former?.origins)
         }
         topic.tables.append(table)
@@ -496,20 +496,34 @@ package struct ControlState: Sendable {
         return nil
     }
 
+    private mutating func alter(_ id: RelationID, _ alteration: Alteration) -> String? {
+        if let generation: Int64 = alteration.generation, generation != cluster.generation.rawValue {
+            return "another driver may have read further in \"\(catalog.name(of: id))\""
+        }
+        if let reason: String = update(id, .alter(id, alteration)) { return reason }
+        guard let schema: TableSchema = catalog[id]?.schema else { return nil }
+        if schema.isExternal, alteration.timeRule == nil, let reason: String = planAgain(schema) { return reason }
+        return followOptions(of: id)
+    }
+
+    /// Lets the topic of an external table be read with the options that the table has now.
+    private mutating func planAgain(_ schema: TableSchema) -> String? {
+        do throws(OptionError) {
+            let plan: TopicPlan = try connectors.plan(of: schema, found: topics[schema.topic]?.files ?? [])
+            topics[schema.topic]?.plan = plan
+            return nil
+        } catch {
+            return error.description
+        }
+    }
+
     /// External tables have a copy of their connection's options, because workers have no catalog.
     private mutating func reconnect(from old: Connection?) -> String? {
         guard let old else { return nil }
         for table in catalog.externalTables(ofConnection: old.name) {
-            guard var schema: TableSchema = table.schema, let files: [String] = topics[schema.topic]?.files else {
-                continue
-            }
+            guard var schema: TableSchema = table.schema, topics[schema.topic] != nil else { continue }
             schema.options = catalog.connected(schema.options.filter { old.options[$0.key] == nil })
-            do throws(OptionError) {
-                let plan: TopicPlan = try connectors.plan(of: schema, found: files)
-                topics[schema.topic]?.plan = plan
-            } catch {
-                return error.description
-            }
+            if let reason: String = planAgain(schema) { return reason }
             catalog.apply(.setOptions(table.id, schema.options, statement: table.statement))
             if let reason: String = followOptions(of: table.id) { return reason }
         }

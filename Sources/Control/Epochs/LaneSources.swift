@@ -1,6 +1,7 @@
 package import Actors
 package import Dataflow
 package import Log
+internal import Reading
 
 /// Why a virtual file topic is no longer read.
 package struct StoppedSource: Sendable, Hashable {
@@ -169,6 +170,18 @@ package struct SourceReports: Sendable {
         var watermarks: [RelationID: Int64] = [:]
         for table in reports.keys { watermarks[table] = watermark(of: table, fold) }
         return watermarks
+    }
+
+    /// The same for users. A table whose lateness has changed tells its operators another time than its records have reached.
+    package func shownWatermarks(_ fold: ControlState) -> [RelationID: Int64] {
+        var shown: [RelationID: Int64] = watermarks(fold)
+        for id in shown.keys {
+            guard let table: TableSchema = fold.catalog[id]?.schema, table.formerLateness != nil,
+                let all: [Origins] = reports[id]?.values.map(\.times), all.allSatisfy({ $0.areOfEventTime(of: table) })
+            else { continue }
+            shown[id] = all.compactMap(\.watermark).min()
+        }
+        return shown
     }
 
     private func watermark(of id: RelationID, _ fold: ControlState) -> Int64? {

@@ -154,7 +154,7 @@ extension SnapshotContent {
         spread += heir.operators.filter { spread.contains(OperatorID($0.value)) }.keys.map { OperatorID($0) }
         for var report in reports where report.table == heir.from {
             report.table = id
-            if !heir.keepsTimes { (report.highestEventTime, report.origins) = (nil, nil) }
+            if !heir.keepsTimes, heir.keepsTimeRules != true { (report.highestEventTime, report.origins) = (nil, nil) }
             reports.append(report)
         }
     }

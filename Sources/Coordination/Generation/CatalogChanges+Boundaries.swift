@@ -17,11 +17,13 @@ extension CatalogChanges {
     /// later records in that version, if the caller of the change holds the table's pushes and statements back.
     ///
     /// Call it only while a change is decided.
-    func boundary(of name: String) async throws(CoordinationError) -> [Int: Int64] {
+    ///
+    /// - Parameter alwaysHolding: whether no epoch may read beyond the boundary even if a push is not held back.
+    func boundary(of name: String, alwaysHolding: Bool = false) async throws(CoordinationError) -> [Int: Int64] {
         guard let topic: ControlState.Topic = state.topics[name] else { return [:] }
         guard let change: InputHolds.Change = Deciding.change else { preconditionFailure("no change is being decided") }
         var offsets: [TopicPartition: Int64]
-        if generation.runsEpochs, hasOtherWriters(topic) {
+        if generation.runsEpochs, alwaysHolding || hasOtherWriters(topic) {
             var limit: Frontier? = generation.inputHolds.limit(of: topic.frontierName, for: change)
             if limit == nil {
                 let holder: UInt64 = .random(in: .min ... .max)

@@ -138,6 +138,7 @@ internal import Log
         try await keepHistory(through: request.operations)
         var change: ControlRecord.Change = record(of: request)
         try await noteKeyChanges(in: &change)
+        try await beginTimeRules(in: &change)
         try await noteBorders(in: &change)
         if !deployments.isEmpty {
             try checkCount(deployments.count - request.operations.dropped.count)
@@ -245,7 +246,7 @@ internal import Log
             askedOf: other(request.askedOf))
         change.access = request.access
         change.history = request.history
-        if request.operations.needUnambiguousRules || request.history != nil {
+        if request.operations.needUnambiguousRules || request.operations.needAlterations || request.history != nil {
             change.wire = max(change.wire, WireVersions.safeDefaults)
         }
         change.addReviews(state)

@@ -98,7 +98,9 @@ private struct QuietPartitions {
             // That can make records late. So it is only done where a view waits for it.
             for table in topic.tables where watched.contains(table.schema.id) { await level(table.schema, topic) }
             // Tables with the same column share their floors, so the one that is furthest behind chooses.
-            let tables: [TableSchema] = topic.tables.map(\.schema).filter { $0.lateTime != nil }
+            let tables: [TableSchema] = topic.tables.map(\.schema).filter {
+                $0.lateTime != nil && isJudgedByOwnTimes($0, topic)
+            }
             for same in Dictionary(grouping: tables, by: RecordMark.column).values { await raise(same, topic) }
         }
         return .after(Self.interval)
@@ -113,6 +115,14 @@ private struct QuietPartitions {
                 && topic.tables.contains { watched.contains($0.schema.id) || $0.schema.lateTime != nil }
         }
         return (watched, topics)
+    }
+
+    /// False for a version whose records are judged by the event time of another version. Its reports have those times.
+    private func isJudgedByOwnTimes(_ table: TableSchema, _ topic: ControlState.Topic) -> Bool {
+        table.timeRules == nil
+            || topic.partitions.allSatisfy {
+                generation.sourceReports[table.id, $0]?.times.areOfEventTime(of: table) == true
+            }
     }
 
     private func raise(_ tables: [TableSchema], _ topic: ControlState.Topic) async {
@@ -134,7 +144,9 @@ private struct QuietPartitions {
     private func level(_ table: TableSchema, _ topic: ControlState.Topic) async {
         let progress: EpochProgress = generation.progress
         let read: [Origins] = topic.partitions.map { progress.reports[table.id, $0]?.times ?? Origins() }
-        guard progress.isCaughtUp, table.rules >= ReadingRules.origins, !read.contains(where: \.hasMarks) else {
+        guard progress.isCaughtUp, table.rules >= ReadingRules.origins, !read.contains(where: \.hasMarks),
+            isJudgedByOwnTimes(table, topic)
+        else {
             return quiet[table.id] = nil
         }
         // There is a look each second.

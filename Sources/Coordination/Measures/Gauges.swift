@@ -151,7 +151,7 @@ struct Gauges {
     ) -> ([RelationID: [Double]], (appended: Double, covered: Double, lag: Double)) {
         var records: [RelationID: [Double]] = [:]
         var totals: (appended: Double, covered: Double, lag: Double) = (0, 0, 0)
-        let watermarks: [RelationID: Int64] = sample.epochs.reports.watermarks(state)
+        let watermarks: [RelationID: Int64] = sample.epochs.reports.shownWatermarks(state)
         for topic in state.orderedTopics {
             var (flow, weights, end, covered): (Measures.Flow, [Double], Int64, Double) = (Measures.Flow(), [], 0, 0)
             for partition in topic.partitions {

@@ -6,7 +6,7 @@ extension Replays {
     /// What came of the records below these offsets, in the tables that can have late records.
     func reports(below end: Frontier) async throws(CoordinationError) -> [SourceReport] {
         let sources: [LaneSetup.Source] = state.orderedTopics.compactMap { topic in
-            let tables: [ControlState.Topic.Table] = topic.tables.filter { $0.schema.lateTime != nil }
+            let tables: [ControlState.Topic.Table] = topic.tables.filter(\.schema.mayHaveLateRecords)
             guard !tables.isEmpty, end.has(topic: topic.frontierName) else { return nil }
             return LaneSetup.Source(topic, tables: tables, keeping: [])
         }

@@ -53,11 +53,13 @@ package final class LateForecast: Sendable {
         }
         let appendTime: Int64 = receipt.appendTime ?? WallClock.microseconds
         let seenMax: Int64 = table.highestTimeMax(at: appendTime)
-        let sure: Int64 = eventTime.earliest(after: seenMax)
+        let sure: Int64 = table.timeThatIsNeverLate(at: appendTime)
         known.withLock { known in
             var partitions: [Known] = known.removeValue(forKey: table.id) ?? []
             defer { known[table.id] = partitions }
             var first: Int = 0
+            // The partitions that have come to the table's present rule.
+            var adopted: Set<Int> = []
             for request in requests {
                 for record in first..<first + request.count {
                     let (place, offset) = (receipt.locations[record].partition, receipt.locations[record].offset)
@@ -66,6 +68,9 @@ package final class LateForecast: Sendable {
                         continue
                     }
                     partitions[place].end += 1
+                    if table.timeRules != nil, adopted.insert(place).inserted {
+                        partitions[place].origins = partitions[place].origins.forNextRecord(of: table, in: place)
+                    }
                     if let origin: Origin = request.origin {
                         partitions[place].origins.apply(.only(origin))
                     } else {
@@ -73,7 +78,7 @@ package final class LateForecast: Sendable {
                     }
                     guard let time: Int64 = times[record] else { continue }
                     let (highest, seen): (Int64, Int64) = (partitions[place].origins.highest, min(time, seenMax))
-                    if time < eventTime.earliest(after: highest) {
+                    if time < max(partitions[place].origins.earliest, eventTime.earliest(after: highest)) {
                         body(record, .late, partitions[place].origins.lateMessage)
                     } else {
                         partitions[place].origins.accept(

@@ -64,12 +64,12 @@ extension Reads {
         }
         // Only then can a scan begin in the middle of a partition, or several threads share one.
         let needsRefused: Bool =
-            table.schema.lateTime != nil
+            table.schema.mayHaveLateRecords
             && wanted.contains { $0.value.lowerBound > starts[$0.key] ?? 0 || $0.value.count > Self.longPartition }
         let late: [Int: Set<Int64>]? = needsRefused ? await refusedOffsets(of: table.schema.id) : nil
         let known: [Int: SourceReport] = topic.known(of: table) ?? [:]
         return wanted.sorted { $0.key < $1.key }.map { number, range in
-            guard late == nil, table.schema.lateTime != nil else {
+            guard late == nil, table.schema.mayHaveLateRecords else {
                 return TableLog.Part(partition: number, offsets: range, origins: nil, late: late?[number] ?? [])
             }
             let start: Int64 = starts[number] ?? 0

@@ -99,7 +99,7 @@ extension Releaser {
         for member in plan.release.members {
             var line: ReleaseForecast.Line = ReleaseForecast.Line(
                 name: member.name, kind: (member.new ?? member.old)?.kind.lowercased() ?? "",
-                change: member.change.rawValue)
+                change: member.word)
             let old: Relation? = member.old.flatMap { catalog[named: $0.name] }
             if member.change == .follows, let old, rights?.allows(.see(old.id), in: catalog) == false {
                 line.name = "(hidden)"

@@ -92,6 +92,7 @@ extension Releaser {
             }
             _ = try await permit([.create(version.new)], own)
         }
+        _ = try await permit(plan.optionChanges, catalog)
         _ = try await permit(plan.additions, plan.after)
         return (plan, prelude)
     }

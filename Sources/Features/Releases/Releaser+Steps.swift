@@ -32,7 +32,7 @@ package struct ReleaseLine: Sendable, Codable {
         state = job.state
         changes = job.members.map { member in
             let former: String? = member.old.flatMap { $0.name == member.name ? nil : " (was \($0.name))" }
-            return "\(member.change.rawValue) \(member.name)\(former ?? "")"
+            return "\(member.word) \(member.name)\(former ?? "")"
         }
         stagedBy = head.begun.user
         stagedAt = head.begun.time

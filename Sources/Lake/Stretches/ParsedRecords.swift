@@ -64,7 +64,7 @@ package struct ParsedRecords: Sendable {
                 let rows: Range<Int> = run.before.rows + skipped..<run.before.rows + skipped + own.count
                 guard !decoder.admits(anyOf: own),
                     frame.bytes[run.bytes].withUnsafeBytes({
-                        decoder.accept(rows, of: times, key: $0, appendTime: run.time)
+                        decoder.accept(rows, of: times, at: own.lowerBound, key: $0, appendTime: run.time)
                     })
                 else {
                     made.end = own.lowerBound

@@ -61,8 +61,17 @@ extension TableSchema {
         let all: [Amendment] = amendments ?? []
         let sets: [[OffsetSet]] = [all.map(\.void), all.map(\.admitted), all.filter { $0.kind == .erase }.map(\.void)]
         let ranges: [[Range<Int64>]] = sets.map { OffsetSet(joining: $0).ranges[partition] ?? [] }
-        let plain: UInt64 = StableJSON.hash(form, [eventTime], start)
+        let rules: [TimeRule] = allTimeRules
+        let firstTime: EventTime? = rules[0].column.map {
+            EventTime(column: $0.place ?? -1, lateness: rules[0].lateness, skew: rules[0].skew)
+        }
+        let first: UInt64 = StableJSON.hash(form, [firstTime], start)
         return { offsets in
+            // A rule changes nothing about the records before its start.
+            let laterStarts: [Int64] = rules.dropFirst().map { $0.starts[partition] ?? 0 }.filter {
+                $0 < offsets.upperBound
+            }
+            let plain: UInt64 = laterStarts.isEmpty ? first : StableJSON.hash(first, laterStarts)
             let own: [[Range<Int64>]] = ranges.map { $0.overlapping(offsets).map { $0.clamped(to: offsets) } }
             return own.allSatisfy(\.isEmpty) ? plain : StableJSON.hash(plain, own)
         }

@@ -18,7 +18,8 @@ private func percent(_ share: Double) -> String {
 extension ReleaseForecast {
     var lines: [String] {
         let cells: [[String]] = relations.map { line in
-            let isBuilt: Bool = !["dropped", "renamed"].contains(line.change) && !["sink", "view"].contains(line.kind)
+            let isBuilt: Bool =
+                !["dropped", "renamed", "in place"].contains(line.change) && !["sink", "view"].contains(line.kind)
             let cause: String =
                 line.formerName.map { " (was \($0))" }
                 ?? (line.change == "follows" ? " " + line.reads.joined(separator: ", ") : "")
@@ -31,7 +32,7 @@ extension ReleaseForecast {
                         kept, Display.count(line.records), line.seconds.map(length) ?? "unknown",
                         line.bytes.map(size) ?? "unknown",
                     ]
-                    : [line.change == "renamed" ? "all" : "", "", "", ""])
+                    : [["renamed", "in place"].contains(line.change) ? "all" : "", "", "", ""])
         }
         var lines: [String] = [others.isEmpty && effects?.isEmpty != false ? "nothing changes" : "no relation changes"]
         if !cells.isEmpty {

@@ -104,7 +104,7 @@ struct PipelineWatch: Sendable {
             return "\(title): \(source.isProject ? "no relation" : "nothing") changes"
         }
         let changes: [String] = release.members.map {
-            "\($0.change == .follows ? "rebuilt" : $0.change.rawValue) \($0.name)"
+            "\($0.change == .follows ? "rebuilt" : $0.word) \($0.name)"
         }
         return
             "\(title): release \(release.number) is switched: \(changes.isEmpty ? "no relation changes" : changes.joined(separator: ", "))"

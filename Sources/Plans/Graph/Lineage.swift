@@ -112,6 +112,7 @@ extension TableSchema {
     package func reading(_ era: Lineage.Era) -> TableSchema {
         var table: TableSchema = present
         (table.columns, table.eventTime) = (era.columns, nil)
+        table.timeRules = nil
         // A tombstone has either a generated key or what that is made of.
         let inputs: [Int] = inputs(of: primaryKey).subtracting(primaryKey).flatMap { era.values[$0].columns }
         for column in inputs { table.columns[column].isNullable = true }
@@ -122,8 +123,10 @@ extension TableSchema {
         return table
     }
 
-    /// The offset at which the era of this record ends. Records of two eras are never decoded together.
+    /// The offset at which the era of this record ends, or its rule for event times. Records on both sides of that offset are
+    /// never decoded together.
     package func endOfEra(at offset: Int64, in partition: Int) -> Int64 {
-        lineage?.eras.lazy.compactMap { $0.ends?[partition] }.first { $0 > offset } ?? .max
+        let end: Int64 = lineage?.eras.lazy.compactMap { $0.ends?[partition] }.first { $0 > offset } ?? .max
+        return timeRules == nil ? end : min(end, endOfTimeRule(at: offset, in: partition))
     }
 }

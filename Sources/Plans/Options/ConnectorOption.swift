@@ -63,21 +63,25 @@ package struct ConnectorOption: Sendable {
         ),
         ConnectorOption(
             "retention", .interval(orNone: false),
-            "How long the log keeps a record. Views keep what they have made of it. Without it, records stay for ever."),
+            "How long the log keeps a record. Views keep what they have made of it. Without it, records stay for ever."
+        ).inPlace,
         ConnectorOption(
             "archive", .boolean,
             "Whether its records also go to the [archive](archive.md). Then `retention` loses nothing.",
-            standard: "false"),
+            standard: "false"
+        ).inPlace,
         ConnectorOption(
-            "archive_retention", .interval(orNone: false), "How long the archive keeps a record. Without it, for ever."),
+            "archive_retention", .interval(orNone: false), "How long the archive keeps a record. Without it, for ever."
+        ).inPlace,
         ConnectorOption(
             "archive_interval", .interval(orNone: false), "How long a record may wait for the archive.",
-            standard: "10 minutes"),
+            standard: "10 minutes"
+        ).inPlace,
         ConnectorOption(
             "dead_letters", .oneOf(["retention", "forever"]),
             "How long dead letters stay: as long as their records, or for ever. `ALTER TABLE … SET` changes it.",
             standard: "retention"
-        ).kept(as: nil),
+        ).inPlace.kept(as: nil),
         ConnectorOption(
             "event_time", .text,
             "The column with each record's time. It decides which records are late. Without it, no record is late. Upsert tables also accept late records."
@@ -85,15 +89,16 @@ package struct ConnectorOption: Sendable {
         ConnectorOption(
             "lateness", .interval(orNone: false),
             "How far a record may be behind the highest time of its [origin](ideas.md#origins). A table with an `event_time` must state it."
-        ).kept(as: nil),
+        ).inPlace.kept(as: nil),
         ConnectorOption(
             "idle_timeout", .interval(orNone: false),
-            "How long an origin may be silent before the watermark goes on without it.", standard: standardIdleTimeout),
+            "How long an origin may be silent before the watermark goes on without it.", standard: standardIdleTimeout
+        ).inPlace,
         ConnectorOption(
             "skew", .interval(orNone: true),
             "How far a record's time may be ahead of the time when it is appended. Use `none` for synthetic times.",
             standard: "1 hour"
-        ).kept(as: nil),
+        ).inPlace.kept(as: nil),
         ConnectorOption(
             "newest_by", .text,
             "In an upsert table, the column that tells which row of a key is the newest. Without it, the last one is."
@@ -104,7 +109,8 @@ package struct ConnectorOption: Sendable {
     package static func tasks(standard: Int = 1) -> ConnectorOption {
         ConnectorOption(
             "tasks", .integer(1...64), "How many [tasks](#tasks) read it. They are spread over all nodes.",
-            standard: "\(standard)")
+            standard: "\(standard)"
+        ).inPlace
     }
 
     static let connection: ConnectorOption = ConnectorOption(
@@ -115,7 +121,8 @@ package struct ConnectorOption: Sendable {
         ConnectorOption(
             "interval", .interval(orNone: false),
             "The shortest time between two batches. Each batch has the net change.",
-            standard: standard)
+            standard: standard
+        ).inPlace
     }
 
     /// For sinks whose target takes a batch from several writers.

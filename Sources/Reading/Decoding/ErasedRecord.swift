@@ -11,7 +11,19 @@ package enum ErasedRecord {
         key?.withUnsafeBytes { if RecordMark.isMarked($0) { RecordMark.forEach(in: $0) { own.append($0) } } }
         var times: [UInt64: Int64] = [:]
         for table in tables {
-            if let time: Int64 = eventTime(of: value, appendTime, table) { times[RecordMark.column(of: table)] = time }
+            guard let rules: [TimeRule] = table.timeRules else {
+                if let time: Int64 = eventTime(of: value, appendTime, table) {
+                    times[RecordMark.column(of: table)] = time
+                }
+                continue
+            }
+            // Any of the rules may have judged the record. The reader of the mark knows which, and checks that rule's skew.
+            for column in Set(rules.compactMap(\.column)) {
+                guard let reader: TableSchema = table.detached(column).reader?.first,
+                    let time: Int64 = eventTime(of: value, appendTime, reader)
+                else { continue }
+                times[Origin(name: column.name).id] = time
+            }
         }
         let passed: [RecordMark] = times.sorted { $0.key < $1.key }.map { .passed(column: $0.key, time: $0.value) }
         return RecordMark.key([.erased(hadMarks: !own.isEmpty)] + own + passed)

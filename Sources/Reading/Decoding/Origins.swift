@@ -85,6 +85,14 @@ package struct Origins: Hashable, Sendable {
         recent = Recent(until: appendTime, least: min(recent?.least ?? .max, least))
     }
 
+    /// The next records are judged by another column, whose watermark begins at this time. The origins stay.
+    mutating func restart(at watermark: Int64?) {
+        for place in entries.indices { entries[place].highest = .min }
+        current.highest = hasMarks ? .min : watermark ?? .min
+        floor = hasMarks ? watermark ?? .min : .min
+        recent = nil
+    }
+
     /// The next records have no mark.
     package mutating func passUnmarked() {
         if !isRun { turn(to: .unnamed, isRun: true) }
@@ -168,12 +176,15 @@ extension Origins: Codable {
         var floor: Int64
         var recent: Recent?
         var isRun, hasMarks, hasEnded: Bool
+        var progress: [RuleProgress]?
     }
 
     package func encode(to encoder: any Encoder) throws {
         let origins: String = ([current] + entries).map(\.text).joined(separator: " ")
-        try Stored(origins: origins, floor: floor, recent: recent, isRun: isRun, hasMarks: hasMarks, hasEnded: hasEnded)
-            .encode(to: encoder)
+        try Stored(
+            origins: origins, floor: floor, recent: recent, isRun: isRun, hasMarks: hasMarks, hasEnded: hasEnded,
+            progress: progress
+        ).encode(to: encoder)
     }
 
     package init(from decoder: any Decoder) throws {
@@ -187,6 +198,7 @@ extension Origins: Codable {
         self.init()
         (current, entries, hasAnnounced) = (first, Array(all.dropFirst()), all.contains { $0.isAnnounced })
         (floor, recent) = (stored.floor, stored.recent)
+        progress = stored.progress
         (isRun, hasMarks, hasEnded) = (stored.isRun, stored.hasMarks, stored.hasEnded)
     }
 }

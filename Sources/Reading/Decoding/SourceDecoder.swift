@@ -6,7 +6,7 @@
 /// time accepted before (``Origins``)? Only accepted records raise that highest time. Refused records become dead
 /// letters. Tombstones are never too early or late, and upsert tables accept late records.
 package final class SourceDecoder {
-    package private(set) var schema: TableSchema
+    package internal(set) var schema: TableSchema
     package let partition: Int
     private let parser: any RecordParser
     private let textParser: TextRecordParser?
@@ -18,11 +18,11 @@ package final class SourceDecoder {
     private let isLenient: Bool
     /// Dead letters say how far ahead a record is. For older tables they do not, so that a replay gives the same ones.
     private let explainsSkew: Bool
-    package private(set) var origins: Origins
-    /// nil unless the table has ``TableSchema/timeRules``.
-    private var history: RuleHistory?
+    package internal(set) var origins: Origins
     /// The partition's watermark, in microseconds since 1970.
     package var highestEventTime: Int64? { origins.watermark }
+    /// nil unless the table has ``TableSchema/timeRules``.
+    var history: RuleHistory?
     private let readsMarks: Bool
     /// Only formats that are converted make ``KeptColumns``. In the others, such bytes are the sender's.
     private let readsKeptColumns: Bool
@@ -31,12 +31,12 @@ package final class SourceDecoder {
     /// The records of the batch that have a ``RecordBasis``, in order.
     private var bases: [(record: Int32, offset: Int64)] = []
     /// For each row from the parser, its record's number in the batch.
-    private var numbers: [Int32] = []
-    private var tombstones: [Bool] = []
+    var numbers: [Int32] = []
+    var tombstones: [Bool] = []
     /// Of the last batch, if it has refused nothing.
     private var spareLetters: DeadLetters?
     /// How many keys and values lie before the record that was last refused for its time, and their bytes.
-    private var passed: (lengths: Int, bytes: Int) = (0, 0)
+    var passed: (lengths: Int, bytes: Int) = (0, 0)
 
     /// What is read of each of the ``TableSchema/sourceColumns``; nil for all. The rows may lack the rest. It never
     /// changes which records are refused.
@@ -45,6 +45,9 @@ package final class SourceDecoder {
             guard needs != oldValue else { return }
             var built: [Need] = needs ?? schema.columns.map { _ in .whole }
             if let eventTime = schema.eventTime { built[eventTime.column] = .whole }
+            for rule in schema.timeRules ?? [] {
+                for case let place? in [rule.column?.place, rule.closedColumn?.place] { built[place] = .whole }
+            }
             generated?.addNeeds(to: &built)
             if let present { present.build(built) } else { parser.build(built) }
             for era in eras { era.build(built) }
@@ -57,7 +60,7 @@ package final class SourceDecoder {
     /// Whether rows get a last column for ``OperatorKind/records(table:)``.
     package var addsWatermarks: Bool = false
     /// Its values for the rows from the parser, and for the records with marks by their numbers.
-    private var watermarks: (rows: [Int64], marks: [Int: Int64]) = ([], [:])
+    var watermarks: (rows: [Int64], marks: [Int: Int64]) = ([], [:])
 
     /// Whether ordinary records take the quick way. Tests compare the two ways.
     package var isQuick: Bool = true
@@ -75,18 +78,20 @@ package final class SourceDecoder {
     /// nil if none names a record of the partition.
     package private(set) var amendments: PartitionAmendments?
     /// For each row from the parser, whether it counts at any event time. Empty if none does.
-    private var admitted: [Bool] = []
+    var admitted: [Bool] = []
     /// The least and the greatest event time that the last batch has accepted. The first is greater if there is none.
-    package private(set) var times: (least: Int64, most: Int64) = (.max, .min)
+    package internal(set) var times: (least: Int64, most: Int64) = (.max, .min)
 
     /// - Parameters:
     ///   - origins: of the records before the first that it gets.
-    ///   - isAmended: whether it gets records with their offsets in the log, so that the table's amendments count.
+    ///   - isAmended: whether it gets records with their offsets in the log, so that the table's amendments and its
+    ///     former rules for event times count. Otherwise it judges them as the table's definition says.
     package init(
         schema: TableSchema, partition: Int, explainsSkew: Bool = false, origins: Origins = Origins(),
         isAmended: Bool = false
     ) {
         amendments = isAmended ? PartitionAmendments(of: schema, partition: partition) : nil
+        history = isAmended ? RuleHistory(of: schema, partition: partition) : nil
         self.origins = origins
         readsMarks = schema.rules >= ReadingRules.origins
         let isConverted: Bool =
@@ -141,8 +146,8 @@ package final class SourceDecoder {
 
     /// A batch whose event times are not judged yet.
     package struct Parsed {
-        fileprivate var columns: [Column]
-        fileprivate let numbers: [Int32]
+        var columns: [Column]
+        let numbers: [Int32]
         fileprivate let tombstones: [Bool]
         fileprivate let hasTombstones: Bool
         fileprivate let keeping: [(row: Int, weight: Int64)]
@@ -370,6 +375,7 @@ package final class SourceDecoder {
     package func wholeRows(_ records: RawRecords, after origins: Origins) -> Delta {
         let again = SourceDecoder(schema: schema, partition: partition, origins: origins)
         again.amendments = amendments
+        again.history = history
         return again.decode(records).rows
     }
 
@@ -383,7 +389,7 @@ package final class SourceDecoder {
             total &+= Int(max(records.lengths.load(fromByteOffset: index &* 8 &+ 4, as: Int32.self), 0))
         }
         total += keyBytes
-        let hasTime: Bool = schema.eventTime != nil
+        let hasTime: Bool = schema.eventTime != nil || history != nil
         guard hasTime || !schema.primaryKey.isEmpty else { return total }
         var (index, position): (Int, Int) = (0, 0)
         while keyBytes > 0 {
@@ -424,46 +430,88 @@ package final class SourceDecoder {
 
     /// The accepted rows. nil means all.
     private func judge(_ columns: [Column], _ records: RawRecords, _ dead: DeadLetters) -> [Int32]? {
-        guard let eventTime = schema.eventTime else { return nil }
-        let times: Column = columns[eventTime.column]
+        history?.begin(&origins, at: records.firstOffset)
         var refused: Set<Int32> = []
+        if let eventTime: TableSchema.EventTime = ruleTime {
+            let times: Column =
+                history?.rule.column.map { values(of: $0, columns, records) } ?? columns[eventTime.column]
+            forEachRun(of: records, ruleMarks(at: records.appendTime)) {
+                judge($0, times, eventTime, records, dead, &refused)
+            }
+        }
+        if let history {
+            if history.rule.column != history.rules.own {
+                judgeBesideOtherColumn(history, columns, records, dead, &refused)
+            }
+            if addsWatermarks { planWatermarks(history) }
+        }
+        guard !refused.isEmpty else { return nil }
+        return (0..<Int32(numbers.count)).filter { !refused.contains($0) }
+    }
+
+    /// The lateness and the skew for the batch that is being judged. nil if no event time judges it.
+    private var ruleTime: TableSchema.EventTime? {
+        guard let rule: TimeRule = history?.rule else { return schema.eventTime }
+        return rule.column.map {
+            TableSchema.EventTime(column: $0.place ?? -1, lateness: rule.lateness, skew: rule.skew)
+        }
+    }
+
+    /// Which marks count for a column of times, and how far they may bring it.
+    struct MarkScope {
+        /// nil for the table's own event time.
+        var column: UInt64?
+        /// See ``TableSchema/highestTimeMax(at:)``.
+        var seenMax: Int64
+        /// An erased record with a later time was refused.
+        var newest: Int64 = .max
+    }
+
+    private func ruleMarks(at appendTime: Int64) -> MarkScope {
+        guard let history else { return MarkScope(seenMax: schema.highestTimeMax(at: appendTime)) }
+        return MarkScope(
+            column: history.markedColumn, seenMax: isLenient && history.rule.skew != nil ? appendTime : .max,
+            newest: history.rule.skew.map { Int64(clamping: Int128(appendTime) + Int128($0)) } ?? .max)
+    }
+
+    /// Applies the marks of the batch to the origins. `body` gets the rows between them, which are of one origin.
+    func forEachRun(of records: RawRecords, _ scope: MarkScope, _ body: (Range<Int>) -> Void) {
         var (row, record): (Int, Int) = (0, 0)
-        func judgeRecords(below end: Int, areMarked: Bool) {
+        func pass(below end: Int, areMarked: Bool) {
             guard end > record else { return }
             if !areMarked { origins.passUnmarked() }
             let last: Int =
                 end == records.count ? numbers.count : numbers[row...].firstIndex { $0 >= end } ?? numbers.count
-            judge(row..<last, times, eventTime, records, dead, &refused)
+            body(row..<last)
             origins.settle()
             (row, record) = (last, end)
         }
         for mark in marks {
-            judgeRecords(below: mark.records.lowerBound, areMarked: false)
+            pass(below: mark.records.lowerBound, areMarked: false)
             if addsWatermarks { watermarks.marks[mark.records.lowerBound] = origins.highest }
-            RecordMark.forEach(in: mark.key) { apply($0, records.appendTime) }
+            RecordMark.forEach(in: mark.key) { apply($0, records.appendTime, scope) }
             origins.settle()
-            judgeRecords(below: mark.records.upperBound, areMarked: true)
+            pass(below: mark.records.upperBound, areMarked: true)
         }
-        judgeRecords(below: records.count, areMarked: false)
-        guard !refused.isEmpty else { return nil }
-        return (0..<Int32(times.count)).filter { !refused.contains($0) }
+        pass(below: records.count, areMarked: false)
     }
 
-    private func apply(_ mark: RecordMark, _ appendTime: Int64) {
+    private func apply(_ mark: RecordMark, _ appendTime: Int64, _ scope: MarkScope) {
+        func counts(_ column: UInt64) -> Bool { column == scope.column ?? RecordMark.column(of: schema) }
         switch mark {
         case .reach(let column, let time):
-            guard column == RecordMark.column(of: schema) else { break }
-            origins.apply(.reach(column: column, time: min(time, schema.highestTimeMax(at: appendTime))))
+            guard counts(column) else { break }
+            origins.apply(.reach(column: column, time: min(time, scope.seenMax)))
         case .truncate, .sweep: break
         case .erased(let hadMarks): if !hadMarks { origins.passUnmarked() }
         case .passed(let column, let time):
-            guard column == RecordMark.column(of: schema) else { break }
-            let seen: Int64 = min(time, schema.highestTimeMax(at: appendTime))
+            guard counts(column), time <= scope.newest else { break }
+            let seen: Int64 = min(time, scope.seenMax)
             origins.accept(highest: max(origins.highest, seen), least: seen, appendTime: appendTime)
         case _ where !schema.primaryKey.isEmpty: break
         case .floor(let column, let time):
-            guard column == RecordMark.column(of: schema) else { break }
-            origins.apply(.floor(column: column, time: min(time, schema.highestTimeMax(at: appendTime))))
+            guard counts(column) else { break }
+            origins.apply(.floor(column: column, time: min(time, scope.seenMax)))
         default: origins.apply(mark)
         }
     }
@@ -479,7 +527,8 @@ package final class SourceDecoder {
             let (sum, overflow) = records.appendTime.addingReportingOverflow(skew)
             newest = overflow ? .max : sum
         }
-        let seenMax: Int64 = schema.highestTimeMax(at: records.appendTime)
+        let seenMax: Int64 = ruleMarks(at: records.appendTime).seenMax
+        let earliest: Int64 = origins.earliest
         var highest: Int64 = origins.highest
         var least: Int64?
         var (first, last): (Int64, Int64) = self.times
@@ -509,7 +558,7 @@ package final class SourceDecoder {
                     refused.insert(Int32(row))
                     continue
                 }
-                if !takesLate, time < eventTime.earliest(after: highest) {
+                if !takesLate, time < max(earliest, eventTime.earliest(after: highest)) {
                     refuse(row, .late, origins.lateMessage, records, dead)
                     refused.insert(Int32(row))
                     continue
@@ -522,7 +571,7 @@ package final class SourceDecoder {
         if let least { origins.accept(highest: highest, least: least, appendTime: records.appendTime) }
     }
 
-    private func refuse(
+    func refuse(
         _ row: Int, _ reason: DeadLetters.Reason, _ message: String, _ records: RawRecords, _ dead: DeadLetters
     ) {
         let index = Int(numbers[row])
@@ -569,19 +618,27 @@ extension SourceDecoder {
 
     /// Judges the rows of valid records with one key, as ``decode(_:)`` would. If it would refuse any, it takes none.
     ///
-    /// - Parameter column: that of the event time.
-    package func accept(_ rows: Range<Int>, of column: Column?, key: UnsafeRawBufferPointer, appendTime: Int64) -> Bool
-    {
-        guard let eventTime: TableSchema.EventTime = schema.eventTime, let column else { return true }
+    /// - Parameters:
+    ///   - column: that of the event time.
+    ///   - offset: that of the first row.
+    package func accept(
+        _ rows: Range<Int>, of column: Column?, at offset: Int64, key: UnsafeRawBufferPointer, appendTime: Int64
+    ) -> Bool {
+        if let history {
+            history.begin(&origins, at: offset)
+            guard history.rule.column == history.rules.own, history.rule.closedColumn == nil else { return false }
+        }
+        guard let eventTime: TableSchema.EventTime = ruleTime, let column else { return true }
         guard column.validity == nil || !rows.contains(where: column.isNull) else { return false }
         let before: Origins = origins
+        let scope: MarkScope = ruleMarks(at: appendTime)
         if RecordBasis.offset(in: key) == nil, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
-            RecordMark.forEach(in: key) { apply($0, appendTime) }
+            RecordMark.forEach(in: key) { apply($0, appendTime, scope) }
             origins.settle()
         } else {
             origins.passUnmarked()
         }
-        let seenMax: Int64 = schema.highestTimeMax(at: appendTime)
+        let seenMax: Int64 = scope.seenMax
         var (least, most, highest, isLate): (Int64, Int64, Int64, Bool) = (.max, .min, origins.highest, false)
         column.withValues(as: Int64.self) { values in
             for time in UnsafeBufferPointer(rebasing: values[rows]) {
@@ -589,6 +646,7 @@ extension SourceDecoder {
                 (least, most, highest) = (min(least, time), max(most, time), max(highest, min(time, seenMax)))
             }
         }
+        if least < origins.earliest { isLate = true }
         let isAhead: Bool = eventTime.skew.map { Int128(most) > Int128(appendTime) + Int128($0) } == true
         guard !isAhead, !isLate || !schema.primaryKey.isEmpty || !judgesLateness else {
             origins = before

@@ -2,8 +2,8 @@ package import Dataflow
 
 extension Definition {
     /// Whether both have the same tree and options, and their names stand for the same things. Their own names may differ.
-    func saysTheSame(as other: Definition) -> Bool {
-        syntax.hasSameTree(as: other.syntax, references: (references, other.references))
+    func saysTheSame(as other: Definition, ignoring options: Set<String> = []) -> Bool {
+        syntax.hasSameTree(as: other.syntax, references: (references, other.references), ignoring: options)
     }
 }
 
@@ -13,7 +13,10 @@ extension Relation {
     /// - Parameters:
     ///   - catalog: has the search path of the statement.
     ///   - style: the settings of the statement. With nil, it is read under those of this relation.
-    package func isDefined(by statement: String, in catalog: Catalog, style: TextStyle? = nil) -> Bool {
+    ///   - options: the names of the options that may differ.
+    package func isDefined(
+        by statement: String, in catalog: Catalog, style: TextStyle? = nil, ignoring options: Set<String> = []
+    ) -> Bool {
         guard CreateHeader(statement)?.kind == DefinitionKind(kind) else { return false }
         // A function keeps its search path, and its next versions find their inputs along that one.
         if style != nil, let function, function.searchPath != catalog.searchPath { return false }
@@ -28,14 +31,14 @@ extension Relation {
             case .success(let given) = Result(catching: { try Definition(statement, style: stored.style, in: catalog) })
         else { return false }
         if let style, !meansTheSame(stored, under: style, standard) { return false }
-        if given.saysTheSame(as: stored) { return true }
+        if given.saysTheSame(as: stored, ignoring: options) { return true }
         // ALTER may have changed its constraints or options since, and a renamed input has its former name as an alias.
         let present: String = DefinitionPrinter(self, standard).presentStatement
         guard
             case .success(let printed) = Result(catching: { try Definition(present, style: stored.style, in: standard) }
             )
         else { return false }
-        return given.saysTheSame(as: printed)
+        return given.saysTheSame(as: printed, ignoring: options)
     }
 
     /// Whether its statement would give the same rows if it were new, and were read under these settings.

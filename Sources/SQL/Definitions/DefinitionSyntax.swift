@@ -133,9 +133,11 @@ package struct DefinitionSyntax {
     /// Whether both have equal trees and options, apart from the names that they create. Other names are compared by the
     /// references, if these have them, and otherwise as they are written.
     func hasSameTree(
-        as other: DefinitionSyntax, references: (own: References, other: References) = (References(), References())
+        as other: DefinitionSyntax, references: (own: References, other: References) = (References(), References()),
+        ignoring options: Set<String> = []
     ) -> Bool {
-        kind == other.kind && onDeepStack { shape(references.own) == other.shape(references.other) } == true
+        kind == other.kind
+            && onDeepStack { shape(references.own, options) == other.shape(references.other, options) } == true
     }
 
     /// The same for two statements, whose names are compared as they are written.
@@ -144,8 +146,8 @@ package struct DefinitionSyntax {
         return first.hasSameTree(as: second)
     }
 
-    private func shape(_ references: References) -> SyntaxShape {
-        SyntaxShape(of: body, in: source, references: references, ownName: header.name)
+    private func shape(_ references: References, _ ignoredOptions: Set<String>) -> SyntaxShape {
+        SyntaxShape(of: body, in: source, references: references, ownName: header.name, ignoredOptions: ignoredOptions)
     }
 
     /// A tree may be deeper than the caller's stack allows. nil if no compiler's thread is to be had.

@@ -26,14 +26,19 @@ struct SyntaxShape: Equatable {
     /// - Parameters:
     ///   - references: names without an entry are compared as they are written.
     ///   - ownName: the name that the statement creates. It is left out, so that a renamed definition has the same shape.
-    init(of tree: Any, in source: SourceText, references: References = References(), ownName: NameSyntax? = nil) {
+    ///   - ignoredOptions: the names of the options that are left out.
+    init(
+        of tree: Any, in source: SourceText, references: References = References(), ownName: NameSyntax? = nil,
+        ignoredOptions: Set<String> = []
+    ) {
         var reader = Reader(
             source: source, references: references, readNumbers: references.readNumbers,
             ownNameLocation: ownName?.location)
         reader.read(tree)
-        let options: [Atom] = reader.options.sorted { $0.name < $1.name }.flatMap {
-            [.value($0.name), .value($0.value)]
-        }
+        let options: [Atom] = reader.options.filter { !ignoredOptions.contains($0.name) }.sorted { $0.name < $1.name }
+            .flatMap {
+                [.value($0.name), .value($0.value)]
+            }
         atoms = reader.atoms + options + references.objects.sorted { $0.key < $1.key }.map { .object($0.value) }
     }
 
@@ -85,8 +90,8 @@ struct SyntaxShape: Equatable {
                 options += list.filter { $0.name != "lateness" || OptionType.microseconds($0.value) != 0 }
                 return true
             }
-            if type == OptionSyntax.self, let option = node as? OptionSyntax {
-                options.append(option)
+            if type == OptionSyntax.self || type == OptionSyntax?.self {
+                if let option = node as? OptionSyntax { options.append(option) }
                 return true
             }
             if type == ConstraintSyntax.self, let constraint = node as? ConstraintSyntax {

@@ -188,6 +188,20 @@ struct SourceText {
         return tokens[keyword + 1].range.lowerBound..<(with.map { tokens[$0 - 1].range.upperBound } ?? bytes.count)
     }
 
+    /// Where the last word before the `AS` of a CREATE statement ends.
+    var endOfHead: Int? {
+        rangeOfQuery.flatMap { token(at: $0.lowerBound) }.map { tokens[$0 - 2].range.upperBound }
+    }
+
+    /// The range of the `WITH (…)` whose first option is at `location`, with the blanks before it.
+    func rangeOfOptions(beginningAt location: Int) -> Range<Int>? {
+        guard let index: Int = token(at: location), index >= 3, has("(", at: index - 1),
+            has(word: "with", at: index - 2),
+            let list: Range<Int> = brackets(after: tokens[index - 1].range.lowerBound)
+        else { return nil }
+        return tokens[index - 3].range.upperBound..<list.upperBound
+    }
+
     // MARK: Parts of a table
 
     /// Where the first such keyword from `location` on ends.

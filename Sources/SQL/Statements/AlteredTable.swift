@@ -123,6 +123,7 @@ struct AlteredTable {
         case .set(let given):
             if copiesKafka, given.contains(where: { $0.name == "start" }) { seeks = true }
             try reset(given.map(\.name))
+            for option in given where !StorageParameters.has(option) { optionValues[option.name] = option.value }
             return options += given.filter { !StorageParameters.has($0) }.map { ($0.name, $0.value) }
         case .reset(let names): return try reset(names)
         }
@@ -146,6 +147,9 @@ struct AlteredTable {
         changesValues = true
     }
 
+    /// The options that the statement sets, and with nil those that it resets.
+    private var optionValues: [String: String?] = [:]
+
     /// Whether the source goes on at its option `start`.
     private var seeks: Bool = false
 
@@ -166,10 +170,38 @@ struct AlteredTable {
                 hint: "Create the source anew.")
         }
         options.removeAll { names.contains($0.0) }
-        let harmless: [String] = ["retention", "idle_timeout"] + (copiesKafka ? ["start", "on_gap", "group_id"] : [])
-        if names.contains(where: { !harmless.contains($0) && !$0.hasPrefix("archive") }) {
+        for name in names { optionValues[name] = .some(nil) }
+        if !InPlaceOptions(of: table, in: binder.catalog, binder.connectors).names.isSuperset(of: names) {
             changesRows = true
         }
+    }
+
+    /// The statement, if it only changes options that touch no row.
+    private func changeInPlace() throws(Failure) -> BoundStatement {
+        let inPlace = InPlaceOptions(of: table, in: binder.catalog, binder.connectors)
+        let values: [OptionValue] = optionValues.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+        var operations: [CatalogOperation]
+        do throws(SQLError) { operations = try inPlace.operations(setting: values) } catch {
+            throw Failure(error.code, error.message, hint: error.hint)
+        }
+        if !InPlaceOptions.timeOptions.isDisjoint(with: optionValues.keys) {
+            guard !seeks else { throw Self.startAmongChanges }
+            // A release makes the table's writers wait, so that each of their records is judged by one rule.
+            var draft: ReleaseDraft = ReleaseDraft(source: "ALTER TABLE \(table.name)", tag: "ALTER TABLE")
+            draft.statements = [inPlace.statement(setting: values)]
+            return .action(draft)
+        }
+        if seeks {
+            var orders: SinkOrders = table.orders ?? SinkOrders()
+            orders.resetAt = SinkOrders.withThisChange
+            operations.append(.order(table.id, orders))
+        }
+        return .change(operations, tag: "ALTER TABLE")
+    }
+
+    private static var startAmongChanges: Failure {
+        .unsupported(
+            "option \"start\" among these changes", at: nil, hint: "Set it afterwards, in a statement of its own.")
     }
 
     private mutating func drop(_ origin: Int, _ cascades: Bool) throws(Failure) {
@@ -223,25 +255,14 @@ struct AlteredTable {
 
     func statement() throws(Failure) -> BoundStatement {
         if !changesRows, !skipped.isEmpty { return .nothing(notice: skipped.joined(separator: "; ")) }
+        guard changesRows || table.isTemporary else { return try changeInPlace() }
         let (text, style): (String, TextStyle) = try createWithSettings()
         if table.isTemporary {
             let values: [String?] = columns.map { $0.generation == nil ? source(of: $0) : nil }
             return try binder.replace(temporary: table, by: text, under: style, values: values)
         }
         let (version, new): (Relation, TableSchema) = try style.apply { () throws(Failure) in try compile(text) }
-        guard changesRows else {
-            let keeps: [CatalogOperation] =
-                (new.retention == nil) == (table.schema?.retention == nil)
-                ? [] : [.setDeadLetters(table.id, areDropped: new.retention != nil)]
-            var orders: SinkOrders = table.orders ?? SinkOrders()
-            orders.resetAt = SinkOrders.withThisChange
-            let seek: [CatalogOperation] = seeks ? [.order(table.id, orders)] : []
-            return .change([.setOptions(table.id, new.options, statement: text)] + keeps + seek, tag: "ALTER TABLE")
-        }
-        if seeks {
-            throw .unsupported(
-                "option \"start\" among these changes", at: nil, hint: "Set it afterwards, in a statement of its own.")
-        }
+        if seeks { throw Self.startAmongChanges }
         var draft: ReleaseDraft = ReleaseDraft(source: "ALTER TABLE \(table.name)", tag: "ALTER TABLE")
         var changes: ColumnChanges = ColumnChanges(origins: columns.map(\.origin))
         for (place, column) in new.columns.enumerated() {

@@ -30,7 +30,7 @@ extension SQLCompiler {
     /// The statements that define relations. They need no node. Features and `Session` list the others.
     package static let definitions: [any OwnStatement.Type] = [
         CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
-        PromiseSink.self, AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self,
+        SetSinkOptions.self, AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self,
         RenameIndex.self,
         CreateConnection.self, ReplaceConnection.self, AlterConnection.self, DropConnection.self,
         CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self, GateRule.self, ReplaceView.self,

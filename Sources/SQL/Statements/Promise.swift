@@ -36,30 +36,3 @@ extension Relation {
         freshness = old.freshness
     }
 }
-
-/// Changes the promise of a sink, or removes it.
-struct PromiseSink: OwnStatement {
-    static let form: String = "ALTER SINK name SET (freshness = '…') | RESET (freshness)"
-    private let name: NameSyntax
-    private var options: [OptionSyntax] = []
-
-    init(_ parser: inout StatementParser) throws(Failure) {
-        name = try parser.name()
-        if parser.take("RESET") {
-            try parser.expect("( FRESHNESS )")
-        } else {
-            try parser.expect("SET")
-            options = try parser.options()
-        }
-    }
-
-    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let sink: Relation = try binder.relation(name, "sink") { $0.kind == .sink }
-        if let other: OptionSyntax = options.first(where: { $0.name != Promise.option }) {
-            throw Failure(
-                .invalidParameterValue, "option \"\(other.name)\" of a sink cannot be set", at: other.location,
-                hint: "Only freshness = '5 seconds' can. A release changes the others.")
-        }
-        return .change([.promise(sink.id, freshness: try options.last.map(Promise.length))], tag: "ALTER SINK")
-    }
-}

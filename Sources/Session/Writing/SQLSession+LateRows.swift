@@ -24,6 +24,7 @@ extension SQLSession {
             var partitions: [Origins] =
                 isPrivate(table.id, in: ended)
                 ? [] : try await platform.coordinator.origins(of: ended.work.firstVersion(of: table.id))
+            partitions = partitions.enumerated().map { $1.forNextRecord(of: table, in: $0) }
             // The driver may have to append the rows of a transaction that changes the catalog, and chooses for itself then.
             if ended.work.operations.isEmpty, ended.work.amendments.isEmpty, records.partition == nil {
                 records.partition = try await platform.coordinator.choosePartition(of: table.topic)
@@ -50,7 +51,7 @@ extension TransactionWork.Rows {
             (catalog[catalog.serving(for: $0)] ?? catalog.heir(of: $0))?.schema
         }
         return written.filter { table in
-            table.lateTime.map { earliestTime < $0.earliest(after: table.highestTimeMax(at: appendTime)) } == true
+            table.lateTime != nil && earliestTime < table.timeThatIsNeverLate(at: appendTime)
         }
     }
 }

@@ -468,14 +468,14 @@ def test_it_says_why_and_what_if_and_steers_a_cluster(cluster, browser, folder):
 
 
 def test_the_console_says_how_to_give_consent_there(bare, browser):
-    bare.start().sql("""CREATE TABLE people (at timestamp, email text) WITH (partitions = 1);
-        INSERT INTO people VALUES ('2020-01-02', 'a'), ('2020-01-01', 'b')""")
+    bare.start().sql("""CREATE TABLE people (at timestamp, email text) WITH (partitions = 1, date_order = 'dmy')""")
+    bare.append("people", [{"at": "17/03/2026 10:00", "email": "a"}, {"at": "2026-03-18", "email": "b"}])
     tab = tab_of(browser, bare).open("sql")
-    tab.write("ALTER TABLE people SET (event_time = 'at', lateness = '0 seconds')")
+    tab.write("ALTER TABLE people SET (date_order = 'mdy')")
     tab.keys.press("Control+Enter")
     expect(tab.page.locator(".notice").filter(has_text="run both together").locator("pre")).to_have_text("SET accept = 'rows:people';")
 
-    tab.open("releases").write("CREATE TABLE people (at timestamp, country text) WITH (partitions = 1)")
+    tab.open("releases").write("CREATE TABLE people (at timestamp, country text) WITH (partitions = 1, date_order = 'dmy')")
     tab.button("Stage").click()
     tab.button("Switch").click()
     expect(tab.page.get_by_role("dialog")).to_contain_text("stage it again with drop:people.email under “Effects to accept”")

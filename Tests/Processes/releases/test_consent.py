@@ -19,13 +19,8 @@ from testbed.node import Refused, binary
 from testbed.postgres_client import connect
 from testbed.support import Bare, until
 
-SHUFFLED_TIMES = "INSERT INTO t SELECT n, timestamp '2026-01-01' + n * 37 % 100 * interval '1 minute' FROM generate_series(1, 100) n"
-
-
-def late_rows(lateness_minutes: int) -> int:
-    """How many of SHUFFLED_TIMES are behind the highest earlier time by more than the lateness."""
-    minutes = [n * 37 % 100 for n in range(1, 101)]
-    return sum(minute < max(minutes[:place + 1]) - lateness_minutes for place, minute in enumerate(minutes))
+# The first is no date if the month comes first.
+DAYS = [{"day": "17/03/2026"}, {"day": "2026-03-18"}]
 
 
 def harmful(answer: dict) -> dict[str, str]:
@@ -34,24 +29,19 @@ def harmful(answer: dict) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("in_transaction", [False, True], ids=["alone", "transaction"])
-@pytest.mark.parametrize(("options", "change"), [
-    ("", "event_time = 'at', lateness = '1 minute'"),
-    (", event_time = 'at', lateness = '1 day'", "lateness = '1 minute'"),
-], ids=["event_time", "lateness"])
-def test_a_statement_is_no_consent_to_late_rows(db: psycopg.Connection, options: str, change: str, in_transaction: bool) -> None:
+def test_a_statement_is_no_consent_to_lose_rows(bare: Bare, db: psycopg.Connection, in_transaction: bool) -> None:
     def alter() -> None:
-        text = f"ALTER TABLE t SET ({change})"
+        text = "ALTER TABLE t SET (date_order = 'mdy')"
         db.execute(f"BEGIN; {text}; COMMIT" if in_transaction else text)
 
-    db.execute(f"CREATE TABLE t (id int, at timestamp NOT NULL) WITH (partitions = 1{options})")
-    db.execute(SHUFFLED_TIMES)
-    db.execute("CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM t")
-    with pytest.raises(psycopg.Error, match=f"has 100 rows and would lose {late_rows(1)} of them") as refusal:
+    db.execute("CREATE TABLE t (day date) WITH (date_order = 'dmy'); CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM t")
+    bare.sql("TABLE n", after=bare.append("t", DAYS)["token"])
+    with pytest.raises(psycopg.Error, match="has 2 rows and would lose 1 of them") as refusal:
         alter()
-    assert rows(db, "n") == [(100,)]
+    assert rows(db, "n") == [(2,)]
     db.execute(re.search(r"SET accept = '[^']*'", refusal.value.diag.message_hint)[0])
     alter()
-    assert rows(db, "n") == [(100 - late_rows(1),)]
+    assert rows(db, "n") == [(1,)]
 
 
 def test_a_statement_is_consent_for_what_it_names(db: psycopg.Connection, folder: Path) -> None:
@@ -355,10 +345,11 @@ def test_the_consent_of_a_watch_counts_only_for_its_start(bare: Bare, folder: Pa
 
 
 def test_a_refusal_over_http_says_how_to_accept(bare: Bare) -> None:
-    bare.start().sql(f"CREATE TABLE t (id int, at timestamp NOT NULL) WITH (partitions = 1); {SHUFFLED_TIMES}")
-    change = "ALTER TABLE t SET (event_time = 'at', lateness = '10 minutes')"
+    bare.start().sql("CREATE TABLE t (day date) WITH (date_order = 'dmy')")
+    bare.append("t", DAYS)
+    change = "ALTER TABLE t SET (date_order = 'mdy')"
     with pytest.raises(Refused) as refusal:
         bare.sql(change)
     assert "SET accept = 'rows:t'" in json.loads(refusal.value.body)["hint"]
     bare.sql(f"SET accept = 'rows:t'; {change}")
-    assert len(bare.sql("TABLE t")) == 100 - late_rows(10)
+    assert len(bare.sql("TABLE t")) == 1

@@ -199,7 +199,7 @@ def test_a_release_cannot_give_a_constraint_unchecked_input(bare: Bare, folder: 
     assert bare.sql("TABLE checked") == []
 
 
-@pytest.mark.parametrize("change", ["SET (lateness = '2 days')", "ALTER note DROP NOT NULL", "DROP COLUMN note"])
+@pytest.mark.parametrize("change", ["ALTER note DROP NOT NULL", "DROP COLUMN note"])
 def test_a_change_lets_no_dead_letter_past_a_constraint(bare: Bare, change: str) -> None:
     bare.start().sql("CREATE TABLE t (id int, note text NOT NULL, at timestamp) WITH (event_time = 'at', lateness = '1 second', partitions = 1)")
     bare.append("t", [{"id": 1, "note": "", "at": "2026-03-02"}, {"id": -1, "note": "", "at": "2026-03-01"}, {"id": -2, "at": "2026-03-02"}])

@@ -20,7 +20,8 @@ struct MQTTConnector: BusConnector {
                     example: "topics = 'sensors/#'"),
                 ConnectorOption(
                     "session_expiry", .interval(orNone: true),
-                    "For MQTT 5: how long the broker keeps messages for a source that is away.", standard: "7 days"),
+                    "For MQTT 5: how long the broker keeps messages for a source that is away.", standard: "7 days"
+                ).inPlace,
             ] + BusSource.options(parts, idHeader: "message_id"),
             columnOptions: parts.map(\.name), rules: ReadingRules.messages, complete: complete, check: check,
             notice: { BusSource.notice($0, inputs: 1) }),

@@ -24,7 +24,8 @@ struct NATSConnector: BusConnector {
                 ConnectorOption(
                     "on_gap", .oneOf(["stop", "continue"]),
                     "What to do if messages were deleted before they were read. `continue` reports the gap as a dead letter.",
-                    standard: "stop"),
+                    standard: "stop"
+                ).inPlace,
             ] + BusSource.options(parts, idHeader: "Nats-Msg-Id"),
             columnOptions: parts.map(\.name), rules: ReadingRules.messages, complete: complete, check: BusPart.check,
             notice: notice),
@@ -36,8 +37,9 @@ struct NATSConnector: BusConnector {
                     example: "subject = 'orders.{region}'")
             ], notice: "a message may arrive twice if a failure lasts longer than the stream's duplicate_window"),
         connection: BrokerAccess.options(port: 4222, tlsPort: 4222) + [
-            ConnectorOption("token", .secret, "Where the token is, for a server that asks for one."),
-            ConnectorOption("credentials", .secret, "Where the text of a `.creds` file is, with a JWT and its seed."),
+            ConnectorOption("token", .secret, "Where the token is, for a server that asks for one.").inPlace,
+            ConnectorOption("credentials", .secret, "Where the text of a `.creds` file is, with a JWT and its seed.")
+                .inPlace,
             ConnectorOption("domain", .text, "The domain of JetStream, if it has one."),
         ])
 

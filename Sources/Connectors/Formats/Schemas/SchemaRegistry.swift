@@ -26,8 +26,8 @@ struct SchemaRegistry: Sendable {
 
     static let options: [ConnectorOption] = [
         ConnectorOption("schema_registry", .address, "The URL of a [schema registry](formats.md#the-schema-registry)."),
-        ConnectorOption("schema_registry_user", .text, "The user, or the API key."),
-        ConnectorOption("schema_registry_password", .secret, "Where that user's password is."),
+        ConnectorOption("schema_registry_user", .text, "The user, or the API key.").inPlace,
+        ConnectorOption("schema_registry_password", .secret, "Where that user's password is.").inPlace,
     ]
 
     private static let (answerBytesMax, referencesMax): (Int, Int) = (4 << 20, 200)

@@ -287,6 +287,7 @@ struct RecordSearch: Sendable {
     ) async throws {
         var lenient: TableSchema = table
         lenient.eventTime = nil
+        lenient.timeRules = nil
         let read: Set<Int> = conditions.reduce(Set(table.primaryKey)) { $0.union($1.columns) }
         for index in table.columns.indices where table.format == .json && !isWhole && !read.contains(index) {
             lenient.columns[index] = ColumnSchema(name: "\u{2}\(index)", type: table.columns[index].type)

@@ -10,6 +10,8 @@ struct ReleaseChanges {
         /// nil for what is dropped.
         var statement: ReleaseDraft.Statement?
         var name: NameSyntax
+        /// The options that change in place. nil if there are none.
+        var options: [OptionChange]?
     }
 
     /// A statement of the draft.
@@ -67,7 +69,7 @@ struct ReleaseChanges {
             for (place, old) in renames(among: had) { written[place].old = old }
             dropped.formUnion(Set(had.map(\.id)).subtracting(written.compactMap(\.old?.id)))
         }
-        try compare(draft, dropped)
+        try compare(draft, dropped, connectors)
         noteLookAlikes()
     }
 
@@ -303,7 +305,9 @@ struct ReleaseChanges {
         return order
     }
 
-    private mutating func compare(_ draft: ReleaseDraft, _ dropped: Set<RelationID>) throws(SQLError) {
+    private mutating func compare(
+        _ draft: ReleaseDraft, _ dropped: Set<RelationID>, _ connectors: [ConnectorDescription]
+    ) throws(SQLError) {
         // The relations with the names that they will have.
         var named: Catalog = catalog
         var places: [RelationID: Int] = [:]
@@ -318,6 +322,7 @@ struct ReleaseChanges {
         }
         var (changes, others): ([Int: Release.Member.Change], [Item]) = ([:], [])
         var renewed: Set<RelationID> = []
+        var options: [Int: [OptionChange]] = [:]
         let refiltered: Set<RelationID> = refiltered(named, dropped.union(draft.rebuilt))
         // Developers' copies hold up no project. The switch drops what would have to follow.
         let copies: Set<String> =
@@ -332,7 +337,13 @@ struct ReleaseChanges {
                 let updates: [String] = written[place].statement.position == nil ? [] : old.pluginUpdates
                 notes += updates
                 if !updates.isEmpty || !written[place].defines(old, in: named) {
-                    change = written[place].statement.follows ? .follows : .changed
+                    if change == nil, updates.isEmpty {
+                        let statement: ReleaseDraft.Statement = written[place].statement
+                        options[place] = InPlaceOptions(of: old, in: catalog, connectors).changes(
+                            to: written[place].syntax?.text ?? statement.text, in: statement.scoped(named),
+                            style: statement.style)
+                    }
+                    change = options[place] != nil ? .renamed : written[place].statement.follows ? .follows : .changed
                 } else if isRenamed {
                     change = change == nil ? .renamed : .changed
                 }
@@ -356,7 +367,8 @@ struct ReleaseChanges {
         }
         for (place, new) in written.enumerated() {
             guard let change: Release.Member.Change = new.old == nil ? .added : changes[place] else { continue }
-            items.append(Item(change: change, old: new.old, statement: new.statement, name: new.name))
+            items.append(
+                Item(change: change, old: new.old, statement: new.statement, name: new.name, options: options[place]))
         }
         items += others
     }

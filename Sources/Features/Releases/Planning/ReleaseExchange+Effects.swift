@@ -40,7 +40,8 @@ extension ReleaseExchange {
             switch (from, to) {
             case (let from?, _) where member.change == .follows && !isSeen(from.id):
                 effects.append(ReleaseEffect("rebuild:(hidden)", "a relation that you may not see follows"))
-            case (let from?, let to?): effects += changes(member.change, from, to)
+            case (let from?, let to?):
+                effects += changes(member.change, from, to) + changes(inPlace: member.options, from, to)
             case (let from?, nil): effects.append(drop(of: from))
             case (nil, let to?): effects.append(addition(of: to))
             case (nil, nil): break
@@ -192,13 +193,21 @@ extension ReleaseExchange {
                 ReleaseEffect(
                     "values:\(new.name).\(heir.name)", "column \"\(heir.name)\" of \"\(new.name)\" \(how)", .blocked))
         }
-        if table.retention ?? .max < was.retention ?? .max {
-            effects.append(
-                ReleaseEffect(
-                    "retention:\(new.name)",
-                    "\(new.title) deletes its records after \(table.options["retention"] ?? "")", .blocked))
+        return effects + shorterRetention(old, new)
+    }
+
+    private func changes(inPlace options: [OptionChange]?, _ old: Relation, _ new: Relation) -> [ReleaseEffect] {
+        guard let names: String = options?.map(\.name).joined(separator: ", ") else { return [] }
+        return [ReleaseEffect("change:\(new.name)", "\(new.title) changes in place: \(names)")]
+            + shorterRetention(old, new)
+    }
+
+    private func shorterRetention(_ old: Relation, _ new: Relation) -> [ReleaseEffect] {
+        guard let table: TableSchema = new.schema, table.retention ?? .max < old.schema?.retention ?? .max else {
+            return []
         }
-        return effects
+        let time: String = table.options[table.isArchived ? "archive_retention" : "retention"] ?? ""
+        return [ReleaseEffect("retention:\(new.name)", "\(new.title) deletes its records after \(time)", .blocked)]
     }
 }
 

@@ -43,10 +43,11 @@ package struct ReleaseExchange: Sendable {
             schema: catalog.schema(for: role), for: pairs.compactMap(\.from?.name), release: release.number)
         var leaving: [(Relation, RelationID?)] = []
         let serving: [Relation?] = pairs.map { $0.from.flatMap { catalog[named: $0.name] } }
-        let taken: Set<String> = Set(pairs.filter(\.isRename).compactMap(\.to?.name))
+        let taken: Set<String> = Set(
+            pairs.filter { $0.isRename && $0.from?.name != $0.to?.name }.compactMap(\.to?.name))
         for case let old? in serving where taken.contains(old.name) { add([old.freeingName]) }
         for ((from, to, isRename), old) in zip(pairs, serving) {
-            guard let from, let old else { continue }
+            guard let from, let old, !isRename || to?.name != from.name else { continue }
             if let to, isRename || old.kind == .sink && to.name != from.name {
                 add([.move(old.id, schema: to.schema, name: to.localName, statement: to.statement)])
             } else if old.kind != .sink {
@@ -80,6 +81,7 @@ package struct ReleaseExchange: Sendable {
             }
             if let old: Relation = from?.id.flatMap({ catalog[$0] }) { handOver(from: old, to: new) }
         }
+        add(try release.optionOperations(toNew: toNew, in: catalog, connectors))
         for (from, to, isRename) in pairs where !isRename {
             guard var to, to.id == nil else { continue }
             if let from, let present: String = changedStatement(of: from) { to.statement = present }
@@ -246,7 +248,8 @@ package struct ReleaseExchange: Sendable {
                 else {
                     throw refusal("\"\(from.name)\" was dropped or renamed meanwhile")
                 }
-                if let to, changedStatement(of: from) != nil,
+                // Options change in place, whatever else was altered.
+                if let to, !isRename || to.name != from.name, changedStatement(of: from) != nil,
                     !DefinitionSyntax.haveSameTree(to.statement, from.statement)
                 {
                     throw refusal("it changes sink \"\(from.name)\", which was changed meanwhile")

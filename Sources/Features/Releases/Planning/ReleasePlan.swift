@@ -22,6 +22,8 @@ package struct ReleasePlan: Sendable {
     package private(set) var versions: [Version] = []
     /// What the file's comments and indexes change.
     package private(set) var additions: [CatalogOperation] = []
+    /// What the switch changes in place.
+    package private(set) var optionChanges: [CatalogOperation] = []
     /// The catalog with the new versions. The old ones are still in it, under other names.
     package private(set) var after: Catalog
     package private(set) var notes: [String] = []
@@ -69,6 +71,7 @@ package struct ReleasePlan: Sendable {
             if let old: Relation = item.old, old.name != item.name.text { after.apply(old.freeingName) }
         }
         for item in changes.items { setAside(item) }
+        try changeOptions(of: changes.items)
         var waiting: [ReleaseChanges.Item] = changes.items.filter { $0.change != .dropped && $0.change != .renamed }
         let exclusions = Set(waiting.filter { $0.statement?.isExclusion == true }.map(\.name.text))
         while !waiting.isEmpty {
@@ -218,10 +221,29 @@ package struct ReleasePlan: Sendable {
         let schema: String = item.name.qualifier ?? Namespace.standard
         let statement: String =
             old.kind == .sink ? text : SQLText.definition(old.statement, named: item.name.name, in: schema)
-        after.apply(.move(old.id, schema: schema, name: item.name.name, statement: statement))
+        if old.name != item.name.text {
+            after.apply(.move(old.id, schema: schema, name: item.name.name, statement: statement))
+        }
         var (was, new): (Release.Version, Release.Version) = (version(old), version(after[old.id] ?? old))
         (was.statement, new.statement) = (old.statement, statement)
         release.members.append(Release.Member(.renamed, old: was, new: new))
+        release.members[release.members.count - 1].options = item.options
+    }
+
+    /// New versions are compiled beside the options that the switch will set in place.
+    private mutating func changeOptions(of items: [ReleaseChanges.Item]) throws(SQLError) {
+        do throws(SQLError) {
+            optionChanges = try release.optionOperations(toNew: true, in: after, connectors)
+        } catch {
+            var failure: SQLError = error
+            failure.position =
+                items.first { $0.options != nil && error.message.hasPrefix("\"\($0.name.text)\"") }?.statement?.position
+            throw failure
+        }
+        for operation in optionChanges { after.apply(operation) }
+        for (place, member) in release.members.enumerated() where member.options != nil {
+            if let text: String = after[named: member.name]?.statement { release.members[place].new?.statement = text }
+        }
     }
 
     private mutating func compile(

@@ -50,7 +50,7 @@ extension QueryBinder {
         }
         guard case .leaf(var leaf) = plan, leaf.isPlacedByKey, let schema: TableSchema = catalog[leaf.id]?.schema
         else { return nil }
-        let time: TableSchema.EventTime? = schema.eventTime
+        let time: TableSchema.EventTime? = schema.plannedTime
         guard mode == .maintained else {
             throw .unsupported(
                 "FOR SYSTEM_TIME AS OF over a table with a primary key, outside a materialized view,", at: location,

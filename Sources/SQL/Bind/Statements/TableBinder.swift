@@ -21,6 +21,7 @@ enum TableBinder {
         // Tables were once created without a lateness, and their later versions keep its former default.
         let needsLateness: Bool = old?.schema?.eventTime?.lateness != 0 && !catalog.mayLackStoredTables
         let time = try eventTime(options, columns, needsLateness: needsLateness)
+        let allowsNullTimes: Bool = time.map { columns[$0.column].isNullable } == true
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
         let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
@@ -59,6 +60,14 @@ enum TableBinder {
             }
             version = try TableVersion(schema, newestBy: try newestBy(schema, create), after: old, was, catalog)
             schema.lineage = try version?.lineage()
+            if !catalog.hasFormerNodes { schema.takeTimeRules(from: was) }
+            // Earlier rows stay, even if they have no value in the column that is now the event time.
+            if let time, allowsNullTimes, schema.hasRecordsOfOtherTimes, !schema.columns[time.column].isNullable {
+                schema.columns[time.column].isNullable = true
+                schema.lineage = nil
+                version = try TableVersion(schema, newestBy: try newestBy(schema, create), after: old, was, catalog)
+                schema.lineage = try version?.lineage()
+            }
         }
         schema.nameDeadLetters(after: version == nil ? nil : old?.schema, catalog)
         var (deployment, lowering): (Deployment, Lowering) = lower(
@@ -68,6 +77,7 @@ enum TableBinder {
             (deployment.relation.dependencies, deployment.relation.bindings) = (types.dependencies, types.bindings)
         }
         version?.inherit(&deployment.relation)
+        if schema.timeRules != nil { deployment.relation.inheritance?.keepsTimeRules = true }
         if version == nil,
             let other: Relation = catalog.relations(with: .topic(topic)).first(where: {
                 $0.cut != nil && catalog.refusal?(.see, $0.id) == nil
@@ -385,7 +395,7 @@ enum TableBinder {
         var node = source.id
         var times: [EventTimeColumn] = []
         if schema.primaryKey.isEmpty {
-            if let time = schema.eventTime {
+            if let time = schema.plannedTime {
                 times = [
                     EventTimeColumn(
                         column: time.column, offset: EventTimeProof.offset(lateness: time.lateness),

@@ -47,8 +47,7 @@ extension TableVersion {
 
     /// See ``Inheritance/sameColumns``.
     var sameColumns: [Int?]? {
-        guard keepsVerdicts, keepsTimes, was.eventTime?.lateness == new.eventTime?.lateness,
-            was.eventTime?.skew == new.eventTime?.skew, was.rules == new.rules, was.hasPlaces == new.hasPlaces,
+        guard keepsVerdicts, keepsTimes, was.rules == new.rules, was.hasPlaces == new.hasPlaces,
             was.connector == new.connector, was.formatName == new.formatName,
             ReadingOptions(was.options) == ReadingOptions(new.options),
             newestBy.new.map({ origins[$0] ?? -1 }) == newestBy.old

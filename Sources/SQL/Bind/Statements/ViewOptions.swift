@@ -15,6 +15,8 @@ struct ViewOptions {
     private var keep: (length: Int64, location: Int)?
     private let emitsOnClose: Int?
     private(set) var recursionLimit: Int = standardRecursionLimit
+    /// The options that touch no row. Any other one needs a new version of the view.
+    static let inPlace: Set<String> = ["memory", Promise.option, "background"]
     static let standardRecursionLimit: Int = 1_000_000
 
     init(_ create: CreateViewSyntax) throws(Failure) {

@@ -1,0 +1,35 @@
+internal import Dataflow
+internal import SQL
+
+extension Release {
+    /// The operations that set the options which the release changes in place, or that set them back. Other options stay as
+    /// they are now. The relations must have their names of that side already.
+    func optionOperations(toNew: Bool, in given: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError)
+        -> [CatalogOperation]
+    {
+        let changes: [(relation: Relation, values: [OptionValue])] = members.compactMap { member in
+            guard let options: [OptionChange] = member.options,
+                let name: String = (toNew ? member.new : member.old)?.name
+            else { return nil }
+            return given[named: name].map { ($0, options.values(new: toNew)) }
+        }
+        var catalog: Catalog = given
+        var all: [CatalogOperation] = []
+        for (place, (relation, values)) in changes.enumerated() {
+            let others: [RelationID] = changes.dropFirst(place + 1).filter { $0.relation.schema != nil }.map(
+                \.relation.id)
+            let operations: [CatalogOperation]
+            do throws(SQLError) {
+                operations = try InPlaceOptions(of: relation, in: catalog, connectors).operations(
+                    setting: values, before: others)
+            } catch {
+                var failure: SQLError = error
+                failure.message = "\"\(relation.name)\" cannot be changed so: \(error.message)"
+                throw failure
+            }
+            for operation in operations { catalog.apply(operation) }
+            all += operations
+        }
+        return all
+    }
+}

@@ -1,0 +1,91 @@
+/// What a table has accepted stays accepted: a new lateness, skew or event time judges only later records. See
+/// `docs/decisions/0124-changes-in-place.md`.
+extension TableSchema {
+    /// Whether its records stay in another system, or are computed.
+    package var isExternal: Bool { options["storage"] == "virtual" }
+
+    /// False for a table whose rows a generator computes. Nobody judges those.
+    package var judgesRecords: Bool { connector != "generator" || !isExternal }
+
+    /// The column of its event time. nil if it has none.
+    package var timeColumn: TimeRule.Column? {
+        eventTime.map { TimeRule.Column(name: lineage?.timeName ?? columns[$0.column].name, place: $0.column) }
+    }
+
+    /// The rule that its definition states. A version that stands by follows the rules of the one that serves instead.
+    package var statedTimeRule: TimeRule {
+        var rule = TimeRule()
+        rule.column = timeColumn
+        rule.lateness = eventTime?.lateness ?? 0
+        rule.skew = eventTime?.skew
+        return rule
+    }
+
+    /// The rules that judge its records, the oldest first. There is at least one.
+    package var allTimeRules: [TimeRule] { timeRules ?? [statedTimeRule] }
+
+    /// Whether the records that are appended now are judged as its definition says.
+    package var followsStatedTimeRule: Bool { timeRules?.last?.judges(like: statedTimeRule) ?? true }
+
+    /// Its event time as operators know it. The lateness in their plans never changes. The table moves the watermark that
+    /// it reports instead, by the difference to the lateness that holds.
+    package var plannedTime: EventTime? {
+        eventTime.map { EventTime(column: $0.column, lateness: formerLateness ?? $0.lateness, skew: $0.skew) }
+    }
+
+    /// Whether the verdict on a record may depend on the times of the records before it.
+    package var mayHaveLateRecords: Bool { primaryKey.isEmpty && (eventTime != nil || timeRules != nil) }
+
+    /// No earlier record can make a record late that is appended at this time, and has at least the returned event time.
+    package func timeThatIsNeverLate(at appendTime: Int64) -> Int64 {
+        guard let eventTime else { return .min }
+        var highest: Int64 = highestTimeMax(at: appendTime)
+        var lateness: Int64 = eventTime.lateness
+        for rule in timeRules ?? [] where rule.column == timeColumn {
+            if rule.skew == nil { highest = .max }
+            lateness = min(lateness, rule.lateness)
+        }
+        return EventTime(column: eventTime.column, lateness: lateness, skew: nil).earliest(after: highest)
+    }
+
+    /// Gives the table another lateness or skew. Its records are judged as before until it gets a rule that says the same.
+    package mutating func restate(eventTime new: EventTime) {
+        timeRules = allTimeRules
+        formerLateness = plannedTime?.lateness
+        eventTime = new
+    }
+
+    /// The first offset behind this one at which another rule begins, or at which a former column is read in another way.
+    func endOfTimeRule(at offset: Int64, in partition: Int) -> Int64 {
+        var end: Int64 = .max
+        for rule in timeRules ?? [] {
+            if let start: Int64 = rule.starts[partition], start > offset { end = min(end, start) }
+            for reader in (rule.column?.reader ?? []) + (rule.closedColumn?.reader ?? []) {
+                end = min(end, reader.endOfEra(at: offset, in: partition))
+            }
+        }
+        return end
+    }
+
+    /// The same column for a version that lacks it, or has other values in it.
+    package func detached(_ column: TimeRule.Column) -> TimeRule.Column {
+        guard let place: Int = column.place else { return column }
+        var reader: TableSchema = self
+        reader.eventTime = EventTime(column: place, lateness: 0, skew: nil)
+        reader.timeRules = nil
+        reader.amendments = nil
+        var detached: TimeRule.Column = column
+        detached.place = nil
+        detached.reader = [reader]
+        return detached
+    }
+}
+
+extension TimeRule {
+    package func judges(like other: TimeRule) -> Bool {
+        column == other.column && lateness == other.lateness && skew == other.skew
+    }
+
+    /// Whether no record that the rule accepts can change a window over this column that is closed.
+    package func keepsWindowsClosed(over own: Column) -> Bool { column == own || closedColumn == own }
+}
