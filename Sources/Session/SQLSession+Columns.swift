@@ -15,6 +15,7 @@ extension SQLSession {
             try statement.draft(catalog, connectors.descriptions)
         }
         guard let draft: TableSchema = found else { return statement }
+        let declined = DeclinedColumns(draft)
         let text: String
         let existing: Relation? = await platform.catalog().0[named: draft.name]
         if let existing, statement.isCompleted(as: existing.statement) {
@@ -27,7 +28,8 @@ extension SQLSession {
         {
             // Its columns follow the database by themselves, and their defaults are the values of earlier rows.
             text = statement.completed(
-                with: existing.columns, key: old.primaryKey.map { old.columns[$0].name }, of: draft)
+                with: existing.columns.filter { !declined.contains($0.name) },
+                key: old.primaryKey.map { old.columns[$0].name }, of: draft)
         } else {
             // The look at the other side needs the same rights as the source.
             let (caller, rights): (Caller, Rights?) = (platform.caller, try await platform.caller.rights())
@@ -35,7 +37,8 @@ extension SQLSession {
                 caller.reach(draft.connector, draft.options), rights, in: catalog, for: "create \(draft.name)")
             do throws(ConnectorError) {
                 let found: FoundColumns = try await connectors.columns(for: draft)
-                text = statement.completed(with: found.columns, key: found.key, of: draft)
+                text = statement.completed(
+                    with: found.columns.filter { !declined.contains($0.name) }, key: found.key, of: draft)
             } catch {
                 throw SessionError(
                     .execution, .invalidTableDefinition,

@@ -310,7 +310,8 @@ final class CapturedTables {
             }
             let hasSameColumns: Bool =
                 schema.columns == table.fed.schema.columns && schema.columnMarks == table.fed.schema.columnMarks
-            let hasSameUse: Bool = schema.use == table.fed.schema.use
+            let hasSameUse: Bool =
+                schema.use == table.fed.schema.use && DeclinedColumns(schema) == DeclinedColumns(table.fed.schema)
             table.fed.schema = schema
             guard !hasSameColumns || !hasSameUse else { continue }
             if !hasSameColumns { (table.copy, table.since) = (nil, .max) }
@@ -365,9 +366,10 @@ final class CapturedTables {
             return wasRead || before.map { old?.added?.contains($0.name) == true } ?? true
         }
         let follows: Bool = schema.use?.follows == true && table.canCopyAgain
+        let wanted: [RemoteColumn] = added.filter { binding.newColumns?.isDeclined($0, by: schema) != true }
         table.changes =
             changes
-            + (follows ? added : []).map { binding.newColumns?.change(for: $0) ?? SchemaChange(.added, $0.schema()) }
+            + (follows ? wanted : []).map { binding.newColumns?.change(for: $0) ?? SchemaChange(.added, $0.schema()) }
         let obstacle: String? = binding.obstacle(for: schema, captures: true)
         var inclusion: String?
         do throws(ConnectorError) {
@@ -389,7 +391,7 @@ final class CapturedTables {
             return stop(table, reason)
         }
         table.warnings = try binding.warnings(for: schema) + [found.caveat, stream.caveat()].compactMap { $0 }
-        table.warnings += (follows ? [] : added).prefix(3).map {
+        table.warnings += (follows ? [] : wanted).prefix(3).map {
             "\(found.fullName) has a new column. To read it, run ALTER TABLE \(schema.currentName) ADD COLUMN \"\($0.name)\" \($0.schema().typeName)"
         }
         if binding == old?.binding, inclusion == old?.inclusion, table.since != .max { return }

@@ -30,7 +30,7 @@ struct DatabaseConnector: ConsumingConnector {
             source: .init(
                 help: "Copies a table of \(kind.product.name), and then [captures its changes](databases.md).",
                 options: [
-                    table, TableFamily.option,
+                    table, TableFamily.option, DeclinedColumns.option,
                     ConnectorOption(
                         "tasks", .integer(1...64), "How many chunks of a copy are read at once, on all nodes together.",
                         standard: "2"
@@ -144,7 +144,8 @@ struct DatabaseConnector: ConsumingConnector {
             let serving: ArraySlice<ColumnSchema> = table.columns.prefix(table.use?.servingCount ?? .max)
             findings.changes += serving.filter { binding.unfed(of: table).contains($0.name) && !told.contains($0.name) }
                 .map { SchemaChange(.dropped, $0) }
-            findings.changes += binding.unserved(table).map {
+            let newColumns: NewColumns = (isSame ? binding.newColumns : nil) ?? NewColumns(for: table)
+            findings.changes += binding.unserved(table).filter { !newColumns.isDeclined($0, by: table) }.map {
                 (isSame ? binding.newColumns?.change(for: $0) : nil) ?? SchemaChange(.added, $0.schema())
             }
             guard told.isEmpty, let obstacle = binding.obstacle(for: table, captures: table.options["cursor"] == nil)

@@ -18,6 +18,8 @@ struct NewColumns: Sendable, Equatable, Codable {
     private(set) var columns: [Column] = []
     /// The names that records have had, in small letters. Their old values would show in another column of that name.
     private var written: Set<String>
+    /// By the id of each declined column, the name under which it was declined. nil for none.
+    private var declined: [Int: String]?
 
     init(for schema: TableSchema) {
         let aliases: [String] = Array((schema.lineage?.fields.aliases ?? [:]).keys)
@@ -32,6 +34,12 @@ struct NewColumns: Sendable, Equatable, Codable {
                     keepsJSONNull: schema.rules >= ReadingRules.exact, nullsZeroDates: schema.nullsZeroDates)
             }
         }
+    }
+
+    /// A declined column stays declined if the database renames it.
+    func isDeclined(_ remote: RemoteColumn, by schema: TableSchema) -> Bool {
+        let names = DeclinedColumns(schema)
+        return names.contains(remote.name) || declined?[remote.id].map(names.contains) == true
     }
 
     /// What the source tells of a column that it does not read yet.
@@ -82,10 +90,16 @@ struct NewColumns: Sendable, Equatable, Codable {
         isSure: Bool
     ) {
         written.formUnion(schema.columns.map { $0.name.lowercased() })
+        if binding.table.id != old.id { declined = nil }
+        let names = DeclinedColumns(schema)
+        let unwanted: [(Int, String)] = binding.unserved(schema).filter { isDeclined($0, by: schema) }.map {
+            ($0.id, names.contains($0.name) ? $0.name : declined?[$0.id] ?? $0.name)
+        }
+        declined = unwanted.isEmpty ? nil : Dictionary(unwanted) { first, _ in first }
         guard let use: SourceUse = schema.use, use.follows, use.keepsRecords, !schema.primaryKey.isEmpty,
             !schema.isNumbered
         else { return columns = [] }
-        let unserved: [RemoteColumn] = binding.unserved(schema)
+        let unserved: [RemoteColumn] = binding.unserved(schema).filter { declined?[$0.id] == nil }
         columns.removeAll { new in !unserved.contains { $0.id == new.id } }
         for remote in unserved where binding.table.id == old.id && !old.columns.contains(where: { $0.id == remote.id })
         {

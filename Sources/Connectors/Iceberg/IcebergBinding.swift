@@ -46,20 +46,27 @@ struct IcebergBinding: Equatable, Codable {
             seen = Dictionary(fields.map { ($0["name"].string ?? "", $0["id"].integer ?? 0) }) { $1 }
         }
         let aliases: [String: String] = schema.lineage?.fields.aliases ?? [:]
+        let declined = DeclinedColumns(schema)
         let others: [JSONTree] = fields.filter {
             !taken.contains($0["id"].integer) && aliases[$0["name"].string ?? ""] == nil
-                && IcebergProjection.unsupported(in: $0["type"]) == nil
+                && IcebergProjection.unsupported(in: $0["type"]) == nil && !declined.contains($0["name"].string ?? "")
         }
         return changes
             + (schema.use?.follows == true ? others : []).map { SchemaChange(.added, Self.column($0, as: nil)) }
     }
 
+    /// Stands for the field of a declined column, whose values the records lack.
+    private static let declinedID: Int = -1
+
     /// Call it before records are written with these fields. Returns whether earlier ones have the values of another field under
     /// the name of one of our columns, so that the table must be copied again.
     mutating func log(_ fields: [String: JSONTree], for schema: TableSchema) -> Bool {
         let numbers: [String: Int] = fields.compactMapValues { $0["id"].integer }
-        let isStale: Bool = schema.received.columns.contains { logged[$0.name] ?? numbers[$0.name] != numbers[$0.name] }
+        let isStale: Bool = schema.received.columns.contains {
+            logged[$0.name] ?? numbers[$0.name] != numbers[$0.name] || logged[$0.name.lowercased()] == Self.declinedID
+        }
         logged = isStale ? numbers : logged.merging(numbers) { first, _ in first }
+        for name in DeclinedColumns(schema).names { logged[name.lowercased()] = Self.declinedID }
         return isStale
     }
 

@@ -21,6 +21,7 @@ struct IcebergConnector: ConnectorKind {
                     "The most rows in the table's delete files. Each takes 8 to 128 bytes of memory.",
                     standard: "20000000"
                 ).inPlace,
+                DeclinedColumns.option,
             ],
             hasFormat: false, rules: ReadingRules.origins,
             complete: { (options, _) throws(OptionProblem) in try IcebergAccess.check(options) }),

@@ -241,7 +241,10 @@ struct IcebergSource: SplitSource {
             ids[name] = rest[place]["id"].integer
             found[name] = rest.remove(at: place)
         }
-        rest.removeAll { IcebergProjection.unsupported(in: $0["type"]) != nil }
+        let declined = DeclinedColumns(fed.schema)
+        rest.removeAll {
+            IcebergProjection.unsupported(in: $0["type"]) != nil || declined.contains($0["name"].string ?? "")
+        }
         return found.merging(rest.map { ($0["name"].string ?? "", $0) }) { own, _ in own }
     }
 

@@ -35,7 +35,7 @@ struct KafkaConnector: ConnectorKind {
             ConnectorOption(
                 "key_format", .oneOf(KafkaKeyReader.formats),
                 "How keys are written. `java` is for Java's numbers. By default, each key's first bytes tell."),
-            .tasks(),
+            .tasks(), DeclinedColumns.option,
         ] + KafkaPart.allCases.map(\.option) + KafkaAccess.properties,
         storages: [.stored, .virtual], columnOptions: KafkaPart.allCases.map(\.name), rules: ReadingRules.messages,
         complete: complete, check: check, notice: notice)

@@ -53,6 +53,7 @@ package final class KafkaMessages {
     private let parts: [KafkaPart]
     private let escapesHeaders: Bool
     private var keys: KafkaKeyReader
+    private let declined: DeclinedColumns
 
     package init(_ schema: TableSchema, _ format: any RecordFormat) {
         let named = KafkaPart.allCases.compactMap { part in
@@ -63,6 +64,7 @@ package final class KafkaMessages {
         reader = format.reader(input)
         parts = named.map(\.part)
         keys = KafkaKeyReader(schema)
+        declined = DeclinedColumns(schema)
         escapesHeaders = schema.rules >= ReadingRules.messages
     }
 
@@ -109,10 +111,26 @@ package final class KafkaMessages {
                     }
                     if own.value < 0 { own.key += Int32(added) } else { own.value += Int32(added) }
                 }
+                if !declined.isEmpty {
+                    let removed: Int32 = removeDeclinedFields(from: &builder.bytes, behind: start)
+                    if own.value < 0 { own.key -= removed } else { own.value -= removed }
+                }
                 lengths.append(own)
             }
         }
         return RecordSet(bytes: builder.bytes, lengths: lengths)
+    }
+
+    /// Rewrites the record that begins at `start`, if it is an object. Returns by how many bytes it has become shorter.
+    private func removeDeclinedFields(from bytes: inout [UInt8], behind start: Int) -> Int32 {
+        let rest: [UInt8] = bytes[start...].withUnsafeBytes { record in
+            IcebergProjection.rewriting(record) { _, field in
+                declined.contains(String(decoding: field.name, as: UTF8.self)) ? nil : Array(field.value)
+            }
+        }
+        let removed: Int = bytes.count - start - rest.count
+        bytes.replaceSubrange(start..., with: rest)
+        return Int32(removed)
     }
 
     /// A record that becomes a dead letter with this message.

@@ -8,7 +8,7 @@ package struct ReleaseFeature: DraftFeature {
     package let statements: [any OwnStatement.Type] = [
         PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
         RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self, Replan.self,
-        CreateSources.self, CreateSinks.self, AcceptChanges.self, Correct.self, ShowChanges.self,
+        CreateSources.self, CreateSinks.self, AcceptChanges.self, DeclineColumns.self, Correct.self, ShowChanges.self,
     ]
 
     package init() {}

@@ -9,7 +9,7 @@ import time
 import fastavro
 import pytest
 from confluent_kafka import TopicPartition
-from mirrors import accept, alert
+from mirrors import accept, alert, logged
 
 from testbed import kafka
 from testbed.kafka_relay import Relay
@@ -481,3 +481,9 @@ def test_a_source_follows_its_schema_registry(bare, topics):
     assert len(bare.sql("TABLE t")) == 2
     accept(bare, "t", "to text")
     shows(bare, "SELECT n FROM t WHERE id > 1 ORDER BY id", ["many", "5"])
+    bare.sql("FINISH RELEASE")
+    bare.sql("ALTER SOURCE t DECLINE COLUMN card")
+    send({"card": "secret", "id": 4, "n": "x", "note": "shown"}, card="string", id="long", n="string", note="string")
+    until("only the other new column", lambda: bare.sql("SELECT * FROM t WHERE id = 4") == [{"id": 4, "n": "x", "note": "shown"}])
+    records = logged(bare, "t", f"{topics.prefix}in")
+    assert "shown" in records and "secret" not in records

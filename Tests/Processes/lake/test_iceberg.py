@@ -15,7 +15,7 @@ import pyarrow as pa
 import pytest
 from lake_writer import LakeWriter
 from lakes import KEY, SECRET, bag, clickhouse_rows, duckdb_rows, opened, pyiceberg_rows, s3_settings, seaweedfs
-from mirrors import accept, alert
+from mirrors import accept, alert, logged
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.table import Table
@@ -293,6 +293,19 @@ def test_a_sink_leaves_the_files_of_another_table_in_its_folder(bare: Bare, fold
     assert pyiceberg_rows(kept) == [{"id": 1, "amount": 5}]
 
 
+def test_a_source_declines_a_column_and_copies_it_later(bare: Bare, folder: Path) -> None:
+    catalog = SqlCatalog("lake", uri="sqlite://", warehouse=f"file://{folder}")
+    catalog.create_namespace("shop")
+    table = catalog.create_table("shop.t", pa.schema([("id", pa.int64()), ("a", pa.string()), ("Card", pa.string())]), f"file://{folder}/t")
+    table.append(pa.Table.from_pylist([{"id": 1, "a": "shown", "Card": "secret"}], table.schema().as_arrow()))
+    publish(table)
+    bare.start().sql(f"CREATE SOURCE t (PRIMARY KEY (id)) WITH ({options(folder / 't')}, declined_columns = 'card')")
+    copies(bare, "t", [{"id": 1, "a": "shown"}])
+    assert "shown" in logged(bare, "t") and "secret" not in logged(bare, "t")
+    bare.sql("ALTER SOURCE t FOLLOW COLUMN card")
+    copies(bare, "t", pyiceberg_rows(table))
+
+
 def test_a_source_follows_changes_of_the_schema(bare: Bare, folder: Path) -> None:
     catalog = SqlCatalog("lake", uri="sqlite://", warehouse=f"file://{folder}")
     catalog.create_namespace("shop")
@@ -312,6 +325,7 @@ def test_a_source_follows_changes_of_the_schema(bare: Bare, folder: Path) -> Non
     until("an alert", lambda: "last good rows" in alert(bare, "t"))
     assert bag(bare.sql("TABLE t")) == bag(last)
     accept(bare, "t", 'no column "a"')
+    bare.sql("FINISH RELEASE")
     copies(bare, "t", pyiceberg_rows(table))
     table.update_schema().delete_column("b").commit()
     table.update_schema().union_by_name(pa.schema([("b", pa.string()), ("a", pa.string())])).commit()

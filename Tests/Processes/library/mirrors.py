@@ -5,8 +5,8 @@ import re
 from contextlib import suppress
 from urllib.parse import urlencode
 
-from testbed.node import Refused
-from testbed.support import until
+from testbed.node import Refused, binary
+from testbed.support import succeed, until
 
 
 def step(node, name: str, text: str, **options: str) -> tuple[int, dict]:
@@ -50,3 +50,9 @@ def accept_reused_names(node, source: str) -> None:
 
 def columns_of(node, table: str) -> list[str]:
     return [row["column_name"] for row in node.sql(f"SELECT column_name FROM information_schema.columns WHERE table_schema = 'public' AND table_name = '{table}'")]
+
+
+def logged(node, table: str, topic: str | None = None) -> str:
+    """The first records that the node's embedded log has of a table, in each partition that has rows."""
+    return "".join(succeed(binary(), "log", "read", topic or table, "--partition", str(row["_partition"]), "--log", f"embedded:{node.data}/log")
+                   for row in node.sql(f"SELECT DISTINCT _partition FROM {table}"))

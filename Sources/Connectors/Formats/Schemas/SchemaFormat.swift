@@ -102,7 +102,9 @@ extension SchemaFormat {
         guard table.use?.follows == true, table.columns.contains(where: { field(of: $0, in: newest) != nil }) else {
             return changes
         }
+        let declined = DeclinedColumns(table)
         for var column in newest where !table.columns.contains(where: { field(of: $0, in: [column]) != nil }) {
+            if declined.contains(column.name) { continue }
             column.isNullable = true
             changes.append(SchemaChange(.added, column))
         }

@@ -107,6 +107,21 @@ enum TableBinder {
     private static func checkNewOptions(
         _ schema: TableSchema, _ create: CreateTableSyntax, _ catalog: Catalog
     ) throws(Failure) {
+        for option in create.options where option.name == DeclinedColumns.option.name {
+            guard !catalog.hasFormerNodes else {
+                throw .unsupported(
+                    "declining a column while a node of an earlier release is a member", at: option.location,
+                    hint: "Upgrade all nodes first.")
+            }
+            let declined = DeclinedColumns(schema)
+            guard let column: ColumnSchema = schema.columns.first(where: { declined.contains($0.name) }) else {
+                continue
+            }
+            throw Failure(
+                .invalidParameterValue,
+                "source \"\(schema.name)\" cannot both have the column \"\(column.name)\" and decline it",
+                at: option.location, hint: "Drop the column first, or leave it out of \(option.name).")
+        }
         for option in create.options where option.name == "newest_by" || option.name == "idle_timeout" {
             guard option.name == "idle_timeout", schema.options["storage"] == "virtual" || schema.eventTime == nil
             else {
