@@ -65,11 +65,12 @@ internal import Logging
     }
 
     private func step(_ name: String) async throws(CoordinationError) -> Wake {
-        guard let topic: ControlState.Topic = state.topics[name], let retention: Int64 = topic.retention else {
+        guard let topic: ControlState.Topic = state.topics[name], let retention: Int64 = state.retention(of: topic)
+        else {
             return .on(.catalog)
         }
         try await expire(topic, before: WallClock.microseconds - retention)
-        return .after(.microseconds(Self.interval(retention)))
+        return .after(.microseconds(Self.interval(topic.retention ?? retention)))
     }
 
     /// Deletes the records that were appended before `time`, as far as all kept snapshots cover them.
@@ -168,6 +169,9 @@ internal import Logging
     /// What holds up a table's retention, if its oldest record has this age. nil if the retention is kept.
     func delay(of table: TableSchema, _ topic: ControlState.Topic, age: Int64) -> String? {
         guard let retention = table.retention, age > retention else { return nil }
+        if topic.retention != state.retention(of: topic) {
+            return "the release that has shortened it can still be rolled back; FINISH RELEASE ends that"
+        }
         if let reason = obstacle(of: topic) { return reason }
         // Each look makes one snapshot, until the oldest one covers the records.
         guard age - retention > Int64(kept + 2) * (Self.interval(retention) + 1_000_000) else { return nil }

@@ -1,0 +1,21 @@
+internal import Dataflow
+
+extension ControlState {
+    /// How long a topic's records are kept now, in microseconds. nil for ever.
+    ///
+    /// While a release that has shortened the retention can be rolled back, the former one holds.
+    package func retention(of topic: Topic) -> Int64? {
+        guard var longest: Int64 = topic.retention else { return nil }
+        for release in catalog.releases.kept where release.state == .switched {
+            for member in release.members {
+                guard let changes: [OptionChange] = member.options,
+                    var former: TableSchema = topic.tables.first(where: { $0.schema.id == member.new?.id })?.schema
+                else { continue }
+                for change in changes { former.options[change.name] = change.old }
+                guard let retention: Int64 = former.retention else { return nil }
+                longest = max(longest, retention)
+            }
+        }
+        return longest
+    }
+}
