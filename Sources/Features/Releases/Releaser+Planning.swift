@@ -38,6 +38,12 @@ extension Releaser {
     }
 
     func compile(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
+        let plan: ReleasePlan = try await compileOnce(draft, catalog)
+        let tables: Set<RelationID> = await tablesToReadAgain(in: plan)
+        return tables.isEmpty ? plan : try await compileOnce(draft.judgingAgain(tables), catalog)
+    }
+
+    private func compileOnce(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
         let rights: Rights? = try await platform.caller.rights()
         let act: Release.Act = try await platform.caller.act()
         let connectors: [ConnectorDescription] = services.connectors.descriptions

@@ -172,3 +172,20 @@ def test_all_nodes_learn_where_a_version_begins_to_serve(cluster: Cluster) -> No
     for node in (first, second):
         until("the rows", lambda node=node: node.sql("TABLE n") == [{"n": 16}])
         assert node.sql("SELECT count(*) AS n, count(size) AS sized, (SELECT count(*) FROM t.dead) AS dead FROM t") == [{"n": 16, "sized": 8, "dead": 16}]
+
+
+@KEYS
+def test_a_renamed_column_finds_the_records_that_had_its_new_name_first(bare: Bare, db: psycopg.Connection, key: str) -> None:
+    db.execute(f"CREATE TABLE t (id int {key}, email text)")
+    push(bare, {"id": 1, "email": "a"}, {"id": 2, "mail": "b"})
+    db.execute("ALTER TABLE t RENAME email TO mail")
+    assert rows(db, "t") == [(1, "a"), (2, "b")]
+
+
+@pytest.mark.parametrize(("change", "expected"), [("ALTER note DROP NOT NULL", [(1, "a"), (2, None)]), ("DROP note", [(1,), (2,)])])
+def test_a_source_that_follows_its_other_side_reads_its_dead_letters_again(bare: Bare, db: psycopg.Connection, folder: Path, change: str, expected: list) -> None:
+    (folder / "in.ndjson").write_text('{"id": 1, "note": "a"}\n{"id": 2}\n')
+    db.execute(f"CREATE SOURCE t (id int, note text NOT NULL) WITH (connector = 'file', path = '{folder}/in.ndjson', format = 'json', follow = true)")
+    until("the dead letter", lambda: letters(db))
+    db.execute(f"ALTER TABLE t {change}")
+    assert (rows(db, "t"), letters(db)) == (expected, [])

@@ -10,6 +10,8 @@ struct TableVersion {
     let isAltered: Bool
     /// Whether all nodes know ``Succession``.
     let mayKeepVerdicts: Bool
+    /// Whether old records are to be judged by the new columns, although they could keep their verdicts.
+    let judgesAgain: Bool
     /// The columns of the option `newest_by`.
     let newestBy: (old: Int?, new: Int?)
     /// Each column's value over the old columns.
@@ -27,6 +29,7 @@ struct TableVersion {
         let changes: ColumnChanges? = catalog.columnChanges
         (self.old, self.was, self.new, isAltered) = (old, was, new, changes != nil)
         mayKeepVerdicts = !catalog.hasFormerNodes
+        judgesAgain = catalog.sharing == .nothing && new.columns != was.columns
         var formerNewestBy: Int?
         if case .upsert(_, let column)? = catalog.state.node(old.node)?.kind { formerNewestBy = column }
         self.newestBy = (formerNewestBy, newestBy)
