@@ -33,6 +33,7 @@ extension SQLSession {
         else {
             return try await committedRows(of: write.table, keys: keys)
         }
+        guard write.open.work.created[heir.from] == nil else { return [] }
         guard let former: TableSchema = write.open.work.catalog?[heir.from]?.schema, let values = heir.values,
             former.primaryKey.map({ former.columns[$0].type }) == keys.map(\.type)
         else {
@@ -41,7 +42,6 @@ extension SQLSession {
                 "the key of table \"\(write.target.relation.name)\" has changed in this transaction",
                 hint: "COMMIT first.")
         }
-        guard write.open.work.created[former.id] == nil else { return [] }
         var compiled: [CompiledExpression] = []
         do throws(GraphError) {
             for value in values.prefix(write.table.columns.count) {

@@ -100,7 +100,8 @@ extension SQLSession {
         }
         add(first)
         // Binding an ALTER checks the rows of its table, which must exist for that.
-        others: for statement in others.prefix(while: { $0.command == nil && !$0.isWrite && $0.words(1) != ["alter"] }) {
+        others: for statement in others.prefix(while: { $0.command == nil && !$0.isWrite && $0.words(1) != ["alter"] })
+        {
             switch try await bind(statement, catalog) {
             // The statements wait together, or return at once together.
             case .create(let deployment, _) where deployment.isBackground == first.isBackground: add(deployment)

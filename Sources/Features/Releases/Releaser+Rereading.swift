@@ -9,7 +9,8 @@ extension Releaser {
     /// The versions that serve, of the tables whose next versions must judge all records again.
     func tablesToReadAgain(in plan: ReleasePlan) async -> Set<RelationID> {
         let candidates: [TableChange] = TableChange.all(of: plan).filter {
-            $0.nextSchema.lineage?.succession != nil && (!$0.newNames.isEmpty || $0.loosens && !isPushed($0.servingSchema))
+            $0.nextSchema.lineage?.succession != nil
+                && (!$0.newNames.isEmpty || $0.loosens && !isPushed($0.servingSchema))
         }
         guard !candidates.isEmpty else { return [] }
         let sources: [String: PipelineStatus.Source] = await services.status(isBrief: true).sources
@@ -32,7 +33,9 @@ extension TableChange {
     fileprivate var loosens: Bool {
         let origins: [Int?] = nextSchema.lineage?.origins ?? []
         return servingSchema.columns.enumerated().contains { index, former in
-            guard let own: ColumnSchema = origins.firstIndex(of: index).map({ nextSchema.columns[$0] }) else { return true }
+            guard let own: ColumnSchema = origins.firstIndex(of: index).map({ nextSchema.columns[$0] }) else {
+                return true
+            }
             return !former.isNullable && (own.isNullable || former.defaultValue == nil && own.defaultValue != nil)
         }
     }

@@ -17,6 +17,17 @@ extension SQLSession {
         throw error
     }
 
+    /// Fails for a table whose committed rows the transaction has put under another key.
+    func requireCommittedKey(of table: Relation, in open: Transaction) throws(SessionError) {
+        guard open.work.created[table.id] != nil, !isPrivate(table.id, in: open),
+            let former: Relation = table.inheritance.flatMap({ open.work.catalog?[$0.from] }),
+            table.key.isEmpty ? !former.key.isEmpty : table.inheritance?.rows == nil
+        else { return }
+        throw SessionError(
+            .statement, .featureNotSupported, "the key of table \"\(table.name)\" has changed in this transaction",
+            hint: "COMMIT first.")
+    }
+
     /// Whether a statement that is its own transaction has failed only for that reason, and can be bound again.
     static func hasMetNewKey(_ error: SessionError) -> Bool { error.detail == newKeyDetail }
 }

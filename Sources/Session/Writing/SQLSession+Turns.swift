@@ -37,12 +37,13 @@ extension SQLSession {
             if relation.isUncommittedVersion, relation.inheritance?.values != nil,
                 let former: TableSchema = catalog[open.work.firstVersion(of: id)]?.schema
             {
-                var hiding: OwnRows = try rows.hiding(in: former, from: table)
+                var hidden: OwnRows = rows
                 if open.work.created[former.id] != nil {
                     _ = try await ownTable(former, in: open)
-                    hiding.replacesAll = true
+                    hidden.changes = []
+                    hidden.replacesAll = true
                 }
-                own[former.id] = hiding
+                own[former.id] = try hidden.hiding(in: former, from: table)
                 rows.replacesAll = true
             }
             own[id] = rows

@@ -115,6 +115,7 @@ extension SQLSession {
         } else {
             try refuseIfReadOnly(given.verb == .copy ? "COPY FROM" : given.verb.rawValue, in: open)
         }
+        try requireCommittedKey(of: target.relation, in: open)
         if open.work.rules[target.relation.id] == nil, !isPrivate(target.relation.id, in: open) {
             open.work.rules[target.relation.id] = target.rules
         }

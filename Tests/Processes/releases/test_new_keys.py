@@ -3,7 +3,10 @@
 import itertools
 import random
 import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import psycopg
@@ -11,8 +14,9 @@ import pytest
 from test_releases import step
 from test_sharing import forget, restart, rows
 
+from testbed.node import Refused
 from testbed.postgres_client import connect
-from testbed.support import Bare, until
+from testbed.support import Bare, Cluster, until
 
 COLUMNS = "id int NOT NULL, tenant text NOT NULL, code int NOT NULL, amount numeric, tags text[], at timestamptz"
 VIEW = "VIEW totals AS SELECT tenant, count(*) AS n, sum(amount) AS total FROM t GROUP BY tenant"
@@ -242,3 +246,46 @@ def test_a_transaction_does_not_write_across_a_new_key(db: psycopg.Connection) -
         db.execute("ROLLBACK")
         assert refusal.value.diag.message_hint == "COMMIT first."
     assert rows(db, "t") == [(1, 1)]
+
+
+def test_a_transaction_creates_a_table_gives_it_a_key_and_fills_it(bare: Bare, db: psycopg.Connection) -> None:
+    with db.transaction():
+        for text in ("CREATE TABLE t (id int, n int)", "ALTER TABLE t ADD PRIMARY KEY (id)", "INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)",
+                     "UPDATE t SET n = 5 WHERE id = 1", "DELETE FROM t WHERE id = 2"):
+            db.execute(text)
+        assert rows(db, "t") == [(1, 5), (3, 3)]
+    assert rows(db, "t") == [(1, 5), (3, 3)]
+    assert bare.sql("CREATE TABLE u (id int); ALTER TABLE u ADD PRIMARY KEY (id); TABLE u") == []
+
+
+def test_a_kill_during_the_change_leaves_one_whole_version(bare: Bare, db: psycopg.Connection) -> None:
+    """Wherever the kill falls, the table has its rows under one of the two keys."""
+    db.execute(f"{definition('id')}; CREATE MATERIALIZED {VIEW}")
+    db.execute("INSERT INTO t (id, tenant, code) SELECT n, n % 7, n FROM generate_series(1, 5000) n")
+    expected = set(range(1, 5001))
+    for number, pause in enumerate([0.02, 0.06, 0.12, 0.25, 0.5], start=1):
+        db.execute(f"DELETE FROM t WHERE id % 100 = {number}")
+        expected -= set(range(number, 5001, 100))
+        with ThreadPoolExecutor(1) as pool:
+            changing = pool.submit(bare.sql, alteration("id", ["id", "tenant, id"][number % 2]))
+            time.sleep(pause)
+            db = restart(bare, 1 + number % 3)
+            with suppress(OSError, Refused):
+                changing.result()
+        until("the end of the change", lambda: not bare.sql("SELECT 1 FROM dataprism.releases WHERE state = 'staged'"))
+        assert db.execute("SELECT id FROM t ORDER BY 1").fetchall() == [(number,) for number in sorted(expected)]
+        assert db.execute("SELECT sum(n) FROM totals").fetchall() == [(len(expected),)]
+
+
+def test_a_key_changes_in_a_cluster(cluster: Cluster) -> None:
+    first, second = cluster.start(2)
+    first.sql(f"{definition('id')}; CREATE MATERIALIZED {VIEW}")
+    second.sql("INSERT INTO t (id, tenant, code) SELECT n, n % 7, n FROM generate_series(1, 100) n")
+    first.sql("DELETE FROM t WHERE id > 50")
+    step(second, "apply", definition("code"))
+    first.sql("UPDATE t SET id = -id WHERE id > 40")
+    second.sql("DELETE FROM t WHERE code <= 10")
+    step(first, "rollback")
+    for node in (first, second):
+        until("the rows", lambda node=node: node.sql("SELECT sum(n)::int AS n FROM totals") == [{"n": 40}])
+        assert [row["id"] for row in node.sql("SELECT id FROM t ORDER BY code")] == [*range(11, 41), *range(-41, -51, -1)]

@@ -5,7 +5,8 @@ internal import Dataflow
 extension TableVersion {
     /// Whether the change is one of those, or leaves the columns as they are.
     var keepsVerdicts: Bool {
-        guard case .table = old.kind, mayKeepVerdicts, !judgesAgain, new.options["storage"] != "virtual", new.format != .native,
+        guard case .table = old.kind, mayKeepVerdicts, !judgesAgain, new.options["storage"] != "virtual",
+            new.format != .native,
             keepsKey, was.hasNullKeys == new.hasNullKeys
         else { return false }
         let dropped: [Int] = was.columns.indices.filter { !origins.contains($0) }

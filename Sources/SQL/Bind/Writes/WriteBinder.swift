@@ -90,11 +90,6 @@ struct WriteBinder {
                 "\(verb)\(action.dropFirst(verb.count)) table \"\(relation.name)\", whose rows come from connector \"\(schema.connector)\",",
                 at: location, hint: "\(verb) goes to tables with connector '\(pushed.joined(separator: "' or '"))'.")
         }
-        if relation.isUncommittedVersion, relation.hasOtherKeyThanCommitted(in: catalog) {
-            throw .unsupported(
-                "writing to table \"\(relation.name)\" in the transaction that changes its primary key", at: location,
-                hint: "COMMIT first.")
-        }
         let checks: [(name: String, condition: Expression)] = (relation.constraints ?? []).compactMap { constraint in
             constraint.check.flatMap(relation.condition(ofCheck:)).map { (constraint.name, $0) }
         }
@@ -360,13 +355,5 @@ extension Relation {
         } catch {
             return nil
         }
-    }
-}
-
-extension Relation {
-    /// For a table's version that an open transaction has made: whether its key has other columns than the committed one.
-    fileprivate func hasOtherKeyThanCommitted(in catalog: Catalog) -> Bool {
-        guard let former: Relation = inheritance.flatMap({ catalog[$0.from] }) else { return false }
-        return key.isEmpty ? !former.key.isEmpty : inheritance?.rows == nil
     }
 }
