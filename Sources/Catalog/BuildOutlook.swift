@@ -1,8 +1,8 @@
 /// What it takes to build a new version of a relation.
 package struct BuildOutlook: Sendable {
-    /// Operators with state that it shares with relations that are there.
+    /// Operators with state that it shares with relations that are there, or whose state its own operators take.
     package var kept: [GraphNode] = []
-    /// Its own operators with state.
+    /// Its other operators with state.
     package var built: [GraphNode] = []
     /// The relations whose state or rows it is built from.
     package var fromState: Set<RelationID> = []
@@ -15,6 +15,40 @@ package struct BuildOutlook: Sendable {
 extension CatalogState {
     /// The catalog must have what the deployment reads.
     package func outlook(of deployment: Deployment) -> BuildOutlook {
+        guard deployment.relation.schema == nil, let heir: Inheritance = deployment.relation.inheritance else {
+            return outlook(ofBuilding: deployment)
+        }
+        var outlook = BuildOutlook()
+        if deployment.relation.inheritsSomeState {
+            var after: CatalogState = self
+            var rest: Deployment = deployment
+            if self[deployment.relation.id] == nil { after.apply(deployment) }
+            rest.graph.nodes = after.nodes(of: deployment, builtAfter: heir)
+            outlook = after.outlook(ofBuilding: rest)
+            outlook.fromState.remove(deployment.relation.id)
+        }
+        let twins: [GraphNode] = nodes(among: Set(heir.operators.values.map { OperatorID($0) }))
+        outlook.kept = sharedState(of: deployment.graph.nodes) + twins.filter(\.kind.keepsState)
+        outlook.built = deployment.graph.nodes.filter { $0.kind.keepsState && heir.operators[$0.id.rawValue] == nil }
+        outlook.fromState.formUnion(twins.map(\.owner) + [heir.from])
+        outlook.lacksBefore = [outlook.lacksBefore, self[heir.from]?.since].compactMap(\.self).max()
+        return outlook
+    }
+
+    /// The operators with state that feed these, up to the views and tables that they read.
+    private func sharedState(of own: [GraphNode]) -> [GraphNode] {
+        var shared: Set<OperatorID> = Set(own.flatMap(\.inputs)).subtracting(own.map(\.id))
+        var found: [GraphNode] = []
+        for node in nodes(upTo: shared).reversed() where shared.contains(node.id) && self[node.owner]?.schema == nil {
+            if case .view = node.kind { continue }
+            shared.formUnion(node.inputs)
+            if node.kind.keepsState { found.append(node) }
+        }
+        return found.reversed()
+    }
+
+    /// The same if no operator of a view takes the state of a former one.
+    package func outlook(ofBuilding deployment: Deployment) -> BuildOutlook {
         let (relation, own): (Relation, [GraphNode]) = (deployment.relation, deployment.graph.nodes)
         var outlook: BuildOutlook = BuildOutlook()
         outlook.built = own.filter(\.kind.keepsState)
@@ -27,16 +61,7 @@ extension CatalogState {
             }
             return outlook
         }
-        var shared: Set<OperatorID> = Set(own.flatMap(\.inputs)).subtracting(own.map(\.id))
-        for node in nodes.reversed() where shared.contains(node.id) && self[node.owner]?.schema == nil {
-            if case .view = node.kind { continue }
-            shared.formUnion(node.inputs)
-            if node.kind.keepsState { outlook.kept.insert(node, at: 0) }
-        }
-        if let heir: Inheritance = relation.inheritance {
-            (outlook.fromState, outlook.lacksBefore) = ([heir.from], self[heir.from]?.since)
-            return outlook
-        }
+        outlook.kept = sharedState(of: own)
         let supply: Supply = Supply(for: own, self)
         let tapped: Set<OperatorID> = Set(supply.taps.map(\.node))
         outlook.fromState = Set(nodes.filter { tapped.contains($0.id) }.map(\.owner))
@@ -51,7 +76,7 @@ extension CatalogState {
     /// The value of ``Relation/since`` for a relation that is created now.
     package func since(_ deployment: Deployment) -> Int64? {
         if deployment.relation.schema != nil { return deployment.relation.since }
-        return deployment.relation.sharesState == true
+        return deployment.relation.sharesState == true || deployment.relation.inheritance != nil
             ? outlook(of: deployment).lacksBefore : since(deployment.relation)
     }
 }

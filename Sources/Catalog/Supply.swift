@@ -202,7 +202,9 @@ extension OperatorKind {
         case .aggregate, .join, .topN, .session, .over, .temporal, .asOf, .upsert, .versions, .gate, .process, .index,
             .recursion:
             true
-        default: false
+        case .source, .scan, .values, .filter, .project, .unionAll, .lookup, .paths, .expand, .records, .watermark,
+            .exchange, .broadcast, .repeated, .view, .sink:
+            false
         }
     }
 
@@ -220,14 +222,18 @@ extension OperatorKind {
 extension GraphNode {
     fileprivate var mayFail: Bool {
         switch kind {
-        case .aggregate(let aggregate):
-            zip(aggregate.calls, types.dropFirst(aggregate.groupBy.count)).contains { call, type in
-                ![.count, .min, .max, .boolAnd, .boolOr].contains(call.function)
-                    && !([.sum, .avg].contains(call.function) && [.bigint, .numeric].contains(type))
-            }
+        case .aggregate(let aggregate): aggregate.calls.contains(where: \.mayFail)
         case .over, .expand, .session, .process, .recursion: true
         default: !kind.expressions.allSatisfy(\.onlyCompares)
         }
+    }
+}
+
+extension AggregateCall {
+    /// Whether its result may be a row error, as far as easily seen.
+    package var mayFail: Bool {
+        ![.count, .min, .max, .boolAnd, .boolOr].contains(function)
+            && !([.sum, .avg].contains(function) && [.bigint, .numeric].contains(type))
     }
 }
 

@@ -116,9 +116,10 @@ extension Lane {
             }
         }
         // Rows that are carried into a new version have been read.
-        let carried: [String] = (source.heirs ?? [:]).values.filter { $0.rows != nil }.flatMap(\.operators.keys).map {
-            "\($0).0"
-        }
+        let carried: [String] =
+            (source.heirs ?? [:]).values.filter { $0.rows != nil }.flatMap(\.operators.keys).map {
+                "\($0).0"
+            } + source.reshapings.map { "\($0.heir.rawValue).0" }
         let names: Set<String> = Set(tables.map(\.name).filter { saved.contains(source.formerName(ofTable: $0)) })
             .subtracting(carried)
         let nodes: Set<OperatorID> = Set(names.compactMap { Int($0.prefix { $0 != "." }).map { OperatorID($0) } })
@@ -126,9 +127,9 @@ extension Lane {
         for (id, shard) in shards.views where names.contains(Self.table(ofView: id)) {
             shard.assumeIsolated { $0.spill(to: disk) }
         }
-        var spilled: [StateTable] = stateTables.filter { names.contains($0.name) }
-        for place in spilled.indices { spilled[place].name = source.formerName(ofTable: spilled[place].name) }
-        try read(.cold, spilled, owners: owners, source, from: fetched, inherited, isOver)
+        for round in source.underFormerNames(stateTables.filter { names.contains($0.name) }) {
+            try read(.cold, round, owners: owners, source, from: fetched, inherited, isOver)
+        }
         return nodes
     }
 }

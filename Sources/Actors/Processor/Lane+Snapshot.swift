@@ -59,6 +59,7 @@ extension Lane {
         let tables = stateTables
         snapshot?.state.giveUp()
         snapshot = nil
+        forgetSnapshots(ofRenamed: tables)
         if order.isWhole {
             for table in tables { table.forgetSnapshots() }
             savedRows = 0
@@ -166,6 +167,7 @@ extension Lane {
             }
         }
         if cold.keepsFiles { _ = try attachCold(stateTables, source, from: fetched, inherited, isOver) }
+        try checkRowErrors(source)
         cutSinks(source)
         resume(at: source.epoch)
         if id != .main {
@@ -203,8 +205,26 @@ extension Lane {
                 throw SnapshotError("a row of \"\(id.label)\"", "cannot be carried over: \(error)")
             }
         }
-        for place in tables.indices { tables[place].name = source.formerName(ofTable: tables[place].name) }
-        try read(cold.keepsFiles ? .hot : .all, tables, owners: owners, source, from: fetched, inherited, isOver)
+        for plan in source.reshapings {
+            guard let place: Int = tables.firstIndex(where: { $0.name == "\(plan.heir.rawValue).0" }),
+                let rows = ReshapedVersions(plan, to: tables.remove(at: place))
+            else { continue }
+            try read(.all, [rows.table], owners: owners, source, from: fetched, nil, isOver)
+            do throws(StateError) { try rows.handOver() } catch {
+                throw SnapshotError("the state of operator \(plan.twin.id.rawValue) cannot be carried over: \(error)")
+            }
+        }
+        for round in source.underFormerNames(tables) {
+            try read(cold.keepsFiles ? .hot : .all, round, owners: owners, source, from: fetched, inherited, isOver)
+        }
+    }
+
+    /// See ``TwinTerms/needsNoRowErrors``.
+    private func checkRowErrors(_ source: SnapshotSource) throws(SnapshotError) {
+        for (id, heir) in source.heirs ?? [:] where heir.terms?.needsNoRowErrors == true {
+            guard shards.errors[id]?.assumeIsolated({ $0.size.rows > 0 }) == true else { continue }
+            throw SnapshotError("the dead letters of \"\(id.label)\" show rows with the former columns")
+        }
     }
 
     func read(
@@ -236,6 +256,24 @@ extension Lane {
 }
 
 extension SnapshotSource {
+    var reshapings: [TwinTerms.Reshaping] { (heirs ?? [:]).values.flatMap { $0.terms?.reshapings ?? [] } }
+
+    /// The tables under the names that it has them by. Several heirs may have one twin, so they are read in rounds, in each of
+    /// which a name is there once.
+    func underFormerNames(_ tables: [StateTable]) -> [[StateTable]] {
+        guard heirs != nil else { return [tables] }
+        var rounds: [[StateTable]] = [[]]
+        var counts: [String: Int] = [:]
+        for var table in tables {
+            table.name = formerName(ofTable: table.name)
+            let round: Int = counts[table.name, default: 0]
+            counts[table.name] = round + 1
+            if round == rounds.count { rounds.append([]) }
+            rounds[round].append(table)
+        }
+        return rounds
+    }
+
     /// The name under which it has a table of a lane.
     func formerName(ofTable name: String) -> String {
         let number: Substring = name.prefix { $0 != "." }
@@ -246,8 +284,13 @@ extension SnapshotSource {
             if let old: Int = Int(number).flatMap({ heir.operators[$0] }) {
                 return "\(old)\(name.dropFirst(number.count))"
             }
-            for kind in [ShardSet.Kind.views, .errors] where name == "\(kind.rawValue)/\(id.rawValue)" {
+            for kind in [ShardSet.Kind.views, .errors, .sinks] where name == "\(kind.rawValue)/\(id.rawValue)" {
                 return "\(kind.rawValue)/\(heir.from.rawValue)"
+            }
+            // These have the changes of a sink with its former columns.
+            let prefix: String = "\(ShardSet.Kind.sinks.rawValue)/\(id.rawValue)/"
+            if name.hasPrefix(prefix) {
+                return "\(ShardSet.Kind.sinks.rawValue)/\(heir.from.rawValue)/\(name.dropFirst(prefix.count))"
             }
         }
         return name

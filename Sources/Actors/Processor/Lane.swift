@@ -70,6 +70,8 @@ final class Lane {
     var snapshot: (state: StateSnapshot, queue: SnapshotQueue, number: Int)?
     /// The most rows that a snapshot stood for, from the last whole one on. Rows in the place of dropped ones are no growth.
     var savedRows = 0
+    /// The operators and shards that have taken over the state of others since the last snapshot began.
+    var renamedState: Set<String> = []
 
     /// Where the state goes when the generation ends. nil on a node that is alone for good.
     var former: FormerWorkers.Place?

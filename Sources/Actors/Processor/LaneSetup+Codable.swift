@@ -12,6 +12,7 @@ extension LaneSetup: Codable {
         var baseline: Baseline?
         var inherited: [RelationID: LaneID]?
         var handover: SinkHandover?
+        var lending: Lending?
         var splice: Splice?
         var taps: [Supply.Tap]?
         var donors: [RelationID: Set<RelationID>]?
@@ -21,6 +22,7 @@ extension LaneSetup: Codable {
 
         var kind: Kind {
             if let handover { return .handover(handover) }
+            if let lending { return .lending(lending) }
             if takesOver == true { return .takeover }
             var replay = Replay(
                 from: baseline.map(Start.snapshot) ?? taps.map { .state($0, donors: donors, rows: rows) }
@@ -46,7 +48,8 @@ extension LaneSetup: Codable {
         try Message(
             nodes: nodes, sources: sources, spread: spread, rows: rows, suspects: suspects, copies: copies,
             baseline: baseline,
-            inherited: inherited, handover: handover, splice: splice, taps: taps, donors: donors, cut: cut,
+            inherited: inherited, handover: handover, lending: lending, splice: splice, taps: taps, donors: donors,
+            cut: cut,
             takesOver: kind == .takeover ? true : nil, hasCheckpoints: replay?.hasCheckpoints == true ? true : nil
         ).encode(to: encoder)
     }

@@ -19,6 +19,8 @@ package struct LaneSetup: Hashable, Sendable {
         case takeover
         /// A sink goes on where another one of the main lane stops.
         case handover(SinkHandover)
+        /// Versions of views in the main lane begin to share their rows, or change places.
+        case lending(Lending)
         /// They read the past, in a lane of their own.
         case replay(Replay)
     }
@@ -144,6 +146,7 @@ extension LaneSetup {
     }
 
     package var handover: SinkHandover? { if case .handover(let own) = kind { own } else { nil } }
+    package var lending: Lending? { if case .lending(let own) = kind { own } else { nil } }
     package var inherited: [RelationID: LaneID]? { if case .live(let own) = kind { own } else { replay?.inherited } }
     package var copies: Copies? { replay?.copies }
     package var baseline: Baseline? { if case .snapshot(let own)? = replay?.start { own } else { nil } }

@@ -410,7 +410,11 @@ package actor Processor {
         let install: () throws(GraphError) -> Void = { () throws(GraphError) in
             try lane.worker.install(setup.nodes, spread: setup.spread ?? [], outlets: outlets)
         }
-        if let handover = setup.handover { try lane.handOver(handover, to: outlets, install) } else { try install() }
+        switch setup.kind {
+        case .handover(let handover): try lane.handOver(handover, to: outlets, install)
+        case .lending(let lending): try lane.lend(lending, outlets, install)
+        case .live, .takeover, .replay: try install()
+        }
         if setup.taps != nil { try lane.tap(self.lane(.main), for: setup) }
         if let cut: VNodeCut = setup.cut { lane.worker.keep(only: cut) }
         // Other lanes also have copies of the main lane's tables.

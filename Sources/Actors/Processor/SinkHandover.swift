@@ -16,14 +16,17 @@ package struct SinkHandover: Hashable, Sendable, Codable {
 
         /// nil if the sink reads anything else, or through operators that are not its own.
         ///
-        /// - Parameter find: gives the node with an id.
-        package init?(to last: GraphNode, find: (OperatorID) -> GraphNode?) {
+        /// - Parameters:
+        ///   - readsRecords: whether it may also read tables without a key, which have no shards.
+        ///   - find: gives the node with an id.
+        package init?(to last: GraphNode, readsRecords: Bool = false, find: (OperatorID) -> GraphNode?) {
             guard case .sink(let own) = last.kind, own.deadLetters == nil else { return nil }
             var (nodes, inputs, open): (Set<GraphNode>, Set<GraphNode>, [OperatorID]) = ([last], [], last.inputs)
             while let id: OperatorID = open.popLast() {
                 guard let node: GraphNode = find(id) else { return nil }
                 switch node.kind {
                 case .view, .upsert: inputs.insert(node)
+                case .source where readsRecords: inputs.insert(node)
                 case .filter, .project, .unionAll, .exchange(_, nil):
                     guard node.owner == own.id else { return nil }
                     if nodes.insert(node).inserted { open += node.inputs }
@@ -38,6 +41,8 @@ package struct SinkHandover: Hashable, Sendable, Codable {
     package var next: Path
     /// The last one that the workers have finished.
     package var epoch: Epoch
+    /// true if it is proved that both inputs have the same rows, so that none is read. Otherwise nil.
+    package var hasSameRows: Bool?
 
     package init(from former: Path, to next: Path, after epoch: Epoch) {
         (self.former, self.next, self.epoch) = (former, next, epoch)
@@ -52,6 +57,13 @@ extension Lane {
         let (former, next): (SinkHandover.Path, SinkHandover.Path) = (handover.former, handover.next)
         guard let shard: ViewShard = shards.sinks[former.sink], case .sink(let sink)? = next.nodes.last?.kind else {
             throw GraphError("the lane has no changes of sink \(former.sink.label)")
+        }
+        if handover.hasSameRows == true {
+            let errors: [Delta] = shards.errors[former.sink]?.assumeIsolated { $0.newestRows() } ?? []
+            remove([former.sink], nodes: Set(former.nodes.map(\.id)))
+            outlets.inherited[next.sink] = shard
+            try install()
+            return errors.forEach(outlets.errorOutlet(owner: next.sink).consume)
         }
         var difference: Difference = Difference(types: former.nodes.last?.types ?? [])
         try pass(along: former, asOf: handover.epoch, to: difference, errors: nil)

@@ -7,15 +7,26 @@ extension ViewShard {
     package func keep(indexes orders: [[SortKey]], whenReleased: @escaping @Sendable () -> Void) async {
         if orders != indexing.orders {
             indexing = Indexing(orders: orders, number: indexing.number + 1, whenReleased: whenReleased)
-            source.indexes.clear(except: orders)
-            if left == nil { source.cold?.keep(indexes: orders) }
+            if lender == nil { dropOtherIndexes() }
         }
-        await buildIndexes()
+        if lender == nil { await buildIndexes() }
+    }
+
+    private func dropOtherIndexes() {
+        source.indexes.clear(except: indexing.orders)
+        if left == nil { source.cold?.keep(indexes: indexing.orders) }
+    }
+
+    /// It has taken the rows of another shard, with that one's indexes.
+    func takeOverIndexes() {
+        guard !indexing.orders.isEmpty else { return }
+        dropOtherIndexes()
+        Task { await buildIndexes() }
     }
 
     /// The rows have gone to disk.
     func rebuildIndexes() {
-        guard source.isCold, left == nil, !indexing.orders.isEmpty else { return }
+        guard source.isCold, left == nil, lender == nil, !indexing.orders.isEmpty else { return }
         indexing.hasRoom = true
         Task { await buildIndexes() }
     }
@@ -40,7 +51,7 @@ extension ViewShard {
 
     /// What the memory of the indexes is counted under, and how much it is. nil if there are none.
     var indexMemory: (account: RelationID, bytes: Int)? {
-        guard !source.indexes.isEmpty else { return nil }
+        guard lender == nil, !source.indexes.isEmpty else { return nil }
         return (RelationID("\(id.rawValue) (indexes \(indexing.number))"), source.indexes.byteCount)
     }
 

@@ -17,6 +17,8 @@ package actor ViewShard {
     private(set) var left: FormerRows?
     /// The former versions that read `table`, as long as they are there.
     private var elders: [Elder] = []
+    /// Of a view that borrows the rows of its other version (``StateLoan``). They take the place of `table` too.
+    private(set) var lender: ViewShard?
     var indexing: Indexing = Indexing()
     private var clock: ShardClock = ShardClock()
     /// Versions below this are not kept.
@@ -40,7 +42,14 @@ package actor ViewShard {
     }
 
     /// What queries read.
-    var source: any ShardRows { if let left { left } else { upserted ?? table } }
+    var source: any ShardRows {
+        if let lender { return lender.assumeIsolated { Source(rows: $0.source) }.rows }
+        if let left { return left }
+        return upserted ?? table
+    }
+
+    // SAFETY: it only goes from a lender to its borrower, which are on one thread.
+    private struct Source: @unchecked Sendable { let rows: any ShardRows }
 
     private var hasHistory: Bool { upserted?.hasHistory ?? table.hasHistory }
 
@@ -128,9 +137,11 @@ package actor ViewShard {
     }
 
     private func hasChanges(after epoch: Epoch) -> Bool {
-        if left?.isReadable == false { return false }
+        if left?.isReadable == false || lender?.assumeIsolated({ $0.hasChanges(after: epoch) }) == false {
+            return false
+        }
         if let last { return last.epoch == epoch }
-        return epoch >= forgotten
+        return lender != nil || epoch >= forgotten
     }
 
     /// Goes back to the rows of an epoch, or to none. This cannot be undone.
@@ -150,7 +161,7 @@ package actor ViewShard {
     }
 
     /// Moves the rows of a view to disk.
-    func spill(to disk: ColdDisk) { if left == nil { table.spill(to: disk) } }
+    func spill(to disk: ColdDisk) { if left == nil, lender == nil { table.spill(to: disk) } }
 
     // MARK: Snapshots
 
@@ -158,6 +169,7 @@ package actor ViewShard {
     ///
     /// - Parameter epoch: for a move. A view that was given up then has no table.
     func stateTable(_ name: String, place: StatePlace, epoch: Epoch?) -> StateTable? {
+        guard lender == nil else { return nil }
         if epoch != nil {
             guard last == nil else { return nil }
             clock.note(self)
@@ -418,15 +430,42 @@ package actor ViewShard {
         return former.sieve.rows(of: rows, inside: differ)
     }
 
+    // MARK: Loans
+
+    /// From now on, it shows the rows of a shard on the same thread.
+    func borrow(from other: ViewShard) { lender = other }
+
+    /// Between two steps: it takes the rows of its lender, which borrows them from then on.
+    func takeRows(of other: ViewShard) {
+        let empty: Rows = finalRows
+        let taken: (rows: Rows, forgotten: Epoch, pinned: [Epoch]) = other.assumeIsolated { former in
+            let own: (Rows, Epoch, [Epoch]) = (former.finalRows, former.forgotten, former.pinned)
+            former.table = empty.table
+            former.pinned = []
+            former.countedErrors = nil
+            former.lender = self
+            return own
+        }
+        lender = nil
+        table = taken.rows.table
+        forgotten = taken.forgotten
+        pinned = taken.pinned
+        clock.note(self)
+        takeOverIndexes()
+    }
+
     // MARK: Queries
 
     /// The epoch of each query that is reading. The driver knows only those that were asked on its own node.
     private var pinned: [Epoch] = []
 
     /// An epoch that can still be read stays so until it is unpinned.
-    func pin(_ epoch: Epoch) { pinned.append(epoch) }
+    func pin(_ epoch: Epoch) {
+        if let lender { lender.assumeIsolated { $0.pin(epoch) } } else { pinned.append(epoch) }
+    }
 
     func unpin(_ epoch: Epoch) {
+        if let lender { return lender.assumeIsolated { $0.unpin(epoch) } }
         if let index = pinned.firstIndex(of: epoch) { pinned.remove(at: index) }
     }
 
@@ -490,6 +529,7 @@ package actor ViewShard {
 
     /// The bytes of a table's rows count as those of its operator.
     package var size: Size {
+        if let lender { return Size(rows: lender.assumeIsolated { $0.size.rows }) }
         if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
         if let left { return Size(rows: left.slice.rowCount, bytes: left.slice.byteCount) }
         return Size(
@@ -497,7 +537,9 @@ package actor ViewShard {
     }
 
     /// The same for a view, with each row counted once.
-    package var distinctSize: (rows: Int, bytes: Int) { (table.distinctCount, table.byteCount) }
+    package var distinctSize: (rows: Int, bytes: Int) {
+        lender?.assumeIsolated { $0.distinctSize } ?? (table.distinctCount, table.byteCount)
+    }
 
     /// What waits in a shard of dead letters or of a sink. Changes count whether they add or remove a row.
     private var backlogSize: Size {
@@ -513,6 +555,7 @@ package actor ViewShard {
 
     /// For a shard of row errors.
     var errorCounts: RowErrorCounts {
+        if let lender { return lender.assumeIsolated { $0.errorCounts } }
         if let countedErrors { return countedErrors }
         var counts = RowErrorCounts()
         table.forEachPart(asOf: .max) { counts.add($0) }
@@ -522,6 +565,7 @@ package actor ViewShard {
 
     /// For a shard of row errors. Its `rows` leave out those that wait for an answer.
     var sizeOfErrors: Size {
+        if let lender { return lender.assumeIsolated { $0.sizeOfErrors } }
         var size: Size = backlogSize
         guard size.rows > 0 else { return size }
         let waiting: Int = errorCounts.waiting

@@ -12,7 +12,7 @@ extension Delta {
 }
 
 /// Counts the row errors that are treated apart from the others.
-package struct RowErrorCounts {
+package struct RowErrorCounts: Sendable {
     private(set) var waiting: Int = 0
     private(set) var dead: Int = 0
     /// The dead letters that have one of the ``FailureHold/resultMessages``.

@@ -139,7 +139,7 @@ extension ControlState {
         }
         for snapshot in snapshots {
             for name in readers {
-                if let relation = catalog[name], !snapshot.has(relation) {
+                if let relation = catalog[name], !snapshot.keeps(relation) {
                     return
                         "\"\(relation.name)\" would need its records: the snapshot of epoch \(snapshot.epoch) does not have it; make snapshots until that one is no longer kept"
                 }

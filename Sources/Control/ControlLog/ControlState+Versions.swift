@@ -9,9 +9,11 @@ extension ControlState {
 
     /// What the relation takes from this snapshot instead of its own state. nil if it has that, or neither.
     func inheritance(of id: RelationID, from snapshot: SnapshotManifest) -> Inheritance? {
+        if let loan: Inheritance = snapshot.loans?[id] { return loan }
         guard let relation: Relation = catalog[id], !snapshot.has(relation),
             let heir: Inheritance = relation.inheritance,
-            catalog[heir.from].map(snapshot.has) == true,
+            // A sink's former version goes with the switch.
+            catalog[heir.from].map(snapshot.has) ?? (snapshot.input(of: relation) == heir.sequence),
             relation.schema?.primaryKey.isEmpty != false || heir.rows != nil
         else { return nil }
         return heir
@@ -41,7 +43,7 @@ extension ControlState {
         guard !gone.isEmpty else { return nil }
         return catalog.ordered.first { relation in
             guard relation.sharesState == true || relation.inheritance != nil, !gone.contains(relation.id),
-                snapshots.last?.has(relation) != true, readsCutTable(relation.id)
+                snapshots.last?.keeps(relation) != true, readsCutTable(relation.id)
             else { return false }
             let givers: [RelationID] = catalog.nodes(upTo: Set(nodes(of: relation.id).map(\.id))).map(\.owner)
             return !gone.isDisjoint(with: givers + (relation.inheritance.map { [$0.from] } ?? []))

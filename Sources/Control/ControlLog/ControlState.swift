@@ -645,7 +645,7 @@ package struct ControlState: Sendable {
                 return tooOld("records \(frontier[partition]) to \(end - 1) of \(partition) were deleted")
             }
         }
-        let missing = Set(catalog.ordered.filter { !manifest.has($0) }.map(\.id))
+        let missing = Set(catalog.ordered.filter { !manifest.keeps($0) }.map(\.id))
         if let table = cutTable(neededFor: dependents(of: missing)) {
             return tooOld(
                 "it lacks relations that read \"\(catalog.name(of: table))\", whose first records were deleted")
@@ -675,7 +675,7 @@ package struct ControlState: Sendable {
             }
             // The records of an external table are gone anyway. A view that no snapshot has then fails alone.
             let readers = readers(ofTopic: topic.plan.name).filter {
-                topic.plan.origin.isStored || catalog[$0].flatMap { snapshots.last?.has($0) } != false
+                topic.plan.origin.isStored || catalog[$0].flatMap { snapshots.last?.keeps($0) } != false
             }
             if let reason = need(of: partition, below: below[partition], by: readers) { return .rejected(reason) }
         }

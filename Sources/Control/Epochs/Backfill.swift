@@ -17,6 +17,8 @@ struct Backfill: Sendable {
     enum Use: Sendable {
         /// The main lane takes over the relations' operators, and these tables.
         case adopt(tables: Set<RelationID>)
+        /// The main lane takes over some operators of a view, and the view is then built from these.
+        case adoptTwins
         /// The slice replaces that of these views in the main lane.
         case replaceSlice(of: [RelationID])
         /// The sink's next backfill goes on with its changes.

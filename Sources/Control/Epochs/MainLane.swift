@@ -48,6 +48,13 @@ package struct MainLane: Sendable {
     private var seeds: [StepPlan.Seed] = []
     private(set) var leaving: [StepPlan.SetAside] = []
 
+    /// By borrower: the active views that have no operators, and show the rows of their other versions.
+    private(set) var loans: [RelationID: StateLoan] = [:]
+    /// The last epoch before loans were reversed, and the views that have borrowed since.
+    private var lastReversal: (epoch: Epoch, borrowers: Set<RelationID>)?
+    /// Views whose loans have ended. They get operators of their own.
+    private(set) var endedLoans: Set<RelationID> = []
+
     var backfills: [LaneID: Backfill] = [:]
     var checkpoints = Checkpoints()
     /// The owners of the vnodes when the generation began, and those at the committed epoch if vnodes have moved since.
@@ -234,16 +241,44 @@ package struct MainLane: Sendable {
     /// The lane has the relation, or is given it at the end of the recovery.
     func has(_ id: RelationID) -> Bool { activeSince[id] != nil || recovering.contains(id) }
 
+    /// The same, and it has operators.
+    func runs(_ id: RelationID) -> Bool { has(id) && loans[id] == nil }
+
+    /// Whether the view has had its operators up to the last epoch, and has only given them to its other version since.
+    func hasJustBegunToBorrow(_ id: RelationID) -> Bool {
+        lastReversal.map { $0.epoch == clock.epoch && $0.borrowers.contains(id) } == true
+    }
+
     /// Whether the relation's rows are correct at the committed epoch.
     func isCommitted(_ id: RelationID) -> Bool { activeSince[id] ?? .max <= committed.epoch }
 
     mutating func install(_ setup: LaneSetup, isNew: Bool = false, _ pass: inout Pass) {
+        if let lending: Lending = setup.lending, case .borrow = lending.step { loans.merge(lending.loans) { $1 } }
         nodes.formUnion(setup.nodes.map(\.id))
         sources.open(setup.sources.map(\.name))
         for table in setup.sources.flatMap(\.tables) {
             if let former: RelationID = table.predecessor { sources.reports.copy(from: former, to: table.schema.id) }
         }
         pass.effects.append(.command(.install(setup, isNew: isNew), .main))
+    }
+
+    /// Borrowers and lenders change places. `reversed` are the loans of the former lenders.
+    mutating func reverseLoans(by setup: LaneSetup, to reversed: [RelationID: StateLoan], _ pass: inout Pass) {
+        guard let lending: Lending = setup.lending, case .reverse(let removed) = lending.step else { return }
+        for id in lending.loans.keys { loans[id] = nil }
+        loans.merge(reversed) { $1 }
+        let earlier: Set<RelationID> = lastReversal.flatMap { $0.epoch == clock.epoch ? $0.borrowers : nil } ?? []
+        lastReversal = (clock.epoch, earlier.union(reversed.keys))
+        nodes.subtract(removed)
+        spread = spread.subtracting(setup.nodes.map(\.id)).union(setup.spread ?? [])
+        install(setup, &pass)
+        isForced = true
+    }
+
+    /// The borrowers are no longer active.
+    mutating func endLoans(of ids: Set<RelationID>) {
+        endedLoans.formUnion(ids)
+        forget(ids)
     }
 
     mutating func adopt(_ backfill: Backfill, tables: Set<RelationID>) -> EpochDriver.Command {
@@ -274,7 +309,10 @@ package struct MainLane: Sendable {
 
     /// The relations are no longer active, and these operators are gone.
     mutating func forget(_ ids: Set<RelationID>, nodes gone: Set<OperatorID> = []) {
-        for id in ids { activeSince[id] = nil }
+        for id in ids {
+            activeSince[id] = nil
+            loans[id] = nil
+        }
         recovering.subtract(ids)
         nodes.subtract(gone)
     }
@@ -285,6 +323,7 @@ package struct MainLane: Sendable {
         forget(ids, nodes: gone)
         stopFeeding(ids, gone)
         for id in ids { stale[id] = nil }
+        endedLoans.subtract(ids)
         let hasTables: Bool = removed.contains { if case .source = $0.kind { true } else { false } }
         sources.reports.remove(ids)
         let topics: Set<String> = hasTables ? sources.closeUnread(pass.fold) : []

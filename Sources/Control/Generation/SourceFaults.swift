@@ -18,7 +18,8 @@ extension EpochProgress {
 
     /// Refuses new relations that would read sources that cannot be read again.
     package func checkReadable(_ deployments: [Deployment], _ fold: ControlState) throws(CoordinationError) {
-        if let table = fold.cutTable(neededBy: deployments.flatMap(\.graph.nodes), fold.catalog) {
+        let heirs = Set(deployments.map(\.relation).filter { $0.inheritance != nil }.map(\.id))
+        if let table = fold.cutTable(neededBy: deployments.flatMap(\.graph.nodes), fold.catalog, besides: heirs) {
             throw CoordinationError(.refused, fold.cutReason(table))
         }
         for deployment in deployments {

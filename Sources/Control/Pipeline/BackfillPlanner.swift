@@ -11,6 +11,10 @@ struct BackfillPlanner {
         /// They need no record that was read already. The main lane gets them at once, and feeds in these views.
         case install(LaneSetup, reading: [RelationID: GraphInputs.Seed])
         case backfill(Backfill)
+        /// Some operators come first, with the state of their twins. The change waits for them.
+        case twinsFirst(Backfill)
+        /// For state that only the next snapshot will have.
+        case awaitSnapshot
         /// These go together. The others follow in a change of their own.
         case first(Set<RelationID>)
         /// The others were suspended, dropped or built meanwhile.
@@ -25,6 +29,8 @@ struct BackfillPlanner {
     let queue: ChangeQueue
     let sinks: SinkRoster
     let fold: ControlState
+    /// Whether a snapshot that is asked for can be expected.
+    let getsSnapshots: Bool
 
     func decide() -> Decision {
         let decision: Decision =
@@ -47,18 +53,10 @@ struct BackfillPlanner {
     }
 
     /// `new` are the operators that the main lane lacks.
-    private func decide(_ new: [GraphNode], resuming resumption: Resumption?) -> Decision {
+    private func decide(_ given: [GraphNode], resuming resumption: Resumption?) -> Decision {
+        let new: [GraphNode] = withOrphans(given)
         let inputs = GraphInputs(of: new, change.catalog)
-        let missing: Set<OperatorID> = inputs.shared.subtracting(lane.nodes)
-        let orphans: Set<OperatorID> = missing.filter { !isComing($0) }
-        // Whoever was to bring them has gone, so this change does.
-        guard orphans.isEmpty else {
-            return decide(change.catalog.nodes(among: orphans.union(new.map(\.id))), resuming: resumption)
-        }
-        if let id: RelationID = inputs.tables.union(inputs.views.keys).filter({ !lane.has($0) }).min() {
-            return (queue.failed[id] ?? fold.suspension(of: id)).map(Decision.failWithInput) ?? .wait
-        }
-        guard missing.isEmpty else { return .wait }
+        if let decision: Decision = decide(lacking: inputs) { return decision }
         if let resumption { return backfill(new, on: resumption) }
         if let table: RelationID = fold.cutTable(neededBy: new, change.catalog) { return .fail(fold.cutReason(table)) }
         let sharesState = change.ids.contains { change.catalog[$0]?.sharesState == true } || inputs.passesViews
@@ -81,6 +79,21 @@ struct BackfillPlanner {
             if !tables.isEmpty { setup.sources.append(LaneSetup.Source(topic, tables: tables)) }
         }
         return .install(setup, reading: inputs.views)
+    }
+
+    /// These operators, and the shared ones that nobody else brings, because whoever was to bring them has gone.
+    private func withOrphans(_ new: [GraphNode]) -> [GraphNode] {
+        let missing: Set<OperatorID> = GraphInputs(of: new, change.catalog).shared.subtracting(lane.nodes)
+        let orphans: Set<OperatorID> = missing.filter { !isComing($0) }
+        return orphans.isEmpty ? new : change.catalog.nodes(among: orphans.union(new.map(\.id)))
+    }
+
+    /// nil if the main lane has all inputs.
+    private func decide(lacking inputs: GraphInputs) -> Decision? {
+        if let id: RelationID = inputs.tables.union(inputs.views.keys).filter({ !lane.runs($0) }).min() {
+            return (queue.failed[id] ?? fold.suspension(of: id)).map(Decision.failWithInput) ?? .wait
+        }
+        return inputs.shared.isSubset(of: lane.nodes) ? nil : .wait
     }
 
     /// Whether other relations that are being built, or are to be, bring the operator.
@@ -242,10 +255,7 @@ struct BackfillPlanner {
         if relations.count == 1, first.history != nil, change.departed == nil,
             let handover: SinkHandover = sinks.handover(to: first.id, coming: queue.coming(lane), lane, fold)
         {
-            // A sink that has only just come gets its input's rows with the next epoch.
-            guard lane.isCommitted(handover.former.sink), handover.next.inputs.allSatisfy({ lane.has($0.owner) }) else {
-                return .wait
-            }
+            guard lane.allows(handover), handover.next.inputs.allSatisfy({ lane.runs($0.owner) }) else { return .wait }
             return .install(LaneSetup(nodes: handover.next.nodes, sources: [], .handover(handover)), reading: [:])
         }
         var batches: [RelationID: SinkRecord] = [:]
@@ -259,20 +269,74 @@ struct BackfillPlanner {
         let past: ControlState = fold.withFormerTables(of: first)
         let planner = ResumePlanner(
             lane: lane, badSnapshots: queue.badSnapshots, fold: past)
-        let (group, choice) = planner.choose(relations, batches, after: change.departed?.progress)
-        guard group.count == relations.count else { return .first(Set(group.map(\.id))) }
         // It may have inherited operators that still run, from a relation that was dropped since.
         let new: [GraphNode] = own.filter { !lane.nodes.contains($0.id) }
+        if let decision: Decision = decide(forTwinsOf: relations, new, planner) { return decision }
+        let (group, choice) = planner.choose(relations, batches, after: change.departed?.progress)
+        guard group.count == relations.count else { return .first(Set(group.map(\.id))) }
         switch choice {
         case .afresh: return decide(new, resuming: nil)
         case .resume(let resumption):
-            return BackfillPlanner(change: change, lane: lane, queue: queue, sinks: sinks, fold: past)
-                .decide(new, resuming: resumption)
+            return BackfillPlanner(
+                change: change, lane: lane, queue: queue, sinks: sinks, fold: past, getsSnapshots: getsSnapshots
+            ).decide(new, resuming: resumption)
         case .impossible(let reason): return .suspend(reason)
         }
     }
 
-    private func backfill(_ new: [GraphNode], on way: Resumption) -> Decision {
+    /// What must happen before the first of the relations can take the state of its former version. nil if nothing must.
+    private func decide(forTwinsOf relations: [Relation], _ own: [GraphNode], _ planner: ResumePlanner) -> Decision? {
+        let first: Relation = relations[0]
+        guard first.schema == nil, let heir: Inheritance = first.inheritance,
+            !fold.snapshots.contains(where: { $0.has(first) })
+        else { return nil }
+        guard !lane.backfills.values.contains(where: { $0.ids.contains(first.id) }) else { return .wait }
+        let new: [GraphNode] = withOrphans(own)
+        if let decision: Decision = decide(lacking: GraphInputs(of: new, change.catalog)) { return decision }
+        guard first.inheritsSomeState else {
+            if let decision: Decision = decide(lendingTo: relations) { return decision }
+            let waits: Bool =
+                getsSnapshots
+                && planner.awaitsSnapshot(first, fold.feeders(of: first), has: planner.baseline(of: first))
+            return waits ? .awaitSnapshot : nil
+        }
+        guard !fold.snapshots.contains(where: { $0.keeps(first) }) else { return nil }
+        guard relations.count == 1 else { return .first([first.id]) }
+        let nodes: [GraphNode] = fold.catalog.feeders(of: Set(heir.operators.keys.map { OperatorID($0) }))
+        let twins: [GraphNode] = new.filter(nodes.contains)
+        guard !twins.isEmpty else { return nil }
+        let snapshot: SnapshotManifest? = planner.snapshot(forTwinsOf: first, nodes)
+        if getsSnapshots, planner.awaitsSnapshot(first, nodes, has: snapshot) { return .awaitSnapshot }
+        guard let snapshot else { return nil }
+        let way = Resumption(nodes: nodes, snapshot: snapshot)
+        guard case .backfill(var backfill) = backfill(twins, on: way, then: .adoptTwins) else { return nil }
+        backfill.hasCheckpoints = false
+        return .twinsFirst(backfill)
+    }
+
+    /// nil if none of the views can borrow the rows of its former version.
+    private func decide(lendingTo relations: [Relation]) -> Decision? {
+        let loans: [RelationID: StateLoan] = StateLoans(lane: lane, fold: fold).possibleLoans(for: relations)
+        guard !loans.isEmpty else { return nil }
+        guard loans.count == relations.count else { return .first(Set(relations.map(\.id)).subtracting(loans.keys)) }
+        let views: [GraphNode] = relations.compactMap { fold.catalog.node($0.node) }
+        return .install(
+            LaneSetup(nodes: [], sources: [], .lending(Lending(.borrow(views), loans: loans))), reading: [:])
+    }
+
+    /// The versions whose state the lane takes, for its own operators and for its copies of others.
+    private func heirs(of way: Resumption, tables: Set<RelationID>) -> [RelationID: Inheritance]? {
+        let owners: Set<RelationID> = Set(way.nodes.map(\.owner) + change.ids)
+        var heirs: [RelationID: Inheritance]? = way.snapshot.flatMap { fold.heirs(among: owners.union(tables), of: $0) }
+        // Without the deleted records, there is no other way.
+        let isLastWay: Bool = fold.cutTable(neededBy: way.nodes, fold.catalog) != nil
+        for id in owners where isLastWay || !change.ids.contains(id) { heirs?[id]?.terms?.needsNoRowErrors = false }
+        return heirs
+    }
+
+    private func backfill(_ new: [GraphNode], on way: Resumption, then use: Backfill.Use = .adopt(tables: []))
+        -> Decision
+    {
         let ids = Set(change.ids)
         let tables: Set<RelationID> = GraphInputs(of: way.nodes, fold.catalog).tables
         var replay: Replay
@@ -292,7 +356,7 @@ struct BackfillPlanner {
             payer: fold.catalog.ordered.first { ids.contains($0.id) }?.id ?? change.ids[0],
             departure: way.departure.map { .init(sink: $0.sink, remembersRows: $0.seeds == nil) })
         if change.departed?.progress.owed != nil { replay.setup.replay?.copies?.departure?.onlyTakesBack = true }
-        let heirs: [RelationID: Inheritance]? = way.snapshot.flatMap { fold.heirs(among: ids.union(tables), of: $0) }
+        let heirs: [RelationID: Inheritance]? = heirs(of: way, tables: tables)
         if var baseline: LaneSetup.Baseline = replay.setup.baseline {
             baseline.cuts = way.cuts
             baseline.heirs = heirs
@@ -307,7 +371,7 @@ struct BackfillPlanner {
         return .backfill(
             Backfill(
                 replay, stops: way.stops, until: way.departure.map { .lastStop(takingBack: $0.seeds ?? []) } ?? .head,
-                then: way.departure.map { .passOn($0.progress) } ?? .adopt(tables: []),
+                then: way.departure.map { .passOn($0.progress) } ?? use,
                 version: change.version,
                 ids: ids, nodes: Set(new.map(\.id)), shared: lane.nodes.intersection(way.nodes.map(\.id))))
     }

@@ -106,10 +106,28 @@ struct ChangeQueue: Sendable {
         }
     }
 
+    /// So many views share a lane at most, because planning it compares each with all others.
+    private static let twinsMax: Int = 200
+
+    /// Neighbours that take all state of their former versions borrow it together, or else read the snapshot in one lane.
+    private static func groups(of ids: [RelationID], _ catalog: CatalogState) -> [[RelationID]] {
+        var groups: [[RelationID]] = []
+        var isOpen: Bool = false
+        for id in ids {
+            let joins: Bool = catalog[id]?.canBorrow == true
+            if !isOpen || !joins { groups.append([]) }
+            groups[groups.count - 1].append(id)
+            isOpen = joins && groups[groups.count - 1].count < twinsMax
+        }
+        return groups
+    }
+
     /// The first part keeps the version.
     private mutating func separate(_ apart: [RelationID], from change: Activation) -> [Activation] {
         guard case .deploy(let ids, let nodes) = change.change, !apart.isEmpty else { return [change] }
-        var kinds: [Activation.Change] = apart.map { id in .build([id], nodes.filter { $0.owner == id }) }
+        var kinds: [Activation.Change] = Self.groups(of: apart, change.catalog).map { group in
+            .build(group, nodes.filter { group.contains($0.owner) })
+        }
         let moved = Set(apart)
         if apart.count < ids.count {
             kinds.insert(.deploy(ids.filter { !moved.contains($0) }, nodes.filter { !moved.contains($0.owner) }), at: 0)

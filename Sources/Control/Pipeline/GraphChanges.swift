@@ -22,6 +22,9 @@ struct GraphChanges: Sendable {
     private var underway: Underway?
     /// Changes whose relations cannot be built, until the control log says that these are suspended.
     private var refusals: [LaneID: (version: Int64, reason: String)] = [:]
+    /// Whether a change waits for the next snapshot, and whether one can be expected.
+    private(set) var awaitsSnapshot: Bool = false
+    var getsSnapshots: Bool = false
 
     init(pending: Set<Int64>) { self.pending = pending }
 
@@ -87,6 +90,7 @@ struct GraphChanges: Sendable {
         guard lane.leaving.isEmpty else { return .look(.none) }
         var wait: EpochDriver.Wait = given.ending(at: queue.endPauses(pass))
         var position: Int = 0
+        awaitsSnapshot = false
         while position < queue.waiting.count {
             let change: Activation = queue.waiting[position]
             let next: Pipeline.Next? =
@@ -114,6 +118,13 @@ struct GraphChanges: Sendable {
         let fold: ControlState = pass.fold
         switch decide(change, sinks, &lane, fold) {
         case .wait: return nil
+        case .awaitSnapshot:
+            awaitsSnapshot = true
+            return nil
+        case .twinsFirst(let backfill):
+            lane.spread.formUnion(backfill.setup.spread ?? [])
+            lane.begin(backfill, &pass)
+            return nil
         case .install(let setup, let views):
             if let former: SinkHandover.Path = setup.handover?.former {
                 lane.forget([former.sink], nodes: Set(former.nodes.map(\.id)))
@@ -159,7 +170,9 @@ struct GraphChanges: Sendable {
     {
         let change: Activation = lane.checkpoints.resuming(given)
         let skipsLanes: Bool = change.departed != nil && given.departed == nil
-        switch BackfillPlanner(change: change, lane: lane, queue: queue, sinks: sinks, fold: fold).decide() {
+        let planner = BackfillPlanner(
+            change: change, lane: lane, queue: queue, sinks: sinks, fold: fold, getsSnapshots: getsSnapshots)
+        switch planner.decide() {
         case .wait: return .wait
         case .backfill(var backfill):
             guard lane.checkpoints.admit(&backfill, lane, fold) else { return .wait }
@@ -224,6 +237,49 @@ struct GraphChanges: Sendable {
         finish(ended, nil, &lane, &pass)
     }
 
+    // MARK: Loans
+
+    /// Between two epochs: borrowers that have come to serve take the operators of their lenders. Returns whether the main lane
+    /// does that now.
+    mutating func reverseLoans(_ sinks: SinkRoster, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+        guard !lane.loans.isEmpty, lane.leaving.isEmpty else { return false }
+        let fold: ControlState = pass.fold
+        let serving: Set<RelationID> = StateLoans(lane: lane, fold: fold).serving
+        if let first: RelationID = serving.min() {
+            guard serving.allSatisfy(lane.isCommitted) else { return false }
+            // The sinks that are handed over next miss no change.
+            let coming: Set<RelationID> = queue.coming(lane)
+            let formerSinks: [RelationID] = queue.ids.compactMap { id in
+                guard let handover: SinkHandover = sinks.handover(to: id, coming: coming, lane, fold),
+                    lane.allows(handover)
+                else { return nil }
+                return handover.former.sink
+            }
+            let leaving: [GraphNode] = (switches.removed + queue.waiting.flatMap(\.removed)).filter {
+                !formerSinks.contains($0.owner)
+            }
+            let loans = StateLoans(lane: lane, fold: fold)
+            for ids in [serving, loans.withRelatives([first])] {
+                guard let (setup, reversed) = loans.reversal(of: ids, besides: leaving) else { continue }
+                lane.reverseLoans(by: setup, to: reversed, &pass)
+                return true
+            }
+            endLoans(of: [first], &lane, fold)
+            return reverseLoans(sinks, &lane, &pass)
+        }
+        if !queue.waiting.isEmpty { endLoans(of: StateLoans(lane: lane, fold: fold).needed(by: queue), &lane, fold) }
+        return false
+    }
+
+    /// The borrowers are built like views that have lost their operators.
+    mutating func endLoans(of given: Set<RelationID>, _ lane: inout MainLane, _ fold: ControlState) {
+        guard !given.isEmpty else { return }
+        let ids: Set<RelationID> = StateLoans(lane: lane, fold: fold).withRelatives(given)
+        lane.endLoans(of: ids)
+        queue.backfillEach(of: ids.filter { fold.catalog[$0] != nil }, beside: fold.idle, fold)
+        lane.isForced = true
+    }
+
     // MARK: Backfills that end
 
     mutating func adopt(_ backfill: Backfill) { underway = .add(backfill.ids, reading: backfill.seeds, ends: nil) }
@@ -232,6 +288,12 @@ struct GraphChanges: Sendable {
         var next = Activation(again: backfill, fold)
         next.departed = (backfill.lane, progress)
         queue.waiting.append(next)
+    }
+
+    /// The change still waits. It tries another snapshot, or the log.
+    mutating func giveUp(twins backfill: Backfill, _ reason: Backfill.Abort) {
+        guard case .failed(let error) = reason, let epoch: Epoch = backfill.setup.baseline?.epoch else { return }
+        for id in backfill.ids { queue.badSnapshots[id, default: []].append((epoch, error.message)) }
     }
 
     mutating func giveUp(_ backfill: Backfill, _ reason: Backfill.Abort, _ lane: inout MainLane, _ pass: inout Pass) {

@@ -74,7 +74,9 @@ struct Pipeline: Sendable {
         LaneID, [StepReport]
     )? {
         switch event {
-        case .saved(let bytes, let grown): snapshots.saved(bytes: bytes, grown: grown, &lane, &pass)
+        case .saved(let bytes, let grown):
+            snapshots.saved(bytes: bytes, grown: grown, &lane, &pass)
+            if changes.awaitsSnapshot { pass.effects.append(.hurry) }
         case .moveNoted: moves.noted(&pass)
         case .checkpointed(let id, let made):
             guard var backfill: Backfill = lane.backfills[id] else { return nil }
@@ -215,6 +217,9 @@ struct Pipeline: Sendable {
         _ reports: [StepReport], after before: EpochDriver.Committed, _ lane: inout MainLane, _ pass: inout Pass
     ) {
         let partial: Set<RelationID> = slices.views
+        if !lane.loans.isEmpty {
+            changes.endLoans(of: StateLoans(lane: lane, fold: pass.fold).outdated, &lane, pass.fold)
+        }
         lane.holds = holds.review(
             reports, after: before, lane, partial: partial, isSwitching: changes.switches.isUnderway, pass.fold)
         lane.holds += failureHolds.review(reports, lane, isSwitching: changes.switches.isUnderway, pass.fold)
@@ -229,7 +234,8 @@ struct Pipeline: Sendable {
         case .transfer(_, isLast: true): snapshots.noteChange()
         default: break
         }
-        changes.endReleases(partial: partial, sinks, &lane, pass.fold)
+        let borrowers: [RelationID] = changes.switches.isUnderway ? Array(lane.loans.keys) : []
+        changes.endReleases(partial: partial.union(borrowers), sinks, &lane, pass.fold)
         publish(lane, &pass)
         changes.finishCommitted(but: replays.waitingVersion, &lane, &pass)
     }
@@ -241,9 +247,16 @@ struct Pipeline: Sendable {
         let due: Instant? = moves.review(isFree: allowsMoves, isAmending: !slices.views.isEmpty, &lane, &pass)
         let wait: EpochDriver.Wait = due.map { $0 <= pass.now } == true ? .none : given.ending(at: due)
         if moves.displacesRows(lane) { return changes.dropAny(&lane, &pass) ? .changing : .look(wait) }
+        if changes.reverseLoans(sinks, &lane, &pass) {
+            snapshots.noteChange()
+            return .changing
+        }
         replays.begin(&changes, &lane, &pass)
         guard let slice: Splice = slices.takeDue(&changes, &lane, &pass) else {
-            return changes.next(orWait: wait, &sinks, &lane, &pass)
+            changes.getsSnapshots = snapshots.isWorking
+            let next: Next = changes.next(orWait: wait, &sinks, &lane, &pass)
+            if changes.awaitsSnapshot, snapshots.epoch == nil, !snapshots.isWanted { snapshots.request(&lane, &pass) }
+            return next
         }
         pass.effects.append(.command(join(slice, from: .main, &lane), .main))
         return .changing
@@ -257,6 +270,8 @@ struct Pipeline: Sendable {
             slices.add(backfill, tables: tables, since: lane.clock.epoch + 1)
             changes.adopt(backfill)
             return lane.adopt(backfill, tables: tables)
+        case (.adoptTwins, nil): return lane.adopt(backfill, tables: [])
+        case (.adoptTwins, let reason?): changes.giveUp(twins: backfill, reason)
         case (.replaceSlice(let views), _):
             if let slice: Splice = replays.end(backfill, of: views, &changes, &lane, &pass) {
                 return join(slice, from: backfill.lane, &lane)

@@ -95,20 +95,29 @@ struct ResumePlanner {
         }
         guard let snapshot: SnapshotManifest = baseline(of: first) else {
             guard !failure.isEmpty, let table: RelationID = fold.cutTable(neededFor: [first.id]) else {
-                return (group { batches[$1.id] == nil && baseline(of: $1) == nil }, .afresh)
+                let plain: [Relation] = group {
+                    batches[$1.id] == nil && $1.inheritance == nil && baseline(of: $1) == nil
+                }
+                return (plain, .afresh)
             }
             let problem =
                 "the first records of \"\(fold.catalog.name(of: table))\" were deleted, and no snapshot gives its state"
             return ([first], .impossible(problem + failure))
         }
         let all: [Relation] = group {
-            fold.begins($1, with: snapshot) && resumption(of: $0 + [$1], batches, from: snapshot) != nil
+            begins($1, with: snapshot) && resumption(of: $0 + [$1], batches, from: snapshot) != nil
         }
         return (all, resumption(of: all, batches, from: snapshot).map(Choice.resume) ?? .afresh)
     }
 
+    /// Whether the snapshot has all state of the relation, or of a former version that does the same.
+    private func begins(_ relation: Relation, with snapshot: SnapshotManifest) -> Bool {
+        snapshot.keeps(relation)
+            || relation.inheritsAllState && inherits(relation, fold.feeders(of: relation), from: snapshot)
+    }
+
     /// Those that the relation's lane may begin with, the best first.
-    private func snapshots(for id: RelationID) -> [SnapshotManifest] {
+    func snapshots(for id: RelationID) -> [SnapshotManifest] {
         let usable: [SnapshotManifest] = fold.snapshots.reversed().filter { snapshot in
             snapshot.epoch <= lane.committed.epoch
                 && badSnapshots[id]?.contains { $0.epoch == snapshot.epoch } != true
@@ -121,7 +130,7 @@ struct ResumePlanner {
     /// The snapshot that a relation goes on from. nil to build it as if it were new.
     ///
     /// Views and upsert tables have their rows at hand. Then that is cheaper, and skips whatever came and went since.
-    private func baseline(of relation: Relation) -> SnapshotManifest? {
+    func baseline(of relation: Relation) -> SnapshotManifest? {
         guard relation.schema == nil, fold.snapshots.contains(where: { fold.begins(relation, with: $0) }) else {
             return nil
         }
@@ -132,10 +141,11 @@ struct ResumePlanner {
         let readsHistory: Bool = GraphInputs(of: own, fold.catalog).tables.contains {
             fold.catalog[$0]?.schema?.primaryKey.isEmpty == true
         }
-        guard !isComputable || readsHistory else { return nil }
+        guard !isComputable || readsHistory || relation.inheritsAllState else { return nil }
         let nodes = fold.catalog.feeders(of: Set(own.map(\.id)))
         let usable = snapshots(for: relation.id).filter {
-            fold.begins(relation, with: $0) && hasRecords(for: nodes, behind: $0)
+            begins(relation, with: $0) && hasRecords(for: nodes, behind: $0)
+                && (!isComputable || readsHistory || !$0.has(relation))
         }
         return usable.first { !goesBack(nodes, from: $0.clock, to: lane.time) } ?? (isComputable ? nil : usable.first)
     }
@@ -178,6 +188,7 @@ struct ResumePlanner {
         guard let next = points.dropFirst(passed ?? 0).first else { return .afresh }
         let inputs = SinkInput.all(of: sink, fold.catalog).filter(hasTables)
         for snapshot in passed == nil ? snapshots(for: sink.id) : [] {
+            if let way: Resumption = resumption(ofTwin: sink, points, snapshot) { return .resume(way) }
             guard let sequence = snapshot.input(of: sink), let input = inputs.first(where: { $0.sequence == sequence }),
                 sequence >= next.input,
                 hasRecords(for: input.nodes, behind: snapshot)
@@ -208,6 +219,19 @@ struct ResumePlanner {
             )
         }
         return .resume(resumption(of: sink, input, points, passed: passed ?? 0, nil))
+    }
+
+    /// A sink that gets the same rows as its former version goes on as if it had always had its present input.
+    private func resumption(ofTwin sink: Relation, _ given: [Point], _ snapshot: SnapshotManifest) -> Resumption? {
+        guard let heir: Inheritance = sink.inheritance,
+            let input: SinkInput = SinkInput.all(of: sink, fold.catalog).last,
+            inherits(sink, input.nodes, from: snapshot), hasRecords(for: input.nodes, behind: snapshot)
+        else { return nil }
+        var points: [Point] = given
+        for place in points.indices where points[place].input == heir.sequence { points[place].input = sink.sequence }
+        let way: Resumption = resumption(
+            of: sink, input, points, passed: points.count { $0.epoch <= snapshot.epoch }, snapshot)
+        return way.departure == nil ? way : nil
     }
 
     private struct Point {
@@ -245,7 +269,7 @@ struct ResumePlanner {
     }
 
     /// Rows that have expired cannot come back.
-    private func goesBack(_ nodes: [GraphNode], from: Int64?, to: Int64?) -> Bool {
+    func goesBack(_ nodes: [GraphNode], from: Int64?, to: Int64?) -> Bool {
         guard let from, let to, to < from else { return false }
         return nodes.contains { if case .temporal = $0.kind { true } else { false } }
     }
@@ -254,7 +278,7 @@ struct ResumePlanner {
         Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id)).isSubset(of: fold.nodes.map(\.id))
     }
 
-    private func hasRecords(for nodes: [GraphNode], behind snapshot: SnapshotManifest) -> Bool {
+    func hasRecords(for nodes: [GraphNode], behind snapshot: SnapshotManifest) -> Bool {
         let tables = GraphInputs(of: nodes, fold.catalog).tables
         guard let frontier = Frontier(token: snapshot.frontier) else { return false }
         return fold.orderedTopics.allSatisfy { topic in
@@ -265,6 +289,9 @@ struct ResumePlanner {
 }
 
 extension ControlState {
+    /// The operators of a view or a sink and all that feed them, without those of tables.
+    func feeders(of relation: Relation) -> [GraphNode] { catalog.feeders(of: Set([relation.node].compactMap(\.self))) }
+
     /// The nodes of tables with a key. Their rows can be taken back from a sink.
     package var seedingTables: [GraphNode] {
         nodes.filter { if case .upsert = $0.kind { true } else { false } }

@@ -200,19 +200,43 @@ package struct SinkRoster: Sendable {
         else { return nil }
         if case .failed(_, nil) = states[history.id] { return nil }
         func find(_ id: OperatorID) -> GraphNode? { fold.nodes.last { $0.id == id } }
-        guard let next: SinkHandover.Path = sink.node.flatMap(find).flatMap({ .init(to: $0, find: find) }),
-            let former: SinkHandover.Path = .init(
-                to: last, find: { id in input.nodes.last { $0.id == id } ?? find(id) }),
-            (former.nodes + former.inputs).allSatisfy({ lane.nodes.contains($0.id) }),
+        let isSame: Bool = hasSameRows(sink, as: input, lane, fold)
+        guard let own: GraphNode = sink.node.flatMap(find),
+            let next = SinkHandover.Path(to: own, readsRecords: isSame, find: find),
+            let former = SinkHandover.Path(
+                to: last, readsRecords: isSame, find: { id in input.nodes.last { $0.id == id } ?? find(id) }),
+            former.nodes.allSatisfy({ lane.nodes.contains($0.id) }),
+            // The former sink gets no more changes of a view that has lost its operators.
+            former.inputs.allSatisfy({ lane.nodes.contains($0.id) || lane.hasJustBegunToBorrow($0.owner) }),
             former.inputs.allSatisfy({ lane.has($0.owner) }), former.nodes.allSatisfy({ find($0.id) == nil })
         else { return nil }
         guard next.inputs.allSatisfy({ lane.has($0.owner) || coming.contains($0.owner) }) else { return nil }
-        return SinkHandover(from: former, to: next, after: lane.clock.epoch)
+        var handover = SinkHandover(from: former, to: next, after: lane.clock.epoch)
+        if isSame { handover.hasSameRows = true }
+        return handover
+    }
+
+    /// Whether the sink's operators are twins of the former input's, over tables that have accepted the same records so far.
+    private func hasSameRows(_ sink: Relation, as input: SinkInput, _ lane: MainLane, _ fold: ControlState) -> Bool {
+        guard sink.inheritsAllState, sink.inheritance?.terms == nil else { return false }
+        let read = Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id))
+        let former: Set<RelationID> = Set(fold.catalog.nodes(among: read).map(\.owner))
+        return fold.otherTables(Set(fold.tables(under: sink.id).map(\.id)), than: former)?.allSatisfy {
+            lane.haveJudgedAlike($0.key, $0.value, fold)
+        } == true
     }
 
     /// The sink goes on with the changes of the one that it follows.
     mutating func keepChanges(of sink: RelationID, _ fold: ControlState) {
         if let id: Int64 = fold.catalog[sink]?.history?.id { keptUp.insert(id) }
+    }
+}
+
+extension MainLane {
+    /// Whether a sink can go to its next input now. What has only just come gets its rows with the next epoch.
+    func allows(_ handover: SinkHandover) -> Bool {
+        isCommitted(handover.former.sink)
+            && handover.next.inputs.allSatisfy { handover.hasSameRows == true ? isCommitted($0.owner) : has($0.owner) }
     }
 }
 

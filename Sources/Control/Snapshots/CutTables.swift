@@ -47,10 +47,16 @@ extension ControlState {
     }
 
     /// The same for operators, whose inputs are in `catalog`.
-    package func cutTable(neededBy nodes: [GraphNode], _ catalog: CatalogState) -> RelationID? {
+    ///
+    /// - Parameter heirs: relations that take the versions of tables from their former selves.
+    package func cutTable(neededBy nodes: [GraphNode], _ catalog: CatalogState, besides heirs: Set<RelationID> = [])
+        -> RelationID?
+    {
         guard orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return nil }
         // A snapshot has the rows of an upsert table, but not its versions.
-        for node in nodes { if case .records(let table) = node.kind, isCut(table) { return table } }
+        for node in nodes where !heirs.contains(node.owner) {
+            if case .records(let table) = node.kind, isCut(table) { return table }
+        }
         let tables = GraphInputs(of: nodes, catalog).tables
         let keyed = cutUpsertTables(among: tables)
         if !keyed.isEmpty, snapshots(withRowsOf: keyed).isEmpty { return keyed.min() }

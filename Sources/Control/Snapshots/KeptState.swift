@@ -19,8 +19,8 @@ extension ControlState {
     /// Such a snapshot holds up all retentions. So if there is one, relations that can be computed again do not count.
     package func lastCopies(beside newest: SnapshotManifest, count: Int = 3) -> [Epoch: Relation] {
         var found: [Epoch: Relation] = [:]
-        for relation in catalog.ordered.reversed() where !newest.has(relation) {
-            let copies: [SnapshotManifest] = snapshots.filter { $0.input(of: relation) != nil }
+        for relation in catalog.ordered.reversed() where !newest.keeps(relation) {
+            let copies: [SnapshotManifest] = snapshots.filter { $0.input(of: relation) != nil || $0.keeps(relation) }
             guard !copies.isEmpty else { continue }
             let isOnlyThere: Bool = readsCutTable(relation.id)
             guard retention == nil || relation.history != nil || isOnlyThere else { continue }
@@ -33,8 +33,8 @@ extension ControlState {
     package func suspendedRelation(onlyIn epoch: Epoch) -> Relation? {
         let idle = idle
         return catalog.ordered.first { relation in
-            (idle.contains(relation.id) || snapshots.last?.has(relation) != true) && readsCutTable(relation.id)
-                && snapshots.filter { $0.input(of: relation) != nil }.map(\.epoch) == [epoch]
+            (idle.contains(relation.id) || snapshots.last?.keeps(relation) != true) && readsCutTable(relation.id)
+                && snapshots.filter { $0.input(of: relation) != nil || $0.keeps(relation) }.map(\.epoch) == [epoch]
         }
     }
 
@@ -43,6 +43,7 @@ extension ControlState {
     /// Why it cannot be found out what was written before a new sink. nil if it can, or if it follows no other.
     package func obstacle(toFollowing sink: Relation) -> String? {
         guard let inputs = sink.history?.inputs, let input = inputs.last, seeds(of: input) == nil,
+            !sink.inheritsAllState,
             // Its last batch may be of an earlier input, and no snapshot of this one shows that.
             let table = cutTable(neededBy: input.nodes, catalog)
                 ?? (!inputs.dropLast().allSatisfy(hasAllRecords)

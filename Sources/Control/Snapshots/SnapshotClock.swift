@@ -52,6 +52,9 @@ package struct SnapshotClock: Sendable {
 
     init(interval: Int64?) { self.interval = interval }
 
+    /// Whether snapshots are made at all, and the last one has not failed.
+    var isWorking: Bool { interval != nil && failures == 0 }
+
     /// The workers have the state of the last recorded epoch, and have nothing written yet.
     mutating func begin(from start: SnapshotStart?, _ lane: inout MainLane, _ pass: inout Pass) {
         guard let interval else { return }
@@ -128,7 +131,7 @@ package struct SnapshotClock: Sendable {
     func manifest(_ lane: MainLane, _ fold: ControlState, unfit: Set<RelationID>) -> SnapshotManifest {
         let committed = lane.committed
         let without: [Relation] = fold.catalog.ordered.filter { relation in
-            unfit.contains(relation.id) || !lane.isCommitted(relation.id)
+            unfit.contains(relation.id) || !lane.isCommitted(relation.id) || lane.loans[relation.id] != nil
                 || lane.sources.stoppedTables(under: relation.id, fold).contains(where: \.source.isLost)
         }
         // A rollback brings these back, and must not look for their changes here.
@@ -137,6 +140,14 @@ package struct SnapshotClock: Sendable {
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
             controlVersion: fold.version, without: (without + stopped).map(\.sequence), files: chain.files)
         manifest.coldSince = chain.coldSince
+        var loans: [RelationID: Inheritance] = [:]
+        for (id, loan) in lane.loans {
+            guard let lender: Relation = fold.catalog[loan.lender], manifest.has(lender) else { continue }
+            var heir = Inheritance(from: lender.id, sequence: lender.sequence)
+            for (own, twin) in loan.twins { heir.operators[own.rawValue] = twin.rawValue }
+            loans[id] = heir
+        }
+        if !loans.isEmpty { manifest.loans = loans }
         if !chain.earlier.isEmpty { manifest.earlier = chain.earlier }
         if !lane.checkpoints.saved.isEmpty { manifest.checkpoints = lane.checkpoints.saved }
         return manifest

@@ -25,6 +25,9 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var earlier: [Run]?
     /// How far backfills were. These files stay only while it is the newest snapshot. nil for none.
     package var checkpoints: [Checkpoint]?
+    /// The views that it lacks because they borrowed the rows of their other versions, and how each gets its state from that
+    /// version. nil for none.
+    package var loans: [RelationID: Inheritance]?
 
     // Whoever writes it adds this.
 
@@ -54,6 +57,9 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
         // A relation's place begins with the offset of its record.
         relation.sequence >> 16 <= controlVersion && !without.contains(relation.sequence)
     }
+
+    /// Whether the relation can go on from it without any earlier record, be it with the state of its other version.
+    package func keeps(_ relation: Relation) -> Bool { has(relation) || loans?[relation.id] != nil }
 
     /// Per worker, the files with its state: the newest first.
     package var stateFiles: [[String]] {

@@ -2,25 +2,37 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 internal import Log
+internal import Logging
 
 /// What new versions of relations need before their change is decided.
 extension CatalogChanges {
     /// State that the log cannot give again passes from one version to the next by way of a snapshot. So one is made
     /// before the new version is built, and one before the old version goes.
     func keepHistory(through operations: [CatalogOperation]) async throws(CoordinationError) {
-        guard state.orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return }
         let dropped: Set<RelationID> = Set(operations.dropped)
-        let givers: [RelationID] = operations.deployments.map(\.relation).compactMap { relation in
-            relation.schema?.primaryKey.isEmpty == true ? nil : relation.inheritance?.from
-        }.filter(state.readsCutTable)
-        guard !givers.isEmpty || state.heirWithoutSnapshot(of: dropped) != nil else { return }
+        let heirs: [Relation] = operations.deployments.map(\.relation).filter { $0.inheritance != nil }
+        let hasTrims: Bool = state.orderedTopics.contains { !$0.trimmed.isEmpty }
+        let givers: [RelationID] = heirs.filter {
+            hasTrims && $0.kind != .sink && $0.schema?.primaryKey.isEmpty != true
+        }
+        .compactMap(\.inheritance?.from).filter(state.readsCutTable)
+        guard !givers.isEmpty || hasTrims && state.heirWithoutSnapshot(of: dropped) != nil else {
+            // Other heirs ask the driver for a snapshot if they need one. These cannot use a later one.
+            let needsSnapshot: Bool = operations.deployments.contains { new in
+                new.relation.inheritance?.limits != nil
+                    || new.relation.kind == .sink && new.relation.inheritance != nil
+                        && (hasTrims || new.graph.nodes.contains(where: \.kind.keepsState))
+            }
+            if needsSnapshot { await makeSnapshotForTwins() }
+            return
+        }
         if let giver: RelationID = givers.first(where: dropped.contains) {
             throw CoordinationError(
                 .refused, "\"\(state.catalog.name(of: giver))\" must stay until its new version has taken its state")
         }
         _ = try await snapshots.make()
         if let giver: Relation = givers.compactMap({ state.catalog[$0] }).first(where: { giver in
-            !state.snapshots.contains { $0.has(giver) }
+            !state.snapshots.contains { $0.keeps(giver) }
         }) {
             throw CoordinationError(
                 .refused, "the first records under \"\(giver.name)\" were deleted, and no snapshot has its state")
@@ -30,6 +42,15 @@ extension CatalogChanges {
             .refused,
             "\"\(heir.name)\" needs the state of what would be dropped, because the log no longer has the records; wait until it is built, or drop it too"
         )
+    }
+
+    /// With a new snapshot, operators that take the state of their twins have few records to read behind it.
+    private func makeSnapshotForTwins() async {
+        guard context.configuration.snapshots?.interval != nil else { return }
+        do throws(CoordinationError) { _ = try await snapshots.make() } catch {
+            context.logger.info(
+                "new versions begin with an older snapshot, or with the log", metadata: ["reason": "\(error.message)"])
+        }
     }
 
     /// A sink that gets another input keeps all that is needed to compute what it has written, however many follow.

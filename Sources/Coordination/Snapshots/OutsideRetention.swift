@@ -87,11 +87,11 @@ internal import Log
         let keepers: [Relation] = all.compactMap { state.catalog[$0] }.filter {
             $0.schema?.primaryKey.isEmpty != true
                 && (served.serving?.isActive($0.id) != false && state.suspension(of: $0.id) == nil
-                    || state.snapshots.last?.has($0) == true)
+                    || state.snapshots.last?.keeps($0) == true)
         }
         func covers(_ snapshot: SnapshotManifest?, _ wanted: Frontier) -> Bool {
             keepers.isEmpty
-                || snapshot.map { Frontier(token: $0.frontier)?.covers(wanted) == true && keepers.allSatisfy($0.has) }
+                || snapshot.map { Frontier(token: $0.frontier)?.covers(wanted) == true && keepers.allSatisfy($0.keeps) }
                     == true
         }
         var reason: String? =

@@ -130,13 +130,13 @@ internal import Logging
     /// A start from a snapshot that lacks one of the relations would need all records. So such snapshots go, even daily
     /// ones, once the newest ones have all relations.
     private func replaceSnapshots(lacking relations: [Relation]) async throws(CoordinationError) {
-        func lacks(_ snapshot: SnapshotManifest) -> Bool { !relations.allSatisfy(snapshot.has) }
+        func lacks(_ snapshot: SnapshotManifest) -> Bool { !relations.allSatisfy(snapshot.keeps) }
         for _ in 0..<kept where state.snapshots.suffix(kept).contains(where: lacks) {
             if let new = relations.first(where: { served.serving?.isActive($0.id) != true }) {
                 throw CoordinationError(.notReady, "\"\(new.name)\" is being built from them")
             }
             _ = try await snapshots.make()
-            if let missing = relations.first(where: { state.snapshots.last?.has($0) != true }) {
+            if let missing = relations.first(where: { state.snapshots.last?.keeps($0) != true }) {
                 throw CoordinationError(.refused, "no new snapshot has \"\(missing.name)\"; its status says why")
             }
         }

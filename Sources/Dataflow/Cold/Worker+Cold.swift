@@ -90,7 +90,7 @@ extension Worker {
             guard !isCold(id), node.operation.lookup?.node.isEmitting != true else { return }
             if !(node.operation is IndexOperator) { run(node) { flush(node) } }
             interrupted { spill(id, to: disk) }
-            if node.operation is ColdOperator { node.operation.beginEpoch(watermarks: lastWatermarks) }
+            if node.operation is ColdOperator { node.operation.beginEpoch(ofTables: lastWatermarks) }
             done()
         }
     }
@@ -123,6 +123,7 @@ extension Worker {
             cold.stateBytes - (cold.hot?.countBytes ?? 0) + (cold.diskBytes ?? 0) < cold.disk.memoryMax / 64
         else { return }
         let hot: Operator = cold.shape.make()
+        hot.presentTables = cold.presentTables
         for (table, target) in zip(cold.tables, hot.tables) {
             table.forEachList { list, rows in
                 do throws(StateError) { try target.read(rows, list) } catch { cold.disk.fail(error) }

@@ -31,6 +31,9 @@ package class Operator {
     /// Of a join or an index: the side that it does not keep. It is set between two epochs.
     var lookup: TableLookup?
 
+    /// If it has moved to a view over other versions of its tables: for each table that its expiries name, the present version.
+    final var presentTables: [RelationID: RelationID]?
+
     /// Takes a batch on input `port`. `emit` passes batches on at once, in order.
     func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         preconditionFailure("\(Self.self) takes no input")

@@ -60,7 +60,7 @@ extension Worker {
             node.operation.advance(clock: lastClock)
             node.clock = lastClock
         }
-        node.operation.beginEpoch(watermarks: lastWatermarks)
+        node.operation.beginEpoch(ofTables: lastWatermarks)
         if let index = node.index, !index.isDone { begin(index) }
     }
 

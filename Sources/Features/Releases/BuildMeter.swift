@@ -109,8 +109,10 @@ struct BuildMeter {
             $0 + $1.stateBytes
         }
         let replaced: [OperatorStatistics] = all.filter { !shared.contains($0.id) }
-        let own: (seconds: Double?, bytes: Int?) =
+        var own: (seconds: Double?, bytes: Int?) =
             new.hasShards ? projected(version, replaced) ?? asBefore(version, replaced, records: line.records) : (0, 0)
+        // Nothing is computed for a view that takes all state of the former one.
+        if new.inheritsAllState { own.seconds = 0 }
         work += own.seconds ?? 0
         (line.seconds, line.bytes) = (own.seconds.map { ($0 + reading) / workers }, own.bytes)
     }

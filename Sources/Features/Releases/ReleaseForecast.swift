@@ -146,7 +146,7 @@ extension Releaser {
 
     /// Why a sink will not go on at once after the switch. nil if it will, and for other relations.
     private static func delay(of version: ReleasePlan.Version, _ catalog: Catalog) -> String? {
-        guard version.new.relation.history != nil,
+        guard version.new.relation.history != nil, version.new.relation.inheritance == nil,
             let table: Relation = version.old?.dependencies.compactMap({ catalog[$0] }).first(where: {
                 $0.schema != nil && !$0.hasShards
             })

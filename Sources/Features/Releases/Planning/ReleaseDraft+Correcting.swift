@@ -28,6 +28,8 @@ extension OutdatedRelation {
             let stored: GraphNode = catalog.state.node(relation.node), own.inputs.count == stored.inputs.count,
             own.kind.failureHold == stored.kind.failureHold
         else { return false }
-        return zip(own.inputs, stored.inputs).allSatisfy { ViewTwins($0, $1, added: new.graph.nodes, catalog) != nil }
+        return zip(own.inputs, stored.inputs).allSatisfy {
+            OperatorTwins(of: $0, after: $1, added: new.graph.nodes, catalog).isSamePlan($0, as: $1)
+        }
     }
 }

@@ -22,7 +22,7 @@ extension ReleaseDraft {
     {
         let plan = try ReleasePlan(self, catalog, connectors, by: Release.Act(user: "", time: 0))
         guard let new: Deployment = plan.versions.first(where: { $0.old?.id == view.id })?.new,
-            ViewTwins.inheritance(of: new, from: view, catalog) == nil
+            !new.hasPlan(of: view, catalog)
         else { return nil }
         return new.graph.nodes
     }

@@ -331,7 +331,12 @@ package struct ReleaseExchange: Sendable {
         }
         new.relation.owner = old == nil ? sink.owner : old?.owner
         do throws(Failure) {
-            if let old { try new.succeed(sink: old, in: former) }
+            if let old {
+                try new.succeed(sink: old, in: former)
+                if !catalog.hasFormerNodes, !release.members.contains(where: { $0.change == .rebuilt }) {
+                    new.relation.inheritance = new.inheritance(fromSink: old, former)
+                }
+            }
             if let last: Deployment = sink.stopped, let known: CatalogState = former.state.with(stopped: last) {
                 try new.succeed(sink: last.relation, in: Catalog(known))
             }

@@ -257,6 +257,8 @@ package struct ReleasePlan: Sendable {
         own.replaced = (old ?? returning(item))?.id
         own.beforeRelease = before.state
         own.sharing = .withState
+        // What is rebuilt is meant to be computed again, and so is all that follows it.
+        own.keepsState = draft.rebuilt.isEmpty && !own.hasFormerNodes
         for column in old?.columns ?? [] {
             own.columnFates[column.name] = draft.terms?.fate(of: "\(item.name.text).\(column.name)")
         }
@@ -276,6 +278,7 @@ package struct ReleasePlan: Sendable {
             do throws(Failure) { try new.succeed(sink: old, in: before) } catch {
                 throw SQLError(code: error.code, message: error.message, position: statement.position, hint: error.hint)
             }
+            if own.keepsState { new.relation.inheritance = new.inheritance(fromSink: old, after) }
         } else if let old {
             new.succeeds = old.id
             notes += new.relation.inherit(from: old, isSame: isSame)

@@ -6,7 +6,7 @@ struct StoredPlan {
     private let old: Relation
     private let catalog: Catalog
     /// Of the plans that both versions would get today.
-    private let twins: ViewTwins
+    private let twins: OperatorTwins
 
     /// An operator's copy, and the place there of each of its columns.
     private typealias Copy = (id: OperatorID, columns: [Int?])
@@ -28,10 +28,9 @@ struct StoredPlan {
             let former: Lowering = try old.style.apply { () throws(Failure) in
                 try Self.plan(rows, stored, before, from: new.nextID)
             }
-            guard let own: OperatorID = new.root, let other: OperatorID = former.root,
-                let twins = ViewTwins(own, other, added: new.nodes + former.nodes, catalog)
-            else { return nil }
-            self.twins = twins
+            guard let own: OperatorID = new.root, let other: OperatorID = former.root else { return nil }
+            twins = OperatorTwins(of: own, after: other, added: new.nodes + former.nodes, catalog)
+            guard twins.isSamePlan(own, as: other) else { return nil }
         } catch {
             // Today's rules refuse the old statement, so the new one is another.
             return nil
@@ -86,8 +85,8 @@ struct StoredPlan {
         new.relation.joinOrders = old.joinOrders
         new.relation.onlyCalls = old.onlyCalls
         for place in old.columns.indices { new.relation.columns[place].isNullable = old.columns[place].isNullable }
-        new.relation.inheritance = ViewTwins.inheritance(of: new, from: old, catalog)
-        return new.relation.inheritance == nil ? nil : new
+        new.relation.inheritance = new.inheritance(from: old, catalog)
+        return new.relation.inheritsAllState ? new : nil
     }
 
     private func heirs(_ tables: [RelationID]) -> [RelationID] { tables.map { twins.tables[$0] ?? $0 }.sorted() }
@@ -99,19 +98,19 @@ struct StoredPlan {
         if catalog[node.owner]?.schema != nil {
             guard let heir: Relation = twins.tables[node.owner].flatMap({ catalog[$0] }) else { return (id, same) }
             guard id == catalog[node.owner]?.node, let own: OperatorID = heir.node,
-                let origins: [Int?] = heir.schema.flatMap({ twins.columns(of: $0, after: node.owner) })
+                let origins: [Int?] = twins.columns(of: heir.id, after: node.owner)
             else { return nil }
             return (own, same.map(origins.firstIndex))
         }
         if case .view = node.kind, id != old.node {
-            return (twins.operators.first { $0.value == id.rawValue }.map { OperatorID($0.key) } ?? id, same)
+            return (twins.heir(of: id) ?? id, same)
         }
         var inputs: [Copy] = []
         for input in node.inputs {
             guard let own: Copy = copy(input, lowering, &copies) else { return nil }
             inputs.append(own)
         }
-        var kind: OperatorKind = node.kind.mappingRelations(heirs, view: lowering.owner)
+        var kind: OperatorKind = node.kind.moved(toTables: { twins.tables[$0] ?? $0 }, of: lowering.owner)
         var types: [DataType] = node.types
         var columns: [Int?] = same
         switch kind {
@@ -122,8 +121,7 @@ struct StoredPlan {
             guard case .filter = kind else { break }
             columns = places
             types = (catalog.state.node(inputs[0].id) ?? lowering.nodes.last { $0.id == inputs[0].id })?.types ?? []
-        case .watermark(let tables): guard heirs(tables) == tables.sorted() else { return nil }
-        default: guard kind.expiryTables.isDisjoint(with: twins.tables.keys) else { return nil }
+        default: guard inputs.allSatisfy({ $0.columns == Array($0.columns.indices) }) else { return nil }
         }
         copies[id] = (lowering.node(kind, inputs.map(\.id), types, ""), columns)
         return copies[id]

@@ -90,23 +90,10 @@ enum ViewBinder {
         deployment.notice = notices.isEmpty ? nil : notices.joined(separator: "; ")
         if options.isBackground { deployment.isBackground = true }
         guard catalog.sharing == .withState else { return (deployment, lowering) }
-        // State that neither the operator nor the log can give again is of no use to new readers.
-        let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog.state).lost.union(
-            lowering.sharedBeforeLookups.subtracting(unshared))
-        if !lost.isEmpty { return try bind(create, statement, catalog: catalog, unshared: unshared.union(lost)) }
-        deployment.relation.sharesState = true
-        func lacksRecords(_ planned: Deployment) -> Bool {
-            planned.relation.inheritance == nil
-                && catalog.state.outlook(of: planned).tablesRead.contains { catalog[$0]?.lostRows != nil }
-        }
-        guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), lacksRecords(deployment) else {
-            return (deployment, lowering)
-        }
-        deployment.relation.inheritance = ViewTwins.inheritance(of: deployment, from: old, catalog)
-        guard lacksRecords(deployment), let stored = StoredPlan(of: old, for: create, query, catalog),
-            let carried: Deployment = stored.carried(to: deployment), !lacksRecords(carried)
-        else { return (deployment, lowering) }
-        return (carried, lowering)
+        var unfit: Set<OperatorID> = lowering.sharedBeforeLookups.subtracting(unshared)
+        if unfit.isEmpty { unfit = inherit(&deployment, create, query, catalog) }
+        guard !unfit.isEmpty else { return (deployment, lowering) }
+        return try bind(create, statement, catalog: catalog, unshared: unshared.union(unfit))
     }
 
     /// The limit among the options of a materialized view, in bytes. nil if there is none.

@@ -1,0 +1,99 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// Which snapshots give a new version the state of its twins.
+extension ResumePlanner {
+    /// Whether a lane with these operators can begin with the snapshot, although that has only the relation's former version.
+    func inherits(_ relation: Relation, _ nodes: [GraphNode], from snapshot: SnapshotManifest) -> Bool {
+        guard let heir: Inheritance = fold.inheritance(of: relation.id, from: snapshot) else { return false }
+        // Then the main lane had all of its state, and knew that the rows were the same.
+        if snapshot.loans?[relation.id] != nil { return true }
+        let former: [GraphNode] = formerNodes(of: relation, heir)
+        let formerIDs: Set<OperatorID> = Set(former.map(\.id))
+        let hasAllState: Bool = nodes.allSatisfy { node in
+            guard node.kind.keepsState, !formerIDs.contains(node.id) else { return true }
+            if fold.catalog[node.owner].map(snapshot.has) == true { return true }
+            return fold.inheritance(of: node.owner, from: snapshot).map {
+                $0.operators[node.id.rawValue] != nil || $0.limits != nil
+            } == true
+        }
+        return hasAllState && liesAlike(nodes) && judgeAlike(relation, nodes, former, by: snapshot)
+    }
+
+    /// All operators that have fed the former version, as far as they are known.
+    private func formerNodes(of relation: Relation, _ heir: Inheritance) -> [GraphNode] {
+        guard let input: SinkInput = relation.history?.inputs.last else {
+            return fold.catalog.nodes(upTo: Set([fold.catalog[heir.from]?.node].compactMap(\.self)))
+        }
+        let read = Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id))
+        return fold.catalog.nodes(upTo: read) + input.nodes
+    }
+
+    /// After vnodes have moved, the rows of some operators lie where their contents say (``StateMove``). The state behind such
+    /// an operator fits only behind its twin.
+    private func liesAlike(_ nodes: [GraphNode]) -> Bool {
+        guard !lane.spread.isEmpty else { return true }
+        var alike: Set<OperatorID> = Set(nodes.map(\.id))
+        for node in nodes where !lane.nodes.contains(node.id) || lane.spread.contains(node.id) {
+            if let twin: Int = fold.catalog[node.owner]?.inheritance?.operators[node.id.rawValue] {
+                alike.insert(OperatorID(twin))
+            }
+        }
+        let twins = Set(nodes.compactMap { fold.catalog[$0.owner]?.inheritance?.operators[$0.id.rawValue] })
+        let needed: [GraphNode] = fold.catalog.nodes(upTo: Set(twins.map { OperatorID($0) }))
+        return needed.allSatisfy { !lane.spread.contains($0.id) || alike.contains($0.id) }
+    }
+
+    /// Whether the tables have accepted the same records as the former version's, as far as the snapshot has them.
+    private func judgeAlike(
+        _ relation: Relation, _ nodes: [GraphNode], _ former: [GraphNode], by snapshot: SnapshotManifest
+    ) -> Bool {
+        let formerTables: Set<RelationID> = Set(former.map(\.owner))
+        return GraphInputs(of: nodes, fold.catalog).tables.subtracting(formerTables).allSatisfy { id in
+            guard let table: Relation = fold.catalog[id] else { return false }
+            // A sink has also written what came after the snapshot.
+            if relation.kind != .sink, table.inheritance?.sameColumns == nil || !hasServed(table, by: snapshot) {
+                return true
+            }
+            return fold.otherTables([id], than: formerTables)?.allSatisfy {
+                lane.haveJudgedAlike($0.key, $0.value, fold)
+            } == true
+        }
+    }
+
+    /// Whether the snapshot may have records that a table's new version has judged by its own rules.
+    private func hasServed(_ table: Relation, by snapshot: SnapshotManifest) -> Bool {
+        guard let schema: TableSchema = table.schema, let succession: Succession = schema.lineage?.succession,
+            let topic: ControlState.Topic = fold.topics[schema.topic], let frontier = fold.frontier(of: snapshot)
+        else { return snapshot.has(table) }
+        guard let border: [Int: Int64] = succession.borders.first else { return false }
+        return topic.partitions.contains { frontier[$0] > border[$0.partition] ?? 0 }
+    }
+
+    /// The newest snapshot with which these operators of a view can go on from their twins.
+    func snapshot(forTwinsOf relation: Relation, _ nodes: [GraphNode]) -> SnapshotManifest? {
+        snapshots(for: relation.id).first {
+            inherits(relation, nodes, from: $0) && hasRecords(for: nodes, behind: $0)
+                && !goesBack(nodes, from: $0.clock, to: lane.time)
+        }
+    }
+
+    /// Whether the next snapshot is better than the `usable` one: it has state that the operators need, or it spares them the
+    /// records that came before the new version.
+    func awaitsSnapshot(_ relation: Relation, _ nodes: [GraphNode], has usable: SnapshotManifest?) -> Bool {
+        guard let heir: Inheritance = relation.inheritance, heir.limits == nil, badSnapshots[relation.id] == nil,
+            lane.runs(heir.from), let newest: Epoch = lane.activeSince[heir.from]
+        else { return false }
+        guard let last: SnapshotManifest = fold.snapshots.last else { return true }
+        guard usable != nil else {
+            return last.epoch < nodes.compactMap { lane.activeSince[$0.owner] }.reduce(newest, max)
+        }
+        let partitions: [TopicPartition] = fold.topics(of: GraphInputs(of: nodes, fold.catalog).tables).flatMap(
+            \.partitions)
+        let frontier: Frontier = fold.frontier(of: last) ?? Frontier()
+        return last.controlVersion < relation.sequence >> 16
+            && partitions.contains { frontier[$0] < lane.committed.frontier[$0] }
+    }
+}

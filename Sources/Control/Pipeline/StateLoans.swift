@@ -1,0 +1,200 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// Decides when versions of views borrow each other's rows (``StateLoan``). It changes nothing.
+///
+/// A new version that could take all state of the former one borrows instead. When a borrower comes to serve, by a switch or a
+/// rollback, its loan is reversed. If that is not possible, or if the rows may differ, the loan ends and the borrower is built.
+struct StateLoans {
+    let lane: MainLane
+    let fold: ControlState
+
+    // MARK: Borrowing
+
+    /// The loans of those of the new versions that need no operators of their own.
+    func possibleLoans(for relations: [Relation]) -> [RelationID: StateLoan] {
+        var loans: [RelationID: StateLoan] = [:]
+        for relation in relations { loans[relation.id] = loan(for: relation) }
+        // A sink follows at the switch, if it only passes rows on.
+        let sinks: [RelationID] = fold.catalog.relations(with: .sink).filter { sink in
+            guard let node: GraphNode = fold.catalog.node(sink.node) else { return false }
+            return SinkHandover.Path(to: node, readsRecords: true, find: fold.catalog.node) != nil
+        }.map(\.id)
+        while !loans.isEmpty {
+            let unneeded = Set(fold.nodes(onlyFor: Set(loans.keys).union(sinks)).map(\.id))
+            let movable = Set(fold.nodes(onlyFor: Set(loans.values.map(\.lender)).union(sinks)).map(\.id))
+            let heirs: [OperatorID: [OperatorID]] = Dictionary(
+                grouping: Self.twins(of: loans.values), by: \.value
+            ).mapValues { $0.map(\.key) }
+            let fitting: [RelationID: StateLoan] = loans.filter { id, loan in
+                fold.nodes(of: id).allSatisfy { unneeded.contains($0.id) }
+                    && loan.twins.values.allSatisfy { movable.contains($0) && heirs[$0]?.count == 1 }
+            }
+            if fitting.count == loans.count { break }
+            loans = fitting
+        }
+        let twins: [OperatorID: OperatorID] = Self.twins(of: loans.values)
+        for id in loans.keys { loans[id]?.twins = part(of: twins, feeding: id) }
+        return loans
+    }
+
+    /// With only the relation's own operators. nil if it cannot borrow, whatever others do.
+    private func loan(for relation: Relation) -> StateLoan? {
+        guard relation.canBorrow, let heir: Inheritance = relation.inheritance, lane.runs(heir.from),
+            lane.isCommitted(heir.from), !lane.endedLoans.contains(relation.id),
+            !fold.nodes(of: relation.id).contains(where: { lane.nodes.contains($0.id) }),
+            let tables: [RelationID: RelationID] = fold.otherTables(under: relation.id, than: heir.from),
+            tables.allSatisfy({ lane.haveJudgedAlike($0.key, $0.value, fold) })
+        else { return nil }
+        let twins = Dictionary(uniqueKeysWithValues: heir.operators.map { (OperatorID($0.key), OperatorID($0.value)) })
+        guard twins.allSatisfy({ looksUpAlike($0.key, $0.value) }) else { return nil }
+        return StateLoan(lender: heir.from, twins: twins, tables: tables)
+    }
+
+    /// A join keeps no rows of a side that it can find in a table. So both must have their tables in the same places.
+    private func looksUpAlike(_ id: OperatorID, _ twin: OperatorID) -> Bool {
+        func isTable(_ id: OperatorID) -> Bool {
+            guard let node: GraphNode = fold.catalog.node(id) else { return false }
+            if case .upsert = node.kind { return true }
+            guard case .project(let values) = node.kind else { return false }
+            return values.allSatisfy { if case .column = $0 { true } else { false } } && isTable(node.inputs[0])
+        }
+        return fold.catalog.node(id)?.inputs.map(isTable) == fold.catalog.node(twin)?.inputs.map(isTable)
+    }
+
+    private static func twins(of loans: some Sequence<StateLoan>) -> [OperatorID: OperatorID] {
+        loans.reduce(into: [:]) { $0.merge($1.twins) { own, _ in own } }
+    }
+
+    /// The pairs whose first operator feeds the view.
+    private func part(of twins: [OperatorID: OperatorID], feeding id: RelationID) -> [OperatorID: OperatorID] {
+        var part: [OperatorID: OperatorID] = [:]
+        for node in fold.catalog[id].map(fold.feeders) ?? [] { part[node.id] = twins[node.id] }
+        return part
+    }
+
+    // MARK: Ending
+
+    /// The borrowers whose rows may no longer be those of their lenders.
+    var outdated: Set<RelationID> {
+        Set(
+            lane.loans.filter { _, loan in
+                !lane.runs(loan.lender) || !loan.tables.allSatisfy { lane.haveJudgedAlike($0.key, $0.value, fold) }
+            }.keys)
+    }
+
+    /// The borrowers that a waiting view would have to read.
+    func needed(by queue: ChangeQueue) -> Set<RelationID> {
+        let views: [RelationID] = queue.waiting.filter { !$0.isDrop }.flatMap(\.ids).filter {
+            fold.catalog[$0]?.isQueryable == true
+        }
+        let read = Set(fold.catalog.nodes(upTo: Set(views.compactMap { fold.catalog[$0]?.node })).map(\.id))
+        return Set(lane.loans.keys.filter { fold.catalog[$0]?.node.map(read.contains) == true }).subtracting(views)
+    }
+
+    /// These borrowers, and all that have an operator in common with them. They can only get their operators together.
+    func withRelatives(_ given: Set<RelationID>) -> Set<RelationID> {
+        var found: Set<RelationID> = given
+        while true {
+            let nodes = Set(found.flatMap { lane.loans[$0].map { Array($0.twins.keys) } ?? [] })
+            let more: Set<RelationID> = Set(lane.loans.filter { !nodes.isDisjoint(with: $0.value.twins.keys) }.keys)
+            if more.isSubset(of: found) { return found }
+            found.formUnion(more)
+        }
+    }
+
+    // MARK: Reversing
+
+    /// The borrowers that serve by the catalog. Queries get them only once they have operators.
+    var serving: Set<RelationID> { Set(lane.loans.keys.filter { fold.catalog[$0].map { $0.standby == nil } == true }) }
+
+    /// What gives these borrowers the operators of their lenders, and the loans of the lenders then. nil if that is not possible.
+    ///
+    /// - Parameter leaving: operators that the catalog no longer has, and that nobody takes over between the same two epochs.
+    func reversal(of ids: Set<RelationID>, besides leaving: [GraphNode]) -> (LaneSetup, [RelationID: StateLoan])? {
+        let loans: [RelationID: StateLoan] = lane.loans.filter { ids.contains($0.key) }
+        let lenders: Set<RelationID> = Set(loans.values.map(\.lender))
+        let added: [GraphNode] = fold.catalog.feeders(of: Set(ids.compactMap { fold.catalog[$0]?.node })).filter {
+            !lane.nodes.contains($0.id)
+        }
+        let all: [OperatorID: OperatorID] = Self.twins(of: loans.values)
+        let removed: Set<OperatorID> = lane.nodes.intersection(fold.nodes(onlyFor: lenders).map(\.id))
+        let heirs: [OperatorID] = added.filter { $0.kind.keepsState || fold.catalog[$0.owner]?.node == $0.id }.map(\.id)
+        let formers: Set<OperatorID> = Set(heirs.compactMap { all[$0] })
+        guard outdated.isDisjoint(with: ids), lenders.count == ids.count, formers.count == heirs.count,
+            Set(heirs) == Set(all.keys), formers.isSubset(of: removed), added.allSatisfy({ ids.contains($0.owner) }),
+            lenders.allSatisfy({ fold.catalog[$0]?.standby != nil }),
+            fold.catalog.nodes(among: removed).allSatisfy({ !$0.kind.keepsState || formers.contains($0.id) }),
+            !leaving.contains(where: { lane.nodes.contains($0.id) && !removed.isDisjoint(with: $0.inputs) }),
+            lane.backfills.values.allSatisfy({ $0.shared.isDisjoint(with: removed) }), liesAlike(ids, lenders, all)
+        else { return nil }
+        var setup = LaneSetup(nodes: added, sources: [], .lending(Lending(.reverse(removing: removed), loans: loans)))
+        setup.place(asIn: Set(heirs.filter { all[$0].map(lane.spread.contains) == true }))
+        let inverse = Dictionary(uniqueKeysWithValues: all.map { ($0.value, $0.key) })
+        var reversed: [RelationID: StateLoan] = [:]
+        for (id, loan) in loans {
+            reversed[loan.lender] = StateLoan(
+                lender: id, twins: part(of: inverse, feeding: loan.lender),
+                tables: Dictionary(loan.tables.map { ($0.value, $0.key) }) { own, _ in own })
+        }
+        return (setup, reversed)
+    }
+
+    /// After vnodes have moved, the rows of some operators lie where their contents say (``StateMove``). State can only move
+    /// between versions whose other operators put no rows anywhere else.
+    private func liesAlike(_ ids: Set<RelationID>, _ lenders: Set<RelationID>, _ twins: [OperatorID: OperatorID])
+        -> Bool
+    {
+        func feeders(of views: Set<RelationID>) -> Set<OperatorID> {
+            Set(fold.catalog.feeders(of: Set(views.compactMap { fold.catalog[$0]?.node })).map(\.id))
+        }
+        guard !lane.spread.isEmpty else { return true }
+        let others: Set<OperatorID> = feeders(of: ids).symmetricDifference(feeders(of: lenders))
+        return others.subtracting(twins.keys).subtracting(twins.values).isDisjoint(with: lane.spread)
+    }
+}
+
+extension Relation {
+    /// Whether it is a view whose operators could take over those of its former version as they are.
+    var canBorrow: Bool {
+        guard inheritsAllState, kind != .sink, let heir: Inheritance = inheritance else { return false }
+        return heir.terms == nil && heir.conversions == nil && heir.limits == nil
+    }
+}
+
+extension ControlState {
+    /// For each table that only `former` reads, the version that `id` reads. nil unless it is proved that each pair accepts
+    /// the same records.
+    func otherTables(under id: RelationID, than former: RelationID) -> [RelationID: RelationID]? {
+        otherTables(Set(tables(under: id).map(\.id)), than: Set(tables(under: former).map(\.id)))
+    }
+
+    func otherTables(_ own: Set<RelationID>, than former: Set<RelationID>) -> [RelationID: RelationID]? {
+        func follows(_ id: RelationID, _ other: RelationID) -> Bool {
+            catalog[id]?.inheritance.map { $0.from == other && $0.sameColumns != nil } == true
+        }
+        var pairs: [RelationID: RelationID] = [:]
+        for id in own.subtracting(former) {
+            guard let other: RelationID = former.first(where: { follows(id, $0) || follows($0, id) }) else {
+                return nil
+            }
+            pairs[other] = id
+        }
+        return pairs
+    }
+}
+
+extension MainLane {
+    /// Two versions of a table accept the same records until the new one serves. After that, only their counters tell.
+    func haveJudgedAlike(_ id: RelationID, _ other: RelationID, _ fold: ControlState) -> Bool {
+        guard has(id), has(other), let topic: ControlState.Topic = fold.topics(of: [id]).first else { return false }
+        return topic.partitions.allSatisfy { partition in
+            let counters: [SourceCounters] = [id, other].map {
+                sources.reports[$0, partition]?.counters ?? SourceCounters()
+            }
+            return counters[0].applied == counters[1].applied
+        }
+    }
+}

@@ -1,0 +1,36 @@
+/// State that moves to the operators of a view's other version, as it is.
+extension Worker {
+    /// Between two epochs: newly installed operators take the place of their twins, which must be removed next.
+    ///
+    /// - Parameters:
+    ///   - twins: for each new operator with state, the running one that does the same. Pairs of views are left to their shards.
+    ///   - tables: for each table that only the twins read, the version that the new operators read.
+    ///   - owners: the relations of all new operators.
+    package func moveState(
+        from twins: [OperatorID: OperatorID], tables: [RelationID: RelationID], into owners: Set<RelationID>
+    ) throws(GraphError) {
+        for node in owners.flatMap({ owned[$0] ?? [] }).sorted(by: { $0.rank < $1.rank }) {
+            // The twins have got the constant rows long ago.
+            if case .values = node.spec.kind { node.operation.flush { _ in } }
+            guard node.spec.kind.keepsState, let id: OperatorID = twins[node.id] else { continue }
+            guard let twin: Node = nodes[id], !twin.stop.isSet else {
+                throw GraphError("operator \(id.rawValue), whose state was to move, has stopped")
+            }
+            let operation: Operator = exchange(&twin.operation, with: PassOperator())
+            let known: [RelationID: RelationID] =
+                operation.presentTables
+                ?? Dictionary(uniqueKeysWithValues: twin.spec.kind.expiryTables.map { ($0, $0) })
+            if !known.isEmpty { operation.presentTables = known.mapValues { tables[$0] ?? $0 } }
+            replace(node.id, by: operation)
+            node.clock = twin.clock
+        }
+    }
+}
+
+extension Operator {
+    /// Tells it the watermarks under the names by which it knows the tables.
+    @inline(__always)
+    final func beginEpoch(ofTables watermarks: [RelationID: Int64]) {
+        beginEpoch(watermarks: presentTables?.compactMapValues { watermarks[$0] } ?? watermarks)
+    }
+}
