@@ -133,7 +133,7 @@ private struct LossCounter {
             else { continue }
             let query: String = "SELECT count(\(SQLText.typed(column.name))) FROM \(SQLText.typed(table))"
             var sentences: [String] = []
-            if case .atMost(let count) = try await bound(query), mayRead(table) {
+            if mayRead(table), await hasRows(table), case .atMost(let count) = try await bound(query) {
                 sentences.append("\(count) \(count == 1 ? "row has" : "rows have") a value in it")
             }
             if let lost: String = try await list(readers(of: table, throughViews: true).filter(isDropped)) {
@@ -206,13 +206,8 @@ private struct LossCounter {
         let key: [String] = user.key.map { user.columns[$0].name }
         let member: Release.Member? = release.members.first { present($0)?.id == relation.id }
         var compared: Count?
-        if isBuilt, let member, !isDropped(member) {
-            let comparison = ReleaseComparison(release, catalog, Platform(releaser.platform.sessions, for: .node))
-            compared = try await comparison.difference(of: member, key: key).map { found in
-                .exact(
-                    gone: (isRollback ? found.onlyNew : found.onlyOld) - found.changed, changed: found.changed,
-                    of: isRollback ? found.rowsNew : found.rowsOld)
-            }
+        if isBuilt, let member, !isDropped(member), await hasRows(relation) {
+            compared = try await compare(member, key: key)
         }
         var count: Count = if let compared { compared } else { try await bound(onRowsOf: relation) }
         if case .atMost(let all) = count, member.map(isDropped) == true {
@@ -222,8 +217,35 @@ private struct LossCounter {
         return count
     }
 
+    /// nil if the versions cannot be compared now.
+    private func compare(_ member: Release.Member, key: [String]) async throws(SessionError) -> Count? {
+        let comparison = ReleaseComparison(release, catalog, Platform(releaser.platform.sessions, for: .node))
+        let found: ReleaseDiff.Relation?
+        do throws(SessionError) { found = try await comparison.difference(of: member, key: key) } catch {
+            guard !Task.isCancelled else { throw error }
+            return nil
+        }
+        return found.map {
+            .exact(
+                gone: (isRollback ? $0.onlyNew : $0.onlyOld) - $0.changed, changed: $0.changed,
+                of: isRollback ? $0.rowsNew : $0.rowsOld)
+        }
+    }
+
+    /// Whether a query of a relation would be answered at once. A rollback must not wait for the view whose failure it undoes.
+    private func hasRows(_ relation: Relation) async -> Bool {
+        for case let input? in relation.isInlined ? relation.dependencies.map({ catalog[$0] }) : [] {
+            guard await hasRows(input) else { return false }
+        }
+        guard relation.hasShards else { return true }
+        do throws(CoordinationError) { return try await !releaser.services.isBeingBuilt(relation.id) } catch {
+            return false
+        }
+    }
+
     private func bound(onRowsOf relation: Relation) async throws(SessionError) -> Count {
-        try await bound("SELECT count(*) FROM \(SQLText.typed(relation))")
+        guard await hasRows(relation) else { return .unknown("it is suspended or being built") }
+        return try await bound("SELECT count(*) FROM \(SQLText.typed(relation))")
     }
 
     private func bound(_ query: String) async throws(SessionError) -> Count {
@@ -231,7 +253,7 @@ private struct LossCounter {
             guard case .bigint(let count)? = try await releaser.rows(of: query).first?.first else { return .atMost(0) }
             return .atMost(count)
         } catch {
-            guard error.isFinal else { throw error }
+            guard !Task.isCancelled else { throw error }
             return .unknown(error.message)
         }
     }

@@ -1,6 +1,6 @@
 /// The columns of a source's other side that the source does not want. It neither follows them nor logs their values.
 package struct DeclinedColumns: Equatable, Sendable {
-    package static let option: ConnectorOption = ConnectorOption(
+    package static let option = ConnectorOption(
         "declined_columns", .text,
         "Columns of the other side, with commas between them, that it [goes on without](migrations.md#decline-a-column).",
         isOfTable: true

@@ -150,6 +150,7 @@ STATEMENTS = {
     "CREATE SINKS FOR 'teams' WITH (connection = 'shop', table = '*')": "",
     "CREATE SOURCES FOR '*' WITH (connection = 'shop')": "", "VERIFY out": "", "VERIFY teams WITH REPAIR": "",
     "ALTER SOURCE clicks PAUSE": "operator", "ALTER SOURCE clicks RESET": "", "SHOW OFFSETS FROM clicks": "operator",
+    "ALTER SOURCE clicks DECLINE COLUMN card": "", "ALTER SOURCE clicks FOLLOW COLUMN card": "",
     "ALTER SINK out PAUSE": "operator", "ALTER SINK out RESUME": "operator", "ALTER SINK out SKIP": "operator",
     "ALTER SINK out SET FROM teams": "", "ALTER SINK out RESYNC": "", "ALTER SINK out RENAME TO gone": "", "DROP SINK gone": "",
     "DROP VIEW sales": "", "DROP SOURCE clicks CASCADE": "", "BEGIN; DROP TABLE staff CASCADE; ROLLBACK": "",

@@ -10,6 +10,7 @@ import fastavro
 import pytest
 from confluent_kafka import TopicPartition
 from mirrors import accept, alert, logged
+from test_sharing import forget
 
 from testbed import kafka
 from testbed.kafka_relay import Relay
@@ -462,8 +463,8 @@ def test_a_log_in_without_a_log_in_kafka_is_refused(bare, folder, names_log):
         bare.command("node", "--config", str(folder / "node.json"), "--data", str(folder / "unused"), "--http", "127.0.0.1:0", "--postgres", "off", "--check")
 
 
-def test_a_source_follows_its_schema_registry(bare, topics):
-    registry = Registry()
+def avro_sender(topics, registry):
+    """Creates the topic `in`, and returns what sends a row to it under a new schema with these types."""
     topics.create("in")
 
     def send(row, **types):
@@ -472,6 +473,31 @@ def test_a_source_follows_its_schema_registry(bare, topics):
         registry.subjects.setdefault(f"{topics.prefix}in-value", []).append(len(registry.schemas))
         fastavro.schemaless_writer(body := io.BytesIO(), schema, row)
         topics.send("in", [(None, b"\0" + len(registry.schemas).to_bytes(4) + body.getvalue())])
+    return send
+
+
+def test_no_alert_advises_a_loss_for_a_column_that_can_be_declined(bare, topics):
+    send = avro_sender(topics, registry := Registry())
+    for number in range(3):
+        send({"id": number}, id="int")
+    bare.start().sql(f"""CREATE SOURCE t WITH ({topics.options('in')}, format = 'avro', schema_registry = '{registry.url}', partitions = 1);
+        CREATE MATERIALIZED VIEW kinds AS SELECT count(*) FROM (SELECT DISTINCT * FROM t) d""")
+    shows(bare, "TABLE kinds", [3])
+    forget(bare, **{f"{topics.prefix}in": bare.sql("SELECT max(_offset) + 1 AS n FROM t")[0]["n"]})
+    send({"id": 3, "note": "x"}, id="int", note="string")
+    text = until("an alert", lambda: alert(bare, "t"))
+    assert "DECLINE COLUMN note" in text and 'at most 1 from "kinds"' in text and "ACCEPT 'history" not in text
+    bare.sql("ALTER SOURCE t ACCEPT 'history:kinds'")
+    shows(bare, "TABLE kinds", [1])
+    bare.sql("ROLLBACK RELEASE WITH (accept = 'drop:t.note')")
+    bare.sql("ALTER SOURCE t DECLINE COLUMN note")
+    send({"id": 4, "note": "x"}, id="int", note="string")
+    shows(bare, "TABLE kinds", [5])
+    until("the end of the alert", lambda: not alert(bare, "t"))
+
+
+def test_a_source_follows_its_schema_registry(bare, topics):
+    send = avro_sender(topics, registry := Registry())
     send({"id": 1}, id="int")
     bare.start().sql(f"CREATE SOURCE t WITH ({topics.options('in')}, format = 'avro', schema_registry = '{registry.url}')")
     send({"id": 2**40, "n": 5}, id="long", n="int")
