@@ -29,7 +29,7 @@ extension Platform {
         }
         guard case .setOptions(let id, let options, _)? = operations.first, case .order(id, _)? = operations.last,
             var table: TableSchema = before[id]?.schema
-        else { return notices }
+        else { return notices + before.notices(ofOptionsIn: operations, coordinator.connectors.descriptions) }
         table.options = options
         let problem: String?
         do throws(ConnectorError) {

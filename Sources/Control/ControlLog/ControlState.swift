@@ -402,14 +402,14 @@ package struct ControlState: Sendable {
             topics[schema.topic]?.files = files
         }
         guard var topic = topics[schema.topic] else { preconditionFailure("topic \(schema.topic) was just added") }
-        guard topic.plan.origin == plan.origin else {
+        let former: Topic.Table? = topic.tables.first { $0.schema.id == deployment.relation.inheritance?.from }
+        guard topic.plan.origin == plan.origin || former?.schema.readsTopic(likeNext: schema) == true else {
             return
                 "topic \"\(schema.topic)\" is read by \"\(topic.tables.first?.schema.name ?? "")\" with other options"
         }
         if let partitions = plan.partitions, partitions != topic.partitionCount {
             return "topic \"\(schema.topic)\" has \(topic.partitionCount) partitions, not \(partitions)"
         }
-        let former: Topic.Table? = topic.tables.first { $0.schema.id == deployment.relation.inheritance?.from }
         if connectors.hasTask(schema), former == nil,
             let other = topic.tables.first(where: { connectors.hasTask($0.schema) })
         {

@@ -39,7 +39,7 @@ extension Releaser {
             demands += platform.caller.reach(of: new, after: from?.id.flatMap { catalog[$0] })
             demands += Caller.sway(of: new, catalog) + Self.reading(of: new, besides: own, catalog)
         }
-        demands += exchange.operations.flatMap { platform.caller.newReach(of: $0, catalog) }
+        demands += exchange.operations.flatMap { platform.caller.reach(ofOptionsIn: $0, catalog) }
         for case .connection(let name, let own?) in exchange.operations {
             demands += [.ownConnection(name)] + platform.caller.reach(own.connector, own.options)
         }

@@ -55,6 +55,22 @@ extension TableSchema {
         eventTime = new
     }
 
+    /// Whether these are its columns, apart from the NOT NULL that comes and goes with an event time.
+    ///
+    /// - Parameter time: the place of the event time among the other columns.
+    package func hasColumns(_ others: [ColumnSchema], withEventTime time: Int?) -> Bool {
+        var others: [ColumnSchema] = others
+        guard others.count == columns.count else { return false }
+        for case let place? in [time, eventTime?.column] { others[place].isNullable = columns[place].isNullable }
+        return others == columns
+    }
+
+    /// Whether its next version only has other rules for event times, so that both can share the reader of an external topic.
+    package func readsTopic(likeNext next: TableSchema) -> Bool {
+        next.timeRules != nil && options == next.options && primaryKey == next.primaryKey
+            && hasColumns(next.columns, withEventTime: next.eventTime?.column)
+    }
+
     /// The first offset behind this one at which another rule begins, or at which a former column is read in another way.
     func endOfTimeRule(at offset: Int64, in partition: Int) -> Int64 {
         var end: Int64 = .max

@@ -186,3 +186,17 @@ extension DefinitionSyntax {
         return source.applying([TextEdit(clause, with: list.isEmpty ? "" : " WITH (\(list))")])
     }
 }
+
+extension Catalog {
+    /// What the connectors of tables newly have to say about the options that these operations give them.
+    package func notices(ofOptionsIn operations: [CatalogOperation], _ connectors: [ConnectorDescription]) -> [String] {
+        operations.compactMap { operation in
+            guard case .setOptions(let id, let options, _) = operation, let old: TableSchema = self[id]?.schema,
+                let noticeOf = connectors.first(where: { $0.name == old.connector })?.source?.notice
+            else { return nil }
+            var new: TableSchema = old
+            new.options = options
+            return noticeOf(new) == noticeOf(old) ? nil : noticeOf(new)
+        }
+    }
+}

@@ -3,20 +3,25 @@ package import Dataflow
 package import SQL
 
 extension Caller {
-    /// The rights for the files, secrets and servers that an operation newly names in the options of a table or a sink.
-    package func newReach(of operation: CatalogOperation, _ catalog: Catalog) -> [Demand] {
-        func added(_ connector: String, from old: [String: String], to new: [String: String]) -> [Demand] {
-            let known: [Demand] = reach(connector, old)
-            return reach(connector, new).filter { !known.contains($0) }
-        }
+    /// The options that change nothing about how a table uses its files, secrets and servers.
+    private static let optionsWithoutReach: [String] =
+        ConnectorOption.common.map(\.name) + ["start", "on_gap", "group_id"]
+
+    /// What an operation needs that gives a table or a sink other options. Another option could send a secret to another
+    /// server, so the client needs the rights on all that the options name.
+    package func reach(ofOptionsIn operation: CatalogOperation, _ catalog: Catalog) -> [Demand] {
         switch operation {
         case .setOptions(let id, let options, _):
-            return catalog[id]?.schema.map { added($0.connector, from: $0.options, to: options) } ?? []
+            guard let table: TableSchema = catalog[id]?.schema else { return [] }
+            let changed: Set<String> = Set(options.keys).union(table.options.keys).filter {
+                options[$0] != table.options[$0]
+            }
+            return changed.isSubset(of: Self.optionsWithoutReach) ? [] : reach(table.connector, options)
         case .alter(let id, let alteration):
             guard let options: [String: String] = alteration.sinkOptions,
-                case .sink(let sink)? = catalog.state.node(catalog[id]?.node)?.kind
+                case .sink(let sink)? = catalog.state.node(catalog[id]?.node)?.kind, options != sink.options
             else { return [] }
-            return added(sink.connector, from: sink.options, to: options)
+            return reach(sink.connector, options)
         default: return []
         }
     }

@@ -87,8 +87,8 @@ extension Caller {
         case .dismiss(let id, _), .index(let id, _, _): return [.own(id)]
         case .order(let id, _): return [.steer(id)]
         case .standBy(let id, _), .review(let id, _): return [.own(id)]
-        case .alter(let id, _): return [.own(id)] + newReach(of: operation, catalog)
-        case .setOptions(let id, _, _): return [.own(id)] + newReach(of: operation, catalog)
+        case .alter(let id, _): return [.own(id)] + reach(ofOptionsIn: operation, catalog)
+        case .setOptions(let id, _, _): return [.own(id)] + reach(ofOptionsIn: operation, catalog)
         case .job: return []
         case .deleteTopics, .topicsDeleted, .commit, .committed: return [.right(.admin)]
         case .own(let id, let owner): return [.own(id), .member(owner ?? Access.admin)]

@@ -72,6 +72,25 @@ def test_each_way_to_name_a_file_a_secret_or_an_address_needs_its_right(admin, d
     dev.sql("TRUNCATE n1; ALTER TABLE n1 SET (retention = '1 day'); ALTER TABLE n1 ADD COLUMN more int")
 
 
+def test_a_secret_that_changes_in_place_needs_its_right(admin, dev, server, folder):
+    for name in ("own", "other"):
+        (folder / name).write_text("X-Key: a secret")
+    admin.sql(f"GRANT USAGE ON SECRET 'file:{folder}/own' TO dev; GRANT USAGE ON ADDRESSES TO dev")
+    text = f"""CREATE TABLE own (id bigint) WITH (webhook = 'hmac', webhook_secret = 'file:{folder}/{{}}');
+        CREATE SINK s FROM own WITH (connector = 'http', url = '{server.url}', headers = 'file:{folder}/{{}}')"""
+    dev.sql(text.format("own", "own"))
+    for statement in (f"ALTER TABLE own SET (webhook_secret = 'file:{folder}/other')", f"ALTER SINK s SET (headers = 'file:{folder}/other')",
+                      *(f"{verb} RELEASE $${text.format(*names)}$$" for verb in ("STAGE", "APPLY") for names in (("other", "own"), ("own", "other")))):
+        assert "ON SECRET" in dev.refusal(statement), statement
+        assert "other" not in str(dev.sql("SELECT definition FROM dataprism.relations WHERE name IN ('own', 's')"))
+    admin.sql(f"GRANT USAGE ON SECRET 'file:{folder}/other' TO dev")
+    dev.sql(f"STAGE RELEASE $${text.format('own', 'other')}$$")
+    admin.sql(f"REVOKE USAGE ON SECRET 'file:{folder}/other' FROM dev")
+    assert "ON SECRET" in dev.refusal("SWITCH RELEASE")
+    admin.sql(f"REVOKE USAGE ON SECRET 'file:{folder}/own' FROM dev")
+    assert "ON SECRET" in dev.refusal("ALTER TABLE own SET (webhook_tolerance = '1 day')")
+
+
 def test_all_options_of_a_pushed_table_touch_nothing_without_rights(dev, server, folder):
     (file := folder / "canary").write_text('{"type": "canary_text"}')
     reference = Path(ROOT, "docs/connectors.md").read_text().partition("\n## Reference")[2]

@@ -312,6 +312,34 @@ def test_it_takes_over_from_a_group_and_reports_to_it(bare, topics, storage):
     other.close()
 
 
+@pytest.mark.parametrize("storage", ["stored", "virtual"])
+def test_another_group_changes_in_place_and_gets_the_reports(bare, topics, storage):
+    def release(group):
+        source = f"CREATE SOURCE t (id int) WITH ({topics.options('in')}, group_id = '{topics.prefix}{group}', storage = '{storage}')"
+        bare.sql(f"APPLY RELEASE $${source}; CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM t$$")
+
+    def reports(group, offset):
+        other = topics.consumer(group)
+        until("the report", lambda: other.committed([TopicPartition(topics.prefix + "in", 0)], PATIENCE_SECONDS)[0].offset == offset)
+        other.close()
+
+    ids = "SELECT oid FROM pg_class WHERE relname IN ('t', 'n') ORDER BY relname"
+    topics.create("in")
+    topics.send("in", numbers(5))
+    bare.start()
+    release("first")
+    shows(bare, "TABLE n", [5])
+    before = bare.sql(ids)
+    release("second")
+    topics.send("in", numbers(2))
+    shows(bare, "TABLE n", [7])
+    reports("second", 7)
+    bare.sql("ROLLBACK RELEASE")
+    topics.send("in", numbers(1))
+    reports("first", 8)
+    assert bare.sql(ids) == before
+
+
 def test_a_partition_that_a_group_lacks_stays_where_it_is(bare, topics):
     topics.create("in", 2)
     for partition in (0, 1):

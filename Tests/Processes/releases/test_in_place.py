@@ -1,13 +1,14 @@
 """Options that touch no row change in place. Each test first deletes the records, so a view that was built again would lose its rows."""
 
 import json
+import subprocess
 from pathlib import Path
 
 import pytest
 from test_releases import refusal, step
 from test_sharing import forget
 
-from testbed.node import Node
+from testbed.node import Node, binary
 from testbed.support import Bare, until
 
 PIPELINE = """CREATE TABLE t (id int PRIMARY KEY CHECK (id > 0), n int){keyed};
@@ -86,6 +87,7 @@ def test_a_shorter_retention_needs_consent_and_takes_effect(bare: Bare, folder: 
     assert "retention:e" in json.dumps(shop.release("apply", 409, table=", retention = '1 second'"))
     shop.add(2)
     shop.release("apply", accept="retention:e", table=", retention = '1 second'")
+    step(bare, "finish")
     until("the records to go", lambda: bare.request("POST", "/admin/v1/snapshots/create") and bare.sql("TABLE e") == [])
     shop.check_kept()
 
@@ -163,3 +165,17 @@ def test_a_source_goes_on_with_its_new_options(bare: Bare, folder: Path) -> None
     assert "in place s" in json.dumps(answer)
     (folder / "in.json").write_text('{"n": 22}\n')
     until("the new document", lambda: bare.sql("TABLE s") == [{"n": 22}])
+
+
+def test_dev_watch_changes_options_in_place(bare: Bare, folder: Path) -> None:
+    text = "CREATE TABLE t (n int) WITH (partitions = 1, retention = '{}'); CREATE MATERIALIZED VIEW total AS SELECT sum(n) AS n FROM t"
+    (file := folder / "watched.sql").write_text(text.format("1 day"))
+    with open(bare.log_path, "ab") as log:
+        bare.process = subprocess.Popen([binary(), "dev", file, "--watch", "--data", bare.data, "--http", f"127.0.0.1:{bare.port}"],
+                                        stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=bare.environment)
+    bare.wait_ready()
+    until("the table", lambda: bare.sql("INSERT INTO t VALUES (5)") is not None)
+    forget(bare, t=1)
+    file.write_text(text.format("2 days"))
+    until("the release", lambda: "is switched: in place t" in Path(bare.log_path).read_text())
+    assert bare.sql("TABLE total") == [{"n": 5}]

@@ -361,6 +361,81 @@ def test_old_versions_of_a_keyed_table_keep_their_times(bare: Bare) -> None:
     assert bare.sql("VERIFY paid")[0]["result"] == "equal"
 
 
+@pytest.mark.seconds(15)
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_each_sender_is_judged_by_the_rule_of_its_time_when_workers_share_the_reading(bare: Bare, partitions: int) -> None:
+    bare.start().sql(f"{TABLE.format(more='', options=timed('a', 20)).replace('= 1', f'= {partitions}')}; {KEPT}")
+    stream = Stream(bare, Model("a"))
+    highest: dict[str, float] = {"north": NEVER, "south": NEVER}
+    wanted = []
+    for lateness in (20, 5, 60, 0):
+        bare.sql(f"ALTER TABLE t SET (lateness = '{lateness} minutes')")
+        for sender, behind in (("north", 0), ("south", 100_000)):
+            records = [record | {"a": record["a"] - behind} for record in stream.records(3000)]
+            body = "".join(json.dumps(written(record)) + "\n" for record in records).encode()
+            assert bare.request("POST", f"/topics/t/records?origin={sender}", body, {"Content-Type": "application/x-ndjson"})[0] == 200
+            # With named senders, no window closes before the idle_timeout, so a longer lateness holds at once.
+            for record in records:
+                if record["a"] >= highest[sender] - lateness:
+                    wanted.append(record["id"])
+                    highest[sender] = max(highest[sender], record["a"])
+    bare.sql(KEPT.replace("kept", "again"))
+    until("the rows", lambda: stream.ids("kept") == stream.ids("again") == stream.ids("t") == wanted)
+    bare.kill()
+    bare.start()
+    assert stream.ids("kept") == wanted
+
+
+def test_rows_without_a_value_in_the_new_event_time_stay_in_its_views(bare: Bare) -> None:
+    release(bare.start(), "apply", pipeline(None))
+    stream = Stream(bare, Model(None))
+    stream.send()
+    stream.send(a=None)
+    stream.push(10)
+    release(bare, "apply", pipeline("a", 5))
+    stream.model.use("a", 5)
+    stream.push(30)
+    bare.sql("DELETE FROM t WHERE id = 1")
+    del stream.model.accepted[0]
+    stream.check_replay()
+    assert bare.sql("SELECT count(*) AS n FROM t WHERE a IS NULL") == [{"n": 1}]
+    assert "null" in refusal(bare, "INSERT INTO t (id) VALUES (0)")
+    bare.sql("TRUNCATE t")
+    stream.model = Model("a", 5)
+    stream.push(30)
+    stream.check_replay()
+
+
+def test_another_event_time_judges_the_records_that_a_trim_has_left_as_before(bare: Bare) -> None:
+    release(bare.start(), "apply", f"{TABLE.format(more='', options=timed('a', 20))}")
+    stream = Stream(bare, Model("a", 20))
+    for minute in (100, 10, 110):
+        stream.send(a=minute, b=0)
+    forget(bare, t=1)
+    bare.sql("ALTER TABLE t SET (event_time = 'b')")
+    bare.sql(KEPT)
+    assert stream.ids("t") == stream.ids("kept") == [3]
+    bare.kill()
+    assert bare.start().sql("SELECT id FROM t") == [{"id": 3}]
+
+
+def test_an_external_file_keeps_its_verdicts(bare: Bare, folder: Path) -> None:
+    stream = Stream(bare.start(), Model("a", 20))
+    for record in (records := stream.records(40)):
+        stream.model.judge(record)
+    (folder / "in.json").write_text("".join(json.dumps(written(record)) + "\n" for record in records))
+
+    def external(column: str, lateness: int) -> str:
+        return pipeline(column, lateness).replace("partitions = 1", f"connector = 'file', path = '{folder}/in.json', storage = 'virtual'")
+
+    release(bare, "apply", external("a", 20))
+    stream.check()
+    for column, lateness in (("a", 0), ("b", 0)):
+        release(bare, "apply", external(column, lateness))
+        stream.model.use(column, lateness)
+        stream.check_replay()
+
+
 def check_one_boundary(stream: Stream, records: list[dict], places: range, lateness: int) -> None:
     """The verdicts are those of the model, if its lateness changes at one of these places."""
     last = records[-1]["id"]
@@ -450,6 +525,9 @@ def test_a_topic_that_others_write_has_one_boundary(bare: Bare, topics: Topics, 
         stop.set()
         writer.join()
     check_one_boundary(stream, sent, range(earliest, latest + 1), 5)
+    release(bare, "apply", pipeline("b", 5).replace("partitions = 1", f"{topics.options('in')}, {place}"))
+    stream.model.use("b", 5)
+    stream.check()
     bare.kill()
     bare.start()
     stream.check()

@@ -240,6 +240,7 @@ package struct ReleasePlan: Sendable {
                 items.first { $0.options != nil && error.message.hasPrefix("\"\($0.name.text)\"") }?.statement?.position
             throw failure
         }
+        notes += after.notices(ofOptionsIn: optionChanges, connectors)
         for operation in optionChanges { after.apply(operation) }
         for (place, member) in release.members.enumerated() where member.options != nil {
             if let text: String = after[named: member.name]?.statement { release.members[place].new?.statement = text }

@@ -13,9 +13,11 @@ package enum TopicName {
             return options.topic ?? of(table, options, catalog)
         }
         let isVirtual: Bool = old.options["storage"] == "virtual" || options.options["storage"] == "virtual"
+        let time: Int? = columns.firstIndex { $0.name == options.eventTime?.column }
+        let hasSameColumns: Bool = old.hasColumns(columns, withEventTime: time)
         let isSame: Bool =
             old.connector == options.connector
-            && (!isVirtual || old.connector == "kafka" || old.columns == columns && old.options == options.options)
+            && (!isVirtual || old.connector == "kafka" || hasSameColumns && old.options == options.options)
         if isSame || options.connector == "kafka" { return isSame ? old.topic : options.topic ?? table.name }
         return "\(valid(table.text))-\(catalog.nextOperator)"
     }
