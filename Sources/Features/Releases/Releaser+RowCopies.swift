@@ -49,15 +49,20 @@ extension Releaser {
 
     /// Switches or rolls back a release that changes keys. The tables' writers wait from the comparison on.
     ///
+    /// - Parameter counted: as for ``exchange(_:toNew:note:counted:)``.
     /// - Parameter makeStep: gives the exchange for the release and the catalog, as they are after the copy.
     func exchange(
-        _ given: Release, changingKeys changes: [TableChange], after version: Int64,
+        _ given: Release, changingKeys changes: [TableChange], counted: Frontier?, after version: Int64,
         _ makeStep: (Release, Catalog) async throws(SessionError) -> ReleaseStep
     ) async throws(SessionError) {
+        let checked: Frontier = if let counted { counted } else { try await ends(of: given) }
+        if counted == nil { try await checkRows(of: given) }
         try await locking(changes.map(\.serving), checking: []) { session async throws(SessionError) in
+            let hasNewRecords: Bool = try await !checked.covers(ends(of: given))
             var different: [TableChange] = []
             for change in changes {
-                try await checkKey(of: change)
+                try await services.catchUp(beforeAmending: change.servingSchema)
+                if hasNewRecords { try await checkKey(of: change) }
                 if try await haveOtherRows(change) { different.append(change) }
             }
             if different.isEmpty {
@@ -72,7 +77,7 @@ extension Releaser {
             }
             try await checkCopies(of: release, names: different.map(\.name), catalog)
             let step: ReleaseStep = try await makeStep(release, catalog)
-            try await exchange(release, by: step, counted: nil, catalog, after: present, in: session)
+            try await exchange(release, by: step, counted: checked, catalog, after: present, in: session)
         }
     }
 

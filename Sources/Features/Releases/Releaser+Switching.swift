@@ -39,8 +39,7 @@ extension Releaser {
             if keyed.isEmpty {
                 try await exchange(release, by: step, counted: counted, catalog, after: version)
             } else {
-                if counted == nil { try await checkRows(of: release) }
-                try await exchange(release, changingKeys: keyed, after: version) {
+                try await exchange(release, changingKeys: keyed, counted: counted, after: version) {
                     own, now async throws(SessionError) in
                     try await checked(own, toNew: toNew, note: note, now)
                 }

@@ -189,3 +189,15 @@ def test_a_source_that_follows_its_other_side_reads_its_dead_letters_again(bare:
     until("the dead letter", lambda: letters(db))
     db.execute(f"ALTER TABLE t {change}")
     assert (rows(db, "t"), letters(db)) == (expected, [])
+
+
+def test_a_large_table_with_a_key_gets_the_snapshot_that_it_needs(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 1)")
+    push(bare, *({"id": number % 3} for number in range(100_000)))
+    forget(bare)
+    bare.stop()
+    spoil_records(bare)
+    db = connect(bare.start())
+    for name in "abc":
+        db.execute(f"ALTER TABLE t ADD {name} int DEFAULT 1")
+    assert rows(db, "t") == [(number, 1, 1, 1) for number in range(3)]
