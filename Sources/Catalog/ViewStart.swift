@@ -1,5 +1,57 @@
-/// A change of a materialized view that holds only for later records. See `docs/decisions/0127-from-now-on.md`.
+/// A change of a materialized view that holds only for later records. It keeps the logic of the version that it has ended,
+/// because that logic still applies to the earlier records. See `docs/decisions/0127-from-now-on.md`.
 package struct ViewStart: Hashable, Sendable, Codable {
     /// Where the later records begin, for each topic that the view reads.
     package var offsets: [StartOffsets]
+    /// When the change was staged, in microseconds since 1970.
+    package var time: Int64
+    package var release: Int
+    /// What could not be carried over, in whole sentences.
+    package var notes: [String] = []
+    /// Whether the rows of the later version stand beside the earlier rows, because the two group their rows differently.
+    package var isBeside: Bool = false
+    package var former: Logic
+
+    /// A version's query after it was bound and optimised. Its text would not do, because the views and functions that the
+    /// text names may have been replaced since.
+    package struct Logic: Hashable, Sendable, Codable {
+        /// It is only shown.
+        package var statement: String
+        /// The names of the query's columns.
+        package var columns: [String]
+        /// Each comes after its inputs, and its id is its index. The last one gives the result.
+        package var steps: [GraphNode]
+        /// The relations that the steps scan.
+        package var inputs: [Input]
+
+        package init(statement: String, columns: [String], steps: [GraphNode], inputs: [Input]) {
+            self.statement = statement
+            self.columns = columns
+            self.steps = steps
+            self.inputs = inputs
+        }
+    }
+
+    /// A table or a view, as it was when the logic was last compiled.
+    package struct Input: Hashable, Sendable, Codable {
+        /// The step that scans it.
+        package var step: OperatorID
+        package var id: RelationID
+        package var name: String
+        package var columns: [String]
+
+        package init(step: OperatorID, id: RelationID, name: String, columns: [String]) {
+            self.step = step
+            self.id = id
+            self.name = name
+            self.columns = columns
+        }
+    }
+
+    package init(offsets: [StartOffsets], time: Int64, release: Int, former: Logic) {
+        self.offsets = offsets
+        self.time = time
+        self.release = release
+        self.former = former
+    }
 }

@@ -8,11 +8,15 @@ extension Consent {
     package func check(_ effects: [ReleaseEffect]) throws(SessionError) {
         let blocked: [ReleaseEffect] = judge(effects).filter { $0.verdict == .blocked }
         guard let ids: String = blocked.blockedIDs else { return }
+        func run(_ ids: String) -> String {
+            "run SET accept = \(SQLText.literal(ids)) in the same session, and try again."
+        }
+        let hint: String =
+            blocked.gentlerIDs.map { "To keep the rows, \(run($0)) To lose them, accept \(ids) instead." }
+            ?? "If that is meant, \(run(ids))"
         throw SessionError.refusal(
             Self.refusalStart + blocked.map(\.text).joined(separator: "; "),
-            hint: isOfStatement
-                ? "If that is meant, run SET accept = \(SQLText.literal(ids)) in the same session, and try again."
-                : blocked.consentHint)
+            hint: isOfStatement ? hint : blocked.consentHint)
     }
 }
 

@@ -96,7 +96,10 @@ extension Lane {
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) -> Set<OperatorID> {
         guard cold.keepsFiles, let disk: ColdDisk = cold.disk else { return [] }
-        let derived: [(source: String, view: String)] = (source.only == nil ? worker.derivedViews : []).map {
+        let converted: Set<String> = convertedTables(source)
+        let views: [DerivedView] =
+            source.only == nil ? worker.derivedViews.filter { !converted.contains($0.source) } : []
+        let derived: [(source: String, view: String)] = views.map {
             (source.formerName(ofTable: $0.source), source.formerName(ofTable: Self.table(ofView: $0.id)))
         }
         var coldTables: [(path: String, names: Set<String>)] = []
@@ -121,7 +124,7 @@ extension Lane {
                 "\($0).0"
             } + source.reshapings.map { "\($0.heir.rawValue).0" }
         let names: Set<String> = Set(tables.map(\.name).filter { saved.contains(source.formerName(ofTable: $0)) })
-            .subtracting(carried)
+            .subtracting(carried).subtracting(converted)
         let nodes: Set<OperatorID> = Set(names.compactMap { Int($0.prefix { $0 != "." }).map { OperatorID($0) } })
         for node in nodes { worker.spill(node, to: disk, keepsHistory: false) }
         for (id, shard) in shards.views where names.contains(Self.table(ofView: id)) {

@@ -148,25 +148,29 @@ extension Lane {
         for shard in shards.all { shard.assumeIsolated { $0.resume(at: source.epoch) } }
         // The rows of views are often half of the state, and no operator touches them now.
         let shardTables = shardTables
+        let converted: Set<String> = convertedTables(source)
+        func isLoaded(_ table: StateTable) -> Bool { !table.isDerived && !converted.contains(table.name) }
         let (views, others) = (Array(shardTables[..<shards.views.count]), shardTables[shards.views.count...])
         try worker.restore(clock: source.clock) { (operators) throws(SnapshotError) in
             let tables = Dictionary(views.map { ($0.name, $0) }) { first, _ in first }
             try worker.fillDerivedViews({ tables[Self.table(ofView: $0)] }, inherited: inherited?.names ?? []) {
                 () throws(SnapshotError) in
+                try convert(source, from: fetched, isOver)
                 // Waiting for a second thread would hold up the main lane.
                 if isBesideMain {
                     return try load(
-                        operators + others + tapTables + views.filter { !$0.isDerived }, source, from: fetched,
+                        (operators + views).filter(isLoaded) + others + tapTables, source, from: fetched,
                         inherited, isOver)
                 }
                 try SecondThread.run { () throws(SnapshotError) in
-                    try load(views.filter { !$0.isDerived }, source, from: fetched, inherited, isOver)
+                    try load(views.filter(isLoaded), source, from: fetched, inherited, isOver)
                 } beside: { () throws(SnapshotError) in
-                    try load(operators + others, source, from: fetched, inherited, isOver)
+                    try load(operators.filter(isLoaded) + others, source, from: fetched, inherited, isOver)
                 }
             }
         }
         if cold.keepsFiles { _ = try attachCold(stateTables, source, from: fetched, inherited, isOver) }
+        try refill(source)
         try checkRowErrors(source)
         cutSinks(source)
         resume(at: source.epoch)

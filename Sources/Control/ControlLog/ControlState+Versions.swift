@@ -14,9 +14,18 @@ extension ControlState {
             let heir: Inheritance = relation.inheritance,
             // A sink's former version goes with the switch.
             catalog[heir.from].map(snapshot.has) ?? (snapshot.input(of: relation) == heir.sequence),
-            relation.schema?.primaryKey.isEmpty != false || heir.rows != nil
+            relation.schema?.primaryKey.isEmpty != false || heir.rows != nil, lies(snapshot, at: heir.limits)
         else { return nil }
         return heir
+    }
+
+    /// Whether the snapshot covers just the records before a start. See ``Inheritance/limits``.
+    package func lies(_ snapshot: SnapshotManifest, at start: [StartOffsets]?) -> Bool {
+        guard let start else { return true }
+        guard let frontier: Frontier = frontier(of: snapshot) else { return false }
+        return start.allSatisfy { limit in
+            zip(topics[limit.topic]?.partitions ?? [], limit.offsets).allSatisfy { frontier[$0] == $1 }
+        }
     }
 
     /// Whether the relation can begin with this snapshot.

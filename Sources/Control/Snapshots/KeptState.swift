@@ -20,7 +20,11 @@ extension ControlState {
     package func lastCopies(beside newest: SnapshotManifest, count: Int = 3) -> [Epoch: Relation] {
         var found: [Epoch: Relation] = [:]
         for relation in catalog.ordered.reversed() where !newest.keeps(relation) {
-            let copies: [SnapshotManifest] = snapshots.filter { $0.input(of: relation) != nil || $0.keeps(relation) }
+            var copies: [SnapshotManifest] = snapshots.filter { $0.input(of: relation) != nil || $0.keeps(relation) }
+            // No later snapshot has the state that a view with a new start begins with.
+            if copies.isEmpty, relation.inheritance?.limits != nil {
+                copies = snapshots.filter { begins(relation, with: $0) }
+            }
             guard !copies.isEmpty else { continue }
             let isOnlyThere: Bool = readsCutTable(relation.id)
             guard retention == nil || relation.history != nil || isOnlyThere else { continue }

@@ -11,6 +11,10 @@ extension CatalogChanges {
     func keepHistory(through operations: [CatalogOperation]) async throws(CoordinationError) {
         let dropped: Set<RelationID> = Set(operations.dropped)
         let heirs: [Relation] = operations.deployments.map(\.relation).filter { $0.inheritance != nil }
+        if heirs.contains(where: { $0.inheritance?.limits != nil }) {
+            try checkStarts(of: heirs)
+            if dropped.isEmpty { return }
+        }
         let hasTrims: Bool = state.orderedTopics.contains { !$0.trimmed.isEmpty }
         let givers: [RelationID] = heirs.filter {
             hasTrims && $0.kind != .sink && $0.schema?.primaryKey.isEmpty != true
@@ -42,6 +46,19 @@ extension CatalogChanges {
             .refused,
             "\"\(heir.name)\" needs the state of what would be dropped, because the log no longer has the records; wait until it is built, or drop it too"
         )
+    }
+
+    /// A view that changes from now on begins with a snapshot that its client has made. A later one is of no use.
+    private func checkStarts(of heirs: [Relation]) throws(CoordinationError) {
+        for case let heir? in heirs.map(\.inheritance) where heir.limits != nil && state.readsCutTable(heir.from) {
+            guard let giver: Relation = state.catalog[heir.from],
+                !state.snapshots.contains(where: { $0.has(giver) && state.lies($0, at: heir.limits) })
+            else { continue }
+            throw CoordinationError(
+                .refused,
+                "no snapshot has the state of \"\(giver.name)\" at the point from which the change would hold; run the change again once the view is running"
+            )
+        }
     }
 
     /// With a new snapshot, operators that take the state of their twins have few records to read behind it.

@@ -247,7 +247,9 @@ internal import Log
             askedOf: other(request.askedOf))
         change.access = request.access
         change.history = request.history
-        if request.operations.needUnambiguousRules || request.operations.needAlterations || request.history != nil {
+        if request.operations.needUnambiguousRules || request.operations.needAlterations || request.history != nil
+            || request.operations.deployments.contains(where: { $0.relation.starts != nil })
+        {
             change.wire = max(change.wire, WireVersions.safeDefaults)
         }
         change.addReviews(state)

@@ -78,7 +78,7 @@ extension CatalogState {
 }
 
 extension OperatorKind {
-    var failsRows: Bool {
+    package var failsRows: Bool {
         switch self {
         case .expand(let expand): expand.failsRows
         case .aggregate(let aggregate): aggregate.calls.failGroups

@@ -5,18 +5,18 @@
 /// values, which a hidden `min` keeps.
 final class AggregateOperator: Operator {
     private let spec: OperatorKind.Aggregate
-    private let inputTypes: [DataType]
-    private let keys: KeyTable
-    private let encoded = EncodedKeys()
+    let inputTypes: [DataType]
+    let keys: KeyTable
+    let encoded = EncodedKeys()
     /// Of the columns that keep groups apart.
     private let apart: KeyEncoder?
-    private var calls: [Call] = []
-    private var distincts: [Distinct] = []
+    var calls: [Call] = []
+    var distincts: [Distinct] = []
     /// The filters of one of them, during an update.
     private var filters: [Column?] = []
     /// Hidden minima of group columns with several encodings: their position among the group columns, and the state.
-    private var shown: [(position: Int, state: AggregateState)] = []
-    private var groups = StateArray<Group>()
+    var shown: [(position: Int, state: AggregateState)] = []
+    var groups = StateArray<Group>()
     private var epoch: Int64 = 1
     /// Slots touched in this epoch, in order, and what they showed before it.
     private var touched: [Int32] = []
@@ -26,8 +26,8 @@ final class AggregateOperator: Operator {
     /// Shows one row even if there is no input, since there are no group columns. Only the owner of the empty key does
     /// this; on other workers, which have part of the input, the total is a group like any other.
     private let keepsGlobalRow: Bool
-    private var globalRowDue: Bool
-    private var pace = ExpiryPace()
+    var globalRowDue: Bool
+    var pace = ExpiryPace()
     /// For the rest of an epoch that has had many rows, if the key is one text.
     private var texts: ShortTextSlots?
     private var rowsInEpoch: Int = 0
@@ -47,7 +47,7 @@ final class AggregateOperator: Operator {
     private var plainStates: [PlainState] = []
 
     /// A class, because copying it would count a reference for each of its parts.
-    private final class Call {
+    final class Call {
         let call: AggregateCall
         /// nil for `count(*)`, which is the group's row count.
         let state: AggregateState?
@@ -68,14 +68,14 @@ final class AggregateOperator: Operator {
     }
 
     /// The calls that aggregate the distinct values of one argument.
-    private struct Distinct {
+    struct Distinct {
         let filter: DistinctFilter
         let column: Int
         let calls: [Int]
     }
 
     /// What every slot has: the sum of its rows' weights, and the epoch in which it was last touched.
-    private struct Group: BitwiseCopyable {
+    struct Group: BitwiseCopyable {
         var count: Int64 = 0
         var touchedInEpoch: Int64 = 0
     }
@@ -206,14 +206,14 @@ final class AggregateOperator: Operator {
         }
     }
 
-    private func grow() {
+    func grow() {
         let end = Int(keys.slotEnd)
         groups.grow(to: end, with: Group())
         for call in calls { call.state?.grow(to: end) }
         for (_, state) in shown { state.grow(to: end) }
     }
 
-    private func rowCount(_ slot: Int32) -> Int64 { groups[Int(slot)].count }
+    func rowCount(_ slot: Int32) -> Int64 { groups[Int(slot)].count }
 
     private func update(
         _ call: Call, _ slots: UnsafeBufferPointer<Int32>, _ delta: Delta, _ weights: UnsafeBufferPointer<Int64>?
@@ -335,7 +335,7 @@ final class AggregateOperator: Operator {
         }
     }
 
-    private func rowCounts(_ slots: UnsafeBufferPointer<Int32>) -> Column {
+    func rowCounts(_ slots: UnsafeBufferPointer<Int32>) -> Column {
         Column(type: .bigint, count: slots.count) { (out: UnsafeMutableBufferPointer<Int64>) in
             for row in 0..<slots.count { out[row] = rowCount(slots[row]) }
         }
@@ -496,7 +496,7 @@ final class AggregateOperator: Operator {
     }
 
     /// Groups whose results are errors have no row.
-    private func rows(of slots: [Int32]) -> Delta {
+    func rows(of slots: [Int32]) -> Delta {
         var failures: [RowError] = []
         let rows = Delta(columns: slots.withUnsafeBufferPointer { outputs($0, &failures) }, count: slots.count)
         let failed = Set(failures.map(\.row))

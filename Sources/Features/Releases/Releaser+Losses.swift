@@ -17,9 +17,11 @@ extension Releaser {
         var counter = LossCounter(
             self, release, planned: planned, await platform.catalogForQueries(), try await platform.caller.rights())
         var counted: [ReleaseEffect] = []
-        for effect in effects {
-            let numbers: String? = effect.isLoss ? try await counter.describe(effect.id) : nil
-            counted.append(numbers.map { ReleaseEffect(effect.id, "\(effect.text). \($0)", effect.verdict) } ?? effect)
+        for var effect in effects {
+            if effect.isLoss, let numbers: String = try await counter.describe(effect.id) {
+                effect.text += ". \(numbers)"
+            }
+            counted.append(effect)
         }
         return counted
     }

@@ -117,8 +117,12 @@ extension Releaser {
 
     /// Staging and switch as one change, for a transaction. nil if nothing changes.
     package func atOnce(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
-        let draft: ReleaseDraft = try await completed(given, catalog)
+        var draft: ReleaseDraft = try await completed(given, catalog)
         var plan: ReleasePlan = try await compile(draft, catalog)
+        if !plan.startingViews.isEmpty {
+            draft.startPoint = try await fixStart(for: plan).point
+            plan = try await compile(draft, catalog)
+        }
         guard !plan.isEmpty else { return nil }
         if let running: JobRecord = plan.after.running(beside: plan.release) { throw SessionError.busy(with: running) }
         // The change drops the other versions of its rivals, so the new ones must not share their operators.

@@ -16,8 +16,10 @@ extension Releaser {
         _ given: ReleaseDraft, isAutomatic: Bool, replacing: Bool = false
     ) async throws(SessionError) -> (release: Release?, notes: [String]) {
         let user: String = try await platform.caller.act().user
+        var start: FixedStart?
         return try await retrying { catalog, version async throws(SessionError) in
             var draft: ReleaseDraft = try await completed(given, catalog)
+            draft.startPoint = start?.point
             if await !services.keepsHistory, draft.terms?.origin.take()?.message != nil {
                 draft.notes.append("the message is not kept, because the history begins when all nodes are upgraded")
             }
@@ -80,6 +82,10 @@ extension Releaser {
                 if other.state == .staged, replacing { try await require(other, catalog) }
                 if other.state == .rolledBack { try Self.checkReturn(after: other, plan, catalog) }
                 try await drop(catalog.ending(other), after: version)
+                return nil
+            }
+            guard await isSettled(plan, by: start) else {
+                start = try await fixStart(for: plan)
                 return nil
             }
             if plan.isDirect {

@@ -1,10 +1,49 @@
-/// How an operator of a view's new version makes its state of what a former operator has kept, if the two differ in their
-/// columns or aggregates.
+/// How an operator of a view's new version gets its state, if it cannot load the state of a former operator as it is.
 package struct StateConversion: Hashable, Sendable, Codable {
-    /// The operator of the former version.
-    package var former: GraphNode
+    /// The operator of the new version.
+    package var heir: OperatorID
+    package var steps: [Step]
 
-    package init(former: GraphNode) { self.former = former }
+    package enum Step: Hashable, Sendable, Codable {
+        /// The heir is an aggregate, and takes the groups of a former one. It has one source for each of its calls.
+        case groups(Former, calls: [CallSource])
+        /// The heir takes the rows that a former operator or view has kept of one input. `values` are the heir's columns over
+        /// those rows. `placedBy` are the columns whose vnode says which worker had a row, if there are any.
+        case rows(Former, port: Int, values: [Expression], placedBy: [Int]?)
+        /// The heir takes the rows that an operator of the new graph has, through the operators without state between them.
+        case refill(port: Int, from: OperatorID)
+        /// The state is valid only if the snapshot has no dead letters of these views.
+        case requireNoDeadLetters([RelationID])
+    }
+
+    /// An operator of the former version.
+    package struct Former: Hashable, Sendable, Codable {
+        package var node: GraphNode
+        package var inputTypes: [[DataType]]
+
+        package init(node: GraphNode, inputTypes: [[DataType]]) {
+            self.node = node
+            self.inputTypes = inputTypes
+        }
+    }
+
+    /// What a call of an aggregate begins with in each group.
+    package enum CallSource: Hashable, Sendable, Codable {
+        /// The state of the former call with this number.
+        case state(Int)
+        /// The result of that call, as if it were the only row. This is for counts, sums and extremes of rows that are never
+        /// taken back, if the two calls keep different kinds of state.
+        case result(Int)
+        /// No row counts for the call.
+        case empty
+        /// The call sums partial counts, each of which is zero.
+        case zeros
+    }
+
+    package init(heir: OperatorID, steps: [Step]) {
+        self.heir = heir
+        self.steps = steps
+    }
 }
 
 /// The point of one table's log at which a version of a view begins.

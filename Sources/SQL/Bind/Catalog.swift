@@ -39,7 +39,7 @@ package struct Catalog: CatalogView, Equatable {
     package var columnFates: [String: String] = [:]
     /// See ``ReleaseDraft/refilledColumns``.
     package var refilledColumns: Set<String> = []
-    /// The starts that a view's new version has, if the release decides that. See ``Relation/starts``.
+    /// Set if the view that is being compiled has starts. See ``Relation/starts``.
     @Indirect var startOrder: StartOrder?
     /// Whether a new version takes all state of the former one that it can, and not only what no replay gives again.
     package var keepsState: Bool = false

@@ -40,7 +40,9 @@ package struct Consent: Sendable {
             let isNamed: Bool =
                 accepted.contains(effect.id)
                 || isOfStatement && Self.kindsThatStatementsName.contains(where: effect.id.hasPrefix)
-            return effect.verdict == .blocked && isNamed ? ReleaseEffect(effect.id, effect.text, .accepted) : effect
+            var judged: ReleaseEffect = effect
+            if effect.verdict == .blocked, isNamed { judged.verdict = .accepted }
+            return judged
         }
     }
 }
@@ -68,10 +70,23 @@ extension [ReleaseEffect] {
         return ids.isEmpty ? nil : ids.sorted().joined(separator: ",")
     }
 
+    /// The same with the alternatives in the place of the effects that have some. nil if no blocked effect has any.
+    package var gentlerIDs: String? {
+        let blocked: [ReleaseEffect] = filter { $0.verdict == .blocked }
+        guard blocked.contains(where: { $0.alternatives != nil }) else { return nil }
+        return Set(blocked.flatMap { $0.alternatives ?? [$0.id] }).sorted().joined(separator: ",")
+    }
+
     /// How to go on with a release or a rollback. nil if nothing is blocked.
     package var consentHint: String? {
-        blockedIDs.map {
-            "If that is meant, add --accept '\($0)'. In SQL and in project.yaml, the option is accept too. In project.yaml, an id counts for only one release."
+        blockedIDs.map { ids in
+            let way: String =
+                gentlerIDs.map {
+                    "To keep the rows, stage or apply it with --accept '\($0)'. To lose them, add --accept '\(ids)'"
+                }
+                ?? "If that is meant, add --accept '\(ids)'"
+            return
+                "\(way). In SQL and in project.yaml, the option is accept too. In project.yaml, an id counts for only one release."
         }
     }
 }

@@ -14,6 +14,8 @@ package struct ReleaseDraft: StatementAction {
         package var position: Int?
         /// Whether it only keeps its relation's meaning while an input changes. That needs no right on the relation.
         package var follows: Bool = false
+        /// For a view's version that is built again, the starts that it had. With nil, those of the old version count.
+        package var starts: [ViewStart]?
 
         package init(_ text: String, replaces: RelationID? = nil) { (self.text, self.replaces) = (text, replaces) }
     }

@@ -6,8 +6,10 @@ package struct ReleaseEffect: Hashable, Sendable, Codable {
 
     /// What a user names to accept it, such as `drop:orders.email`.
     package let id: String
-    package let text: String
-    package private(set) var verdict: Verdict
+    package var text: String
+    package var verdict: Verdict
+    /// The ids that a user can accept instead, so that this effect does not occur. nil if there are none.
+    package var alternatives: [String]?
 
     /// A harmful effect is `blocked` until a ``Consent`` covers it.
     package init(_ id: String, _ text: String, _ verdict: Verdict = .harmless) {

@@ -53,7 +53,7 @@ extension Lowering {
 
     /// Two tables have no intermediate rows. Their indexes pay only if views share them.
     private func pays(_ tree: JoinTree) -> Bool {
-        guard tree.inputs.count > 1 else { return false }
+        guard tree.inputs.count > 1, catalog.startOrder?.joinsPlainly != true else { return false }
         // A new version goes on with the state of the old one.
         if !isNew(tree.plain.id), !catalog.replans || tree.inputs.count == 2 { return false }
         guard tree.inputs.count == 2 else { return true }

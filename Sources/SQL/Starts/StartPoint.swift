@@ -2,11 +2,58 @@ package import Dataflow
 
 /// The point of the log from which the views of a release hold, if their user has chosen `from-now`.
 package struct StartPoint: Sendable {
-    package var offsets: [StartOffsets]
+    /// For each topic that these views read.
+    package let offsets: [StartOffsets]
+    /// In microseconds since 1970.
+    package let time: Int64
+
+    package init(offsets: [StartOffsets], time: Int64) {
+        self.offsets = offsets
+        self.time = time
+    }
+
+    /// The id by which a user chooses a start for the view of this name.
+    package static func id(forView name: String) -> String { "from-now:\(name)" }
 }
 
-/// What a release says about the starts of the one view that is being compiled.
-struct StartOrder: Sendable {
-    /// The starts that the view has already.
-    var kept: [ViewStart]
+/// What a release says about the starts of one view.
+package struct StartTerms: Sendable {
+    /// Those that the view has already.
+    package var kept: [ViewStart]
+    /// Whether the view only follows what it reads, or is computed again.
+    package var keepsDefinition: Bool = false
+    /// Whether its user has accepted that it loses history.
+    package var mayForget: Bool = false
+    /// Whether its user has chosen a new start.
+    package var beginsNow: Bool = false
+    /// nil while the release is only planned.
+    package var point: StartPoint?
+    package var release: Int = 0
+
+    /// Whether the new version may take the state of the old one, and need not compute its rows again.
+    package var takesState: Bool = false
+
+    package init(kept: [ViewStart]) { self.kept = kept }
+}
+
+/// The plan that a view with starts gets in the place of its statement's own.
+// SAFETY: a plan is a value, and nothing in it is a class.
+struct StartOrder: @unchecked Sendable {
+    /// One for each run of versions that could be merged. The view has the rows of all.
+    var parts: [Plan]
+    /// Whether joins must keep both their sides, as those of the former version do.
+    var joinsPlainly: Bool
+
+    /// The view's rows, as its options show them.
+    func rows(_ options: inout ViewOptions, _ lowering: Lowering) throws(Failure) -> Lowered {
+        var lowered: [Lowered] = []
+        var holds: Set<FailureHold?> = []
+        for part in parts {
+            let rows: Lowered = try options.knownRows(of: part, lowering)
+            lowered.append(try options.shown(rows, by: rows.bestKey ?? [], lowering))
+            holds.insert(options.failureHold)
+        }
+        guard holds.count == 1 else { throw .noStart("a failed row would hold back only one of its versions") }
+        return parts.count == 1 ? lowered[0] : lowering.union(lowered)
+    }
 }

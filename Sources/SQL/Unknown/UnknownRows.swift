@@ -86,12 +86,7 @@ struct UnknownRows {
             view.kind == .materializedView
         else { return nil }
         if let known: Plan = findings.definitions[view.id] { return known }
-        var own: Catalog = lowering.catalog
-        own.refusal = nil
-        own.statistics = nil
-        own.replaced = view.id
-        let rows: Plan = try QueryBinder(catalog: own, mode: .maintained).inlined(view, at: -1).plan
-        let optimised: Plan = try Planning(.maintained, own).optimise(ArrivalOrder(mode: .maintained).apply(rows))
+        let optimised: Plan = try lowering.catalog.planWithStarts(of: view)
         findings.definitions[view.id] = try failingEarly(stoppingFailedKeys(optimised))
         return findings.definitions[view.id]
     }

@@ -7,7 +7,7 @@ internal import Session
 
 /// How tables, views, sinks and nodes are doing. The figures are those of `/status` and `/admin/v1`.
 extension OwnState {
-    static let ofPipeline: [SystemTable] = [views, sources, sinks, versions]
+    static let ofPipeline: [SystemTable] = [views, viewVersions, sources, sinks, versions]
     static let ofNodes: [SystemTable] = [status, nodes, workers, partitions, snapshots, queries, subscriptions]
 
     private typealias Running = Of<PipelineStatus>
@@ -32,8 +32,32 @@ extension OwnState {
                 return item.inner(view?.failure ?? view?.held ?? view?.correction ?? item.heldBack)
             },
             .count("disk") { $0.view?.diskBytes },
+            .time("holds_since") { $0.relation.starts?.last?.time },
         ]
     ) { await running($0, where: \.isQueryable) }
+
+    /// The versions of each view that still apply to some records, counted from 0. A view that never changed from now on has one.
+    private static let viewVersions: SystemTable = table(
+        "view_versions", of: Of<Int>.self,
+        Of.names + [
+            .count("version") { $0.part + 1 },
+            .time("holds_since") { $0.relation.start($0.part - 1)?.time },
+            .time("holds_until") { $0.relation.start($0.part)?.time },
+            .count("release") { $0.relation.start($0.part - 1)?.release },
+            .texts("offsets") { item in
+                (item.relation.start(item.part - 1)?.offsets ?? []).filter { _ in item.inner("") != nil }.flatMap {
+                    start in
+                    start.offsets.enumerated().map { "\(start.topic)/\($0)=\($1)" }
+                }
+            },
+            .text("definition") { item in
+                item.inner(
+                    item.relation.start(item.part)?.former.statement
+                        ?? SQLText.definition(of: item.relation, in: item.context.catalog))
+            },
+            .text("notes") { item in item.inner(item.relation.start(item.part - 1)?.notes.joined(separator: " ")) },
+        ]
+    ) { each($0) { $0.kind == .materializedView && $0.standby == nil ? Array(0...($0.starts?.count ?? 0)) : [] } }
 
     private static let sources: SystemTable = table(
         "sources", of: Running.self,
@@ -222,5 +246,12 @@ extension OwnState.Of<PipelineStatus> {
             open += input.dependencies
         }
         return lags.values.reduce(view?.progress.map { $0.total - $0.done } ?? 0, +)
+    }
+}
+
+extension Relation {
+    /// nil if the view has no start with this index.
+    fileprivate func start(_ index: Int) -> ViewStart? {
+        starts.flatMap { $0.indices.contains(index) ? $0[index] : nil }
     }
 }

@@ -29,6 +29,15 @@ struct Replay: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let view: Relation = try binder.relation(name, "materialized view") { $0.isQueryable && $0.standby == nil }
         _ = try binder.readable(name)
+        let involved: [Relation] = binder.catalog.relations(
+            among: binder.catalog.state.dependents(of: [view.id]).union(
+                binder.catalog.nodes(upTo: Set([view.node].compactMap(\.self))).map(\.owner)))
+        if let other: Relation = involved.first(where: { $0.starts?.contains(where: \.hasForgottenColumn) == true }) {
+            throw Failure(
+                .objectNotInPrerequisiteState,
+                "\"\(binder.catalog.name(of: other.id))\" cannot be replayed, because one of its earlier versions reads a column that is gone"
+            )
+        }
         let wishes: [SlicePlan.Wish]? = try binder.wishes(for: view, where: condition, from: from, to: to)
         let plan: SlicePlan = SlicePlan(replaying: view, wishes ?? [], binder.catalog)
         let reasons: [String] = wishes == nil ? ["\"\(view.name)\" has no column of time"] : plan.reasons

@@ -52,6 +52,13 @@ struct Following {
         }
         guard !effects.isEmpty else { return sentences }
         let ids: String = Set(effects.map(\.id)).sorted().joined(separator: ",")
+        if let blocked: String = effects.gentlerIDs {
+            // The next statement must name again what this one has accepted.
+            let all: String = (effects.filter { $0.verdict == .accepted }.map(\.id) + [blocked]).joined(separator: ",")
+            let start: String =
+                "To keep the rows, and apply the change only to later records, run \(source) ACCEPT \(SQLText.literal(all))"
+            return [start] + sentences + ["The last choice is the effects \(ids), which lose rows"]
+        }
         if added.count == waiting.count, effects.contains(where: \.isLoss) {
             return sentences + ["That loses nothing, unlike the effects \(ids)"]
         }

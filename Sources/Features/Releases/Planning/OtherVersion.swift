@@ -29,6 +29,7 @@ package struct OtherVersion: Sendable {
             var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(version.statement, replaces: serving)
             // With a position, they are compiled in this order.
             statement.position = 1
+            statement.starts = relation.starts ?? []
             statement.style = relation.definitionStyle(in: catalog)
             draft.statements.append(statement)
             if let serving { draft.rebuilt.insert(serving) }

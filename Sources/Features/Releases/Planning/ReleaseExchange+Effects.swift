@@ -5,9 +5,20 @@ extension Release {
     /// The effects on relations whose new versions lack what came of deleted records. `catalog` must have both versions.
     package func lostHistory(in catalog: Catalog) -> [ReleaseEffect] {
         losses(in: catalog).map { name in
-            ReleaseEffect(
-                "history:\(name)",
-                "\"\(name)\" cannot be computed again, so it loses what came of records that were deleted", .blocked)
+            let id: String = "history:\(name)"
+            let loss: String = "it loses what came of records that were deleted"
+            var effect = ReleaseEffect(id, "\"\(name)\" cannot be computed again, so \(loss)", .blocked)
+            switch terms?.accepted.contains(id) == true ? nil : catalog.startOffer(for: self, member: name) {
+            case .possible(let ids, let notes):
+                let offer: String =
+                    "Accept \(ids.joined(separator: ",")) to keep its rows, and to apply the change only to later records."
+                effect.text = (["\"\(name)\" cannot be computed again.", offer] + notes + ["With \(id), \(loss)"])
+                    .joined(separator: " ")
+                effect.alternatives = ids
+            case .impossible(let reason): effect.text += ". It cannot change from now on, because \(reason)"
+            case nil: break
+            }
+            return effect
         }
     }
 }
@@ -155,6 +166,7 @@ extension ReleaseExchange {
             change == .changed
                 ? ReleaseEffect("change:\(new.name)", "\(new.title) is changed")
                 : ReleaseEffect("rebuild:\(new.name)", "\(new.title) follows"))
+        if toNew, let start: ReleaseEffect = new.startEffect(of: release) { effects.append(start) }
         if let target: String = catalog.target(of: new) {
             let more: [String] = new.columns.map(\.name).filter { name in !old.columns.contains { $0.name == name } }
             let tables: String = newTables(of: new, after: old)

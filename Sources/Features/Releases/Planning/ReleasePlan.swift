@@ -271,9 +271,13 @@ package struct ReleasePlan: Sendable {
         draft.prepare?(old, &own)
         let subject: String = "\"\(item.name.text)\" \(isSame ? "cannot follow" : "cannot be changed so")"
         let style: TextStyle? = statement.style ?? old?.definitionStyle(in: before)
-        guard case .create(var new, _) = try statement.bind(own, connectors, style: style, subject: subject) else {
-            throw statement.error(.duplicateTable, "relation \"\(item.name.text)\" already exists")
+        func bind(_ catalog: Catalog) throws(SQLError) -> Deployment {
+            guard case .create(let new, _) = try statement.bind(catalog, connectors, style: style, subject: subject)
+            else { throw statement.error(.duplicateTable, "relation \"\(item.name.text)\" already exists") }
+            return new
         }
+        let terms: StartTerms = draft.startTerms(for: item, in: release)
+        var new: Deployment = try own.withStarts(try bind(own), after: old, terms, bind: bind)
         new.relation.owner = old == nil ? owner : old?.owner
         if let old, old.kind == .sink {
             do throws(Failure) { try new.succeed(sink: old, in: before) } catch {

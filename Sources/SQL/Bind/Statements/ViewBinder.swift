@@ -28,8 +28,14 @@ enum ViewBinder {
         let planning = Planning(.maintained, create.isMaterialized ? catalog : Catalog())
         var result: Lowered
         do throws(Failure) {
-            let plan: Plan = try planning.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan))
-            result = try create.isMaterialized ? options.knownRows(of: plan, lowering) : lowering.lower(plan)
+            if let order: StartOrder = catalog.startOrder {
+                result = try order.rows(&options, lowering)
+                // Earlier versions may have NULL in any column.
+                for index in query.columns.indices { query.columns[index].isNullable = true }
+            } else {
+                let plan: Plan = try planning.optimise(ArrivalOrder(mode: .maintained).apply(query.visiblePlan))
+                result = try create.isMaterialized ? options.knownRows(of: plan, lowering) : lowering.lower(plan)
+            }
             if lowering.usesClock {
                 throw .unsupported("this use of now() in a view", at: nil, hint: TemporalFilters.hint)
             }
@@ -59,8 +65,7 @@ enum ViewBinder {
         {
             key = old.key
         }
-        if !key.isEmpty { result = lowering.placed(result, by: key) }
-        result = try options.windows(of: result, lowering)
+        if catalog.startOrder == nil { result = try options.shown(result, by: key, lowering) }
         let shown = key.map { columns[$0].name }.joined(separator: ", ")
         var view = OperatorKind.View(id: id, key: key)
         view.failureHold = options.failureHold

@@ -88,6 +88,11 @@ struct ViewOptions {
         return emitsOnClose == nil ? rows : try unknown.complete(rows, of: plan, times: times.map(\.column))
     }
 
+    /// The rows as the view's node takes them: placed by their key, and only of the windows that the view shows.
+    func shown(_ rows: Lowered, by key: [Int], _ lowering: Lowering) throws(Failure) -> Lowered {
+        try windows(of: key.isEmpty ? rows : lowering.placed(rows, by: key), lowering)
+    }
+
     /// The rows of the windows that the view shows.
     func windows(of all: Lowered, _ lowering: Lowering) throws(Failure) -> Lowered {
         var rows: Lowered = all

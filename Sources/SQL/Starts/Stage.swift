@@ -1,0 +1,88 @@
+internal import Dataflow
+
+/// A run of filters and projections as one step: conditions and values over the operation below the run.
+struct Stage: Equatable {
+    private(set) var core: Plan
+    /// In the order in which they are checked.
+    private(set) var conditions: [Expression] = []
+    private(set) var values: [Expression]
+
+    init(_ plan: Plan) throws(Failure) {
+        switch plan {
+        case .shared(let input, _): try self.init(input)
+        case .filter(let input, let condition):
+            try self.init(input)
+            conditions += try [condition].composed(with: values)[0].conjuncts
+        case .project(let input, let expressions):
+            try self.init(input)
+            values = try expressions.composed(with: values)
+        default: self.init(core: plan)
+        }
+    }
+
+    private init(core: Plan) {
+        self.core = core
+        values = core.columns
+    }
+
+    var plan: Plan { .project(.filtered(core, conditions), values) }
+}
+
+extension [Expression] {
+    /// Each projection can double the size of what is composed with it.
+    private static let partsMax: Int = 50_000
+
+    /// The same expressions over the input of `values`. Nothing in them is shared, so equal logic gives equal trees.
+    func composed(with values: [Expression]) throws(Failure) -> [Expression] {
+        let composed: [Expression] = map { $0.withoutSharing().over(values) }
+        var open: [Expression] = composed
+        var parts = 0
+        while let part: Expression = open.popLast() {
+            parts += 1
+            guard parts <= Self.partsMax else { throw .noStart("its expressions are too large") }
+            open += part.children
+        }
+        return composed
+    }
+}
+
+extension Expression {
+    static func boolean(_ value: Bool) -> Expression { .literal(.boolean(value), type: .boolean) }
+
+    /// NULL of the same type.
+    var null: Expression { .literal(.null, type: type) }
+
+    /// Replaces each column by its value. Neither side may have shared values.
+    func over(_ values: [Expression]) -> Expression { rewriting { $0.columnIndex.map { values[$0] } } }
+
+    /// The columns that the expression reads, in the order in which they appear.
+    var columnsInOrder: [Int] { inputs.compactMap(\.columnIndex) }
+
+    /// The same number in a type that holds all values of its own. nil if `type` does not.
+    func widened(to type: DataType) -> Expression? {
+        let order: [DataType] = [.smallint, .integer, .bigint, .numeric]
+        guard type != self.type else { return self }
+        guard let from: Int = order.firstIndex(of: self.type), order.dropFirst(from).contains(type) else { return nil }
+        return cast(to: type)
+    }
+
+    func cast(to type: DataType) -> Expression? {
+        FunctionRegistry.cast(from: self.type, to: type).map { .call($0.functionKey, [self], type: type) }
+    }
+
+    fileprivate func withoutSharing(_ shared: [Expression] = []) -> Expression {
+        rewriting { part in
+            switch part {
+            case .slot(.shared, let number, _): return shared[number]
+            case .call(Self.sharingKey, let operands, _):
+                return operands.last?.withoutSharing(shared + operands.dropLast().map { $0.withoutSharing(shared) })
+            default: return nil
+            }
+        }
+    }
+}
+
+extension Failure {
+    /// Why a view cannot change from now on. The reason completes "…, because".
+    static func noStart(_ reason: String) -> Failure { Failure(.featureNotSupported, reason) }
+}

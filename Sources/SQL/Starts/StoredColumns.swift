@@ -1,0 +1,79 @@
+internal import Dataflow
+
+/// Computes merged rows into real columns, as an operator above them needs its input.
+///
+/// A column that two consecutive versions compute alike is stored once. So is a column whose formula has changed. A column is NULL in
+/// the rows of versions that did not have it yet. The last columns say to which version a row belongs.
+struct StoredColumns {
+    /// One for each of the inputs.
+    private(set) var plans: [Plan] = []
+    /// For each version, where its columns are stored.
+    private(set) var places: [[Int]] = []
+    private var births: [Int: Int] = [:]
+    private var since: [Expression] = []
+
+    /// - Parameter inputs: more than one for the parts of a union.
+    init(_ inputs: [PlanMerge.Rows], _ hints: PlanMerge.Hints) throws(Failure) {
+        let versions: Range<Int> = inputs[0].columns.indices
+        // For each stored column: by version, the column of that version which it stands for.
+        var members: [[Int: Int]] = []
+        for version in versions {
+            func isEqual(_ old: Int, _ new: Int) -> Bool {
+                inputs.allSatisfy { $0.columns[version - 1][old] == $0.columns[version][new] }
+            }
+            let columns: [Expression] = inputs[0].columns[version]
+            let former: [Expression] = version == 0 ? [] : inputs[0].columns[version - 1]
+            var own: [Int?] = columns.indices.map { new in
+                let candidates: [Int] = former.indices.filter { isEqual($0, new) }
+                return (candidates.first { $0 == new } ?? candidates.first).map { places[version - 1][$0] }
+            }
+            // A changed time would move its row to another window, and to another point at which state is dropped.
+            for (old, new) in hints[version].flatMap({ $0.pairs(isEqual: isEqual) })
+            where own[new] == nil && !own.contains(places[version - 1][old]) && former[old].type == columns[new].type
+                && !TimeSum.types.contains(columns[new].type)
+            {
+                own[new] = places[version - 1][old]
+            }
+            places.append(
+                own.enumerated().map { column, place in
+                    if place == nil { members.append([:]) }
+                    members[place ?? members.count - 1][version] = column
+                    return place ?? members.count - 1
+                })
+        }
+        for input in inputs {
+            var values: [Expression] = []
+            for (place, member) in members.enumerated() {
+                let known: [Expression?] = versions.map { version in member[version].map { input.columns[version][$0] }
+                }
+                values.append(try input.choice(known.completed))
+                births[place] = max(
+                    births[place] ?? 0, member.keys.min() ?? 0, known.compactMap(\.self).map(input.birth).max() ?? 0)
+            }
+            plans.append(.project(input.plan, values + input.since.dropFirst()))
+        }
+        since = versions.map { version in
+            version == 0 || inputs.allSatisfy { $0.since[version] == .boolean(false) }
+                ? .boolean(version == 0) : .column(members.count + version - 1, type: .boolean)
+        }
+    }
+
+    /// The rows of an operator whose first columns are the stored ones.
+    func rows(over plan: Plan) -> PlanMerge.Rows {
+        let columns: [Expression] = plan.columns
+        return PlanMerge.Rows(plan: plan, columns: places.map { $0.map { columns[$0] } }, since: since, births: births)
+    }
+}
+
+extension [Expression?] {
+    /// A column's value for each version, also for those that lack the column. It is NULL before the column was added. After
+    /// it was dropped, it goes on unless it could fail a row.
+    var completed: [Expression] {
+        guard let first: Expression = compactMap(\.self).first else { return [] }
+        var last: Expression = first.null
+        return map { value in
+            last = value ?? (last.dependsOnGoodValues ? last.null : last)
+            return last
+        }
+    }
+}

@@ -1,0 +1,265 @@
+"""A change that holds from now on: the rows and the state stay, and the new logic applies to later records."""
+
+from datetime import timedelta
+from decimal import Decimal
+from operator import attrgetter
+
+import pytest
+from library.versioned_views import BEGIN, PARTITIONED, TIMED, Record, Shop, Version, extended, since
+
+from testbed.support import Bare
+
+pytestmark = pytest.mark.seconds(20)
+
+HOUR = timedelta(hours=1)
+ID, CUSTOMER, REGION, AMOUNT, FEE, NAME, TIER = map(attrgetter, ("id", "customer", "region", "amount", "fee", "name", "tier"))
+
+
+def first(name: str):
+    return lambda group: getattr(group[0], name)
+
+
+def total(group: list[Record]) -> int:
+    return sum(map(AMOUNT, group))
+
+
+def positive(order: Record) -> bool:
+    return order.amount > 0
+
+
+PLAIN = {
+    "lines": [
+        Version("SELECT id, amount FROM orders WHERE amount > 50", {"id": ID, "amount": AMOUNT}, lambda o: o.amount > 50),
+        Version("SELECT id, amount * 2 AS amount, region FROM orders WHERE amount > 10",
+                {"id": ID, "amount": lambda o: 2 * o.amount, "region": REGION}, lambda o: o.amount > 10),
+        Version("SELECT region, id, amount::bigint + fee AS amount FROM orders", {"region": REGION, "id": ID, "amount": lambda o: o.amount + o.fee}),
+    ],
+    "revenue": [
+        Version("SELECT region, sum(amount) AS total FROM orders GROUP BY 1", {"region": first("region"), "total": total}, key=REGION),
+        Version("SELECT region, sum(amount) AS total, count(*) AS n FROM orders WHERE amount > 0 GROUP BY 1",
+                {"region": first("region"), "total": total, "n": lambda g: len(since(g, 1))}, positive, REGION),
+        Version("SELECT region, sum(amount - fee) AS total, count(*) AS n, min(fee) AS low FROM orders WHERE amount > 0 GROUP BY 1",
+                {"region": first("region"), "total": lambda g: total(g) - sum(map(FEE, since(g, 2))), "n": lambda g: len(since(g, 1)),
+                 "low": lambda g: min(map(FEE, since(g, 2)))}, positive, REGION),
+    ],
+    "kinds": [
+        Version("SELECT customer, count(DISTINCT fee) AS kinds, count(*) AS n, max(region) AS region FROM orders GROUP BY 1 HAVING count(*) > 3",
+                {"customer": first("customer"), "kinds": lambda g: len(set(map(FEE, g))), "n": len, "region": lambda g: max(map(REGION, g))},
+                key=CUSTOMER, having=lambda g: len(g) > 3),
+        Version("SELECT customer, count(DISTINCT fee) * 10 AS kinds, count(*) AS n, sum(fee) / count(*) AS mean FROM orders GROUP BY 1",
+                {"customer": first("customer"), "kinds": lambda g: 10 * len(set(map(FEE, g))), "n": len,
+                 "mean": lambda g: sum(map(FEE, since(g, 1))) // len(since(g, 1))}, key=CUSTOMER),
+        Version("SELECT customer, count(DISTINCT fee) * 10 AS kinds, count(*) FILTER (WHERE amount > 0) AS n, array_agg(id ORDER BY id)::text AS ids FROM orders GROUP BY 1",
+                {"customer": first("customer"), "kinds": lambda g: 10 * len(set(map(FEE, g))), "n": lambda g: sum(o.version < 2 or o.amount > 0 for o in g),
+                 "ids": lambda g: "{" + ",".join(str(o.id) for o in since(g, 2)) + "}"}, key=CUSTOMER),
+    ],
+    # A total works in two phases until it gets an aggregate that cannot.
+    "overall": [
+        Version("SELECT count(*) AS n, sum(amount) AS total, max(fee) AS top FROM orders", {"n": len, "total": total, "top": lambda g: max(map(FEE, g))}, key=lambda _: 0),
+        Version("SELECT count(*) AS n, sum(amount) AS total, max(fee) AS top, count(DISTINCT region) AS regions FROM orders",
+                {"n": len, "total": total, "top": lambda g: max(map(FEE, g)), "regions": lambda g: len(set(map(REGION, since(g, 1))))}, key=lambda _: 0),
+        Version("SELECT count(*) AS n, sum(amount) AS total FROM orders WHERE amount > 0", {"n": len, "total": total}, positive, lambda _: 0),
+    ],
+    "taxed": [
+        Version("SELECT region, sum(amount * fee) AS total FROM orders GROUP BY 1", {"region": first("region"), "total": lambda g: sum(o.amount * o.fee for o in g)}, key=REGION),
+        Version("SELECT lower(region) AS region, sum(amount * 1.5) AS total FROM orders GROUP BY 1",
+                {"region": lambda g: g[-1].region.lower(), "total": lambda g: sum(o.amount * (Decimal("1.5") if o.version else o.fee) for o in g)}, key=lambda o: o.region.lower()),
+    ],
+    "finer": [
+        Version("SELECT region, sum(amount) AS total FROM orders GROUP BY 1", {"region": first("region"), "total": total}, key=REGION),
+        Version("SELECT region, customer, sum(amount) AS total FROM orders GROUP BY 1, 2", {"region": first("region"), "customer": first("customer"), "total": total},
+                key=lambda o: (o.region, o.customer), beside=True),
+        Version("SELECT region, customer, sum(amount) AS total, count(*) AS n FROM orders GROUP BY 1, 2",
+                {"region": first("region"), "customer": first("customer"), "total": total, "n": lambda g: len(since(g, 2))}, key=lambda o: (o.region, o.customer)),
+    ],
+    "buyers": [
+        Version("SELECT DISTINCT customer FROM orders WHERE amount > 90", {"customer": first("customer")}, lambda o: o.amount > 90, CUSTOMER),
+        Version("SELECT DISTINCT customer FROM orders WHERE amount < -15", {"customer": first("customer")}, lambda o: o.amount < -15, CUSTOMER),
+    ],
+    # The rows of a table with a key are taken back by the logic that has added them.
+    "people": [
+        Version("SELECT id, name FROM customers WHERE tier > 0", {"id": ID, "name": NAME}, lambda c: c.tier > 0, table="customers"),
+        Version("SELECT id, upper(name) AS name, tier FROM customers", {"id": ID, "name": lambda c: c.name.upper(), "tier": TIER}),
+        Version("SELECT name, tier FROM customers WHERE tier < 2", {"name": NAME, "tier": TIER}, lambda c: c.tier < 2),
+    ],
+    "members": [
+        Version("SELECT count(*) AS n, sum(tier) AS tiers FROM customers", {"n": len, "tiers": lambda g: sum(map(TIER, g))}, key=lambda _: 0, table="customers"),
+        Version("SELECT count(*) AS n, sum(tier) AS tiers, count(name) AS named FROM customers",
+                {"n": len, "tiers": lambda g: sum(map(TIER, g)), "named": lambda g: len(since(g, 1))}, key=lambda _: 0),
+    ],
+}
+
+
+def windows(size: timedelta, slide: timedelta):
+    def of(order: Record, _: Shop) -> list[Record]:
+        last = BEGIN + (order.placed - BEGIN) // slide * slide
+        return [extended(order, start=last - step * slide, end=last - step * slide + size) for step in range(size // slide)]
+    return of
+
+
+def in_sessions(orders: list[Record]) -> list[Record]:
+    last: dict[int, Record] = {}
+    found = []
+    for order in orders:
+        before = last.get(order.customer)
+        last[order.customer] = extended(order, start=before.start if before and order.placed - before.placed <= HOUR / 2 else order.placed)
+        found.append(last[order.customer])
+    return found
+
+
+def tumbling(columns: str, more: dict, *, hours: int = 1, where: str = "true", closes: bool = False, **others) -> Version:
+    return Version(f"SELECT window_start, window_end, {columns} FROM tumble(orders, placed, INTERVAL '{hours} hours') WHERE {where} GROUP BY 1, 2"
+                   + " EMIT ON WINDOW CLOSE" * closes, {"window_start": first("start"), "window_end": first("end"), **more}, key=attrgetter("start"),
+                   rows=windows(hours * HOUR, hours * HOUR), closes=first("end") if closes else None, **others)
+
+
+def hourly(*, closes: bool) -> list[Version]:
+    counted = {"n": len, "total": lambda g: total(since(g, 1))}
+    second = tumbling("count(*) AS n, sum(amount) AS total", counted, where="amount > 0", closes=closes)
+    second.where = positive
+    return [tumbling("count(*) AS n", {"n": len}, closes=closes), second,
+            tumbling("count(*) AS n, sum(amount) AS total, count(DISTINCT fee) AS fees", counted | {"fees": lambda g: len(set(map(FEE, since(g, 2))))}, closes=closes)]
+
+
+HOPS = "hop(orders, placed, INTERVAL '30 minutes', INTERVAL '1 hour')"
+SESSIONS = "session(orders PARTITION BY customer, placed, INTERVAL '30 minutes')"
+BY_CUSTOMER = {"window_start": first("start"), "customer": first("customer")}
+START_AND_CUSTOMER = attrgetter("start", "customer")
+WINDOWS = {
+    "hourly": hourly(closes=False),
+    "closed": hourly(closes=True),
+    "longer": [
+        tumbling("count(*) AS n", {"n": len}, closes=True),
+        tumbling("count(*) AS n", {"n": len}, hours=2, closes=True, beside=True),
+        tumbling("count(*) * 2 AS n", {"n": lambda g: 2 * len(g)}, hours=2, closes=True),
+    ],
+    "hops": [
+        Version(f"SELECT window_start, customer, max(amount) AS top FROM {HOPS} GROUP BY 1, 2", BY_CUSTOMER | {"top": lambda g: max(map(AMOUNT, g))},
+                key=START_AND_CUSTOMER, rows=windows(HOUR, HOUR / 2)),
+        Version(f"SELECT window_start, customer, max(amount) AS top, sum(fee) AS fees FROM {HOPS} WHERE amount > 0 GROUP BY 1, 2",
+                BY_CUSTOMER | {"top": lambda g: max(map(AMOUNT, g)), "fees": lambda g: sum(map(FEE, since(g, 1)))}, positive, START_AND_CUSTOMER, rows=windows(HOUR, HOUR / 2)),
+    ],
+    "visits": [
+        Version(f"SELECT window_start, customer, count(*) AS n FROM {SESSIONS} GROUP BY 1, 2", BY_CUSTOMER | {"n": len}, key=START_AND_CUSTOMER, then=in_sessions),
+        Version(f"SELECT window_start, customer, count(*) AS n, sum(amount) AS total FROM {SESSIONS} GROUP BY 1, 2",
+                BY_CUSTOMER | {"n": len, "total": lambda g: total(since(g, 1))}, key=START_AND_CUSTOMER, then=in_sessions),
+    ],
+}
+
+
+def with_customer(order: Record, shop: Shop) -> list[Record]:
+    customer = shop.customers.get(order.customer)
+    return [extended(order, name=customer.name, tier=customer.tier)] if customer else []
+
+
+def with_any_customer(order: Record, shop: Shop) -> list[Record]:
+    return with_customer(order, shop) or [extended(order, name=None, tier=None)]
+
+
+def with_two_customers(order: Record, shop: Shop) -> list[Record]:
+    other = shop.customers.get(order.fee)
+    return [extended(pair, other_name=other.name) for pair in with_customer(order, shop) if other]
+
+
+def with_next(order: Record, shop: Shop) -> list[Record]:
+    """A pair belongs to the newer version of its two orders."""
+    return [extended(order, next=other.id, next_fee=other.fee, version=other.version) for other in shop.orders
+            if other.customer == order.customer and order.placed < other.placed < order.placed + HOUR]
+
+
+def best_two(orders: list[Record]) -> list[Record]:
+    ranked = sorted(orders, key=lambda o: (-o.amount, o.id))
+    return [order for place, order in enumerate(ranked) if sum(other.customer == order.customer for other in ranked[:place]) < 2]
+
+
+def with_previous(orders: list[Record]) -> list[Record]:
+    return [extended(order, previous=next((o.amount for o in reversed(orders[:place]) if o.customer == order.customer), None)) for place, order in enumerate(orders)]
+
+
+PAIRS = "orders o JOIN customers c ON c.id = o.customer"
+CHAINS = f"{PAIRS} JOIN customers b ON b.id = o.fee"
+REPEATS = "orders a JOIN orders b ON a.customer = b.customer AND b.placed > a.placed AND b.placed < a.placed + INTERVAL '1 hour'"
+RANKED = "(SELECT *, row_number() OVER (PARTITION BY customer ORDER BY amount DESC, id) AS r FROM orders WHERE {}) s WHERE r <= 2"
+PREVIOUS = "lag(amount) OVER (PARTITION BY customer ORDER BY placed) AS previous"
+TOTAL_AND_TOP = {"region": first("region"), "total": total, "top": lambda g: max(map(AMOUNT, g))}
+OTHERS = {
+    "pairs": [
+        Version(f"SELECT o.id, c.name FROM {PAIRS}", {"id": ID, "name": NAME}, rows=with_customer),
+        Version(f"SELECT o.id, c.name, c.tier, o.fee FROM {PAIRS} WHERE o.amount > 0", {"id": ID, "name": NAME, "tier": TIER, "fee": FEE}, positive, rows=with_customer),
+        Version(f"SELECT o.id, c.name, c.tier, o.fee FROM {PAIRS} WHERE c.tier > 0", {"id": ID, "name": NAME, "tier": TIER, "fee": FEE}, TIER, rows=with_customer),
+    ],
+    "tiers": [
+        Version("SELECT c.tier, sum(o.amount) AS total FROM orders o LEFT JOIN customers c ON c.id = o.customer GROUP BY 1",
+                {"tier": first("tier"), "total": total}, key=TIER, rows=with_any_customer),
+        Version("SELECT c.tier, sum(o.amount) AS total, max(o.fee) AS fee FROM orders o LEFT JOIN customers c ON c.id = o.customer GROUP BY 1",
+                {"tier": first("tier"), "total": total, "fee": lambda g: max(map(FEE, since(g, 1)))}, key=TIER, rows=with_any_customer),
+    ],
+    "chains": [
+        Version(f"SELECT o.id, b.name FROM {CHAINS}", {"id": ID, "name": attrgetter("other_name")}, rows=with_two_customers),
+        Version(f"SELECT o.id, b.name, c.tier, o.fee FROM {CHAINS} WHERE o.amount > 0", {"id": ID, "name": attrgetter("other_name"), "tier": TIER, "fee": FEE},
+                positive, rows=with_two_customers),
+    ],
+    # The join is new, and the groups go on.
+    "enriched": [
+        Version("SELECT region, sum(amount) AS total, max(amount) AS top FROM orders GROUP BY 1", TOTAL_AND_TOP, key=REGION),
+        Version(f"SELECT region, sum(amount) AS total, max(amount) AS top FROM {PAIRS} WHERE c.tier > 0 GROUP BY 1", TOTAL_AND_TOP, TIER, REGION, rows=with_customer),
+    ],
+    "named": [
+        Version("SELECT id, amount FROM orders", {"id": ID, "amount": AMOUNT}),
+        Version("SELECT o.id, amount, name FROM orders o LEFT JOIN customers c ON c.id = o.customer", {"id": ID, "amount": AMOUNT, "name": NAME}, rows=with_any_customer),
+        Version("SELECT o.id, amount, name, tier FROM orders o LEFT JOIN customers c ON c.id = o.customer", {"id": ID, "amount": AMOUNT, "name": NAME, "tier": TIER},
+                rows=with_any_customer),
+    ],
+    "repeats": [
+        Version(f"SELECT a.id, b.id AS next FROM {REPEATS}", {"id": ID, "next": attrgetter("next")}, rows=with_next),
+        Version(f"SELECT a.id, b.id AS next, b.fee FROM {REPEATS}", {"id": ID, "next": attrgetter("next"), "fee": attrgetter("next_fee")}, rows=with_next),
+    ],
+    "best": [
+        Version(f"SELECT customer, id FROM {RANKED.format('true')}", {"customer": CUSTOMER, "id": ID}, then=best_two),
+        Version(f"SELECT customer, id, fee FROM {RANKED.format('fee > 2')}", {"customer": CUSTOMER, "id": ID, "fee": FEE}, lambda o: o.fee > 2, then=best_two),
+    ],
+    "steps": [
+        Version(f"SELECT id, {PREVIOUS} FROM orders", {"id": ID, "previous": attrgetter("previous")}, then=with_previous),
+        Version(f"SELECT id, {PREVIOUS}, fee FROM orders WHERE amount > 0", {"id": ID, "previous": attrgetter("previous"), "fee": FEE}, positive, then=with_previous),
+    ],
+    "recent": [
+        Version("SELECT id FROM orders WHERE placed > now() - INTERVAL '100 years'", {"id": ID}),
+        Version("SELECT id, fee FROM orders WHERE placed > now() - INTERVAL '100 years'", {"id": ID, "fee": FEE}),
+    ],
+    "united": [
+        Version("SELECT id, amount FROM orders WHERE amount > 80 UNION ALL SELECT id, fee FROM orders WHERE amount < 0",
+                {"id": ID, "amount": lambda o: o.amount if o.amount > 0 else o.fee}, lambda o: not 0 <= o.amount <= 80),
+        Version("SELECT id, amount FROM orders WHERE amount > 40 UNION ALL SELECT id, 0 FROM orders WHERE amount < 0",
+                {"id": ID, "amount": lambda o: max(o.amount, 0)}, lambda o: not 0 <= o.amount <= 40),
+    ],
+}
+KINDS = {"plain": (PLAIN, PARTITIONED), "windows": (WINDOWS, TIMED), "others": (OTHERS, TIMED)}
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_rows_stay_and_later_records_get_the_new_logic(bare: Bare, kind: str) -> None:
+    """The records are gone before each change, so the state cannot come from the log."""
+    shop = Shop(bare, *KINDS[kind])
+    for workers in (3, 1):
+        shop.trim()
+        shop.change()
+        shop.check()
+        shop.write_and_check()
+        shop.restart(workers)
+        shop.write_and_check()
+    shop.trim()
+    shop.db.execute("ALTER TABLE orders ADD COLUMN note text")
+    shop.db.execute("ALTER TABLE customers ADD COLUMN note text")
+    shop.write_and_check()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_replay_of_the_whole_log_gives_the_same_rows(bare: Bare, kind: str) -> None:
+    shop = Shop(bare, *KINDS[kind])
+    for _ in range(2):
+        shop.change()
+        shop.write_and_check()
+    for name in shop.views:
+        assert [row[1] for row in shop.db.execute(f"VERIFY {name}")] == ["equal"]
+        shop.db.execute(f"REPLAY {name}")
+    shop.write_and_check()

@@ -1,0 +1,257 @@
+"""A change that holds from now on, among the other things that happen to a view."""
+
+import re
+import shutil
+from collections import Counter
+from pathlib import Path
+
+import psycopg
+import pytest
+from library.outputs import OFTEN, folded, in_files
+from library.versioned_views import TIMED, Shop, expected
+from mirrors import alert
+from test_from_now import PLAIN, WINDOWS
+from test_sharing import forget, rows
+
+from testbed.admin import metric
+from testbed.databases import capture, database
+from testbed.postgres_client import connect
+from testbed.support import Bare, until
+
+pytestmark = pytest.mark.seconds(10)
+
+
+def some(*names: str) -> dict:
+    return {name: (PLAIN | WINDOWS)[name] for name in names}
+
+
+def test_the_offer_comes_first_and_names_what_is_not_carried_over(bare: Bare) -> None:
+    shop = Shop(bare, some("revenue"))
+    shop.trim()
+    with pytest.raises(psycopg.Error) as refusal:
+        shop.db.execute(f"CREATE OR REPLACE {shop.definition('revenue', 1)}")
+    said = f"{refusal.value.diag.message_primary} {refusal.value.diag.message_detail} {refusal.value.diag.message_hint}"
+    assert 0 <= said.find("from-now:revenue") < said.rfind("history:revenue")
+    assert 'NULL in "n"' in said
+    shop.check()
+    shop.change()
+    shop.write_and_check()
+    versions = shop.db.execute("SELECT version, holds_since, holds_until, definition, notes FROM dataprism.view_versions WHERE name = 'revenue' ORDER BY 1").fetchall()
+    (start,) = shop.db.execute("SELECT holds_since FROM dataprism.views WHERE name = 'revenue'").fetchone()
+    assert [version[:3] for version in versions] == [(1, None, start), (2, start, None)]
+    assert ["count(*)" in version[3] for version in versions] == [False, True]
+    assert 'aggregates of "n" count only later records' in versions[1][4]
+
+
+def test_a_staged_start_survives_kills_and_is_rolled_back(bare: Bare) -> None:
+    shop = Shop(bare, some("lines", "revenue", "closed"), TIMED)
+    shop.trim()
+    options = f"{shop.file(1)} WITH (accept = '{shop.accepted()}')"
+    said: list[str] = []
+    shop.db.add_notice_handler(lambda notice: said.append(notice.message_primary))
+    shop.db.execute(f"PLAN RELEASE {options}")
+    assert 'Earlier rows have NULL in "region"' in " ".join(said)
+    shop.db.execute(f"STAGE RELEASE {options}")
+    shop.version = 1
+    for _ in range(2):
+        shop.write()
+        shop.restart(schema="staged")
+        shop.check(0)
+        shop.check(1, "staged")
+    shop.db.execute("SWITCH RELEASE")
+    shop.write_and_check()
+    shop.restart(3)
+    shop.write_and_check()
+    shop.db.execute("ROLLBACK RELEASE")
+    shop.write()
+    shop.check(0)
+    assert shop.db.execute("SELECT count(holds_since) FROM dataprism.views WHERE schema = 'public'").fetchone() == (0,)
+
+
+def test_views_and_sinks_behind_it_keep_their_state(bare: Bare, folder: Path) -> None:
+    """`shares` also reads the deleted records, so it cannot be computed again from the rows of `revenue`."""
+    shop = Shop(bare, some("revenue"))
+    shop.db.execute("CREATE MATERIALIZED VIEW grand AS SELECT sum(total) AS total FROM revenue")
+    shop.db.execute("CREATE MATERIALIZED VIEW shares AS SELECT r.*, o.count FROM revenue r JOIN (SELECT region, count(*) FROM orders GROUP BY 1) o USING (region)")
+    shop.db.execute("CREATE MATERIALIZED VIEW brief AS SELECT region, total FROM revenue")
+    shop.db.execute(f"CREATE SINK out FROM brief WITH (connector = 'file', path = '{folder}', {OFTEN})")
+
+    def check() -> None:
+        wanted = expected(PLAIN["revenue"][:shop.version + 1], shop)
+        counts = Counter(order.region for order in shop.orders)
+        assert shop.rows("grand") == {(sum(row[1] for row in wanted),): 1}
+        assert shop.rows("shares") == Counter((*row, counts[row[0]]) for row in wanted)
+        # `folded` also checks that no row is written twice.
+        until("the sink's rows", lambda: folded(in_files(folder, "out"), "region") == [{"region": row[0], "total": row[1]} for row in sorted(wanted)])
+
+    for _ in range(2):
+        check()
+        shop.trim()
+        shop.change()
+        check()
+        shop.write_and_check()
+    shop.restart(3)
+    shop.write()
+    check()
+
+
+def test_the_starts_follow_renames_replans_and_wider_columns(bare: Bare) -> None:
+    shop = Shop(bare, some("lines", "revenue"))
+    shop.trim()
+    shop.change()
+    shop.write_and_check()
+    shop.db.execute("ALTER TABLE orders RENAME COLUMN amount TO price")
+    shop.db.execute("ALTER TABLE orders RENAME TO sales")
+    shop.db.execute("ALTER MATERIALIZED VIEW revenue RENAME TO income")
+    shop.db.execute("ALTER TABLE sales ADD COLUMN note text")
+    shop.db.execute("REPLAN income")
+    shop.db.execute("ALTER MATERIALIZED VIEW income RENAME TO revenue")
+    shop.db.execute("ALTER TABLE sales RENAME TO orders")
+    shop.write_and_check()
+    shop.trim()
+    shop.db.execute(f"SET accept = '{shop.accepted()}'")
+    shop.db.execute("ALTER TABLE orders ALTER COLUMN price TYPE bigint")
+    shop.write_and_check()
+
+
+def test_an_earlier_version_keeps_its_columns_until_its_history_is_given_up(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (a int, is_test boolean); CREATE MATERIALIZED VIEW v AS SELECT sum(a) AS a FROM t WHERE NOT is_test")
+    db.execute("INSERT INTO t VALUES (1, false), (10, true)")
+    db.execute("SET accept = 'from-now:v'")
+    db.execute("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT sum(a) AS a FROM t")
+    db.execute("RESET accept")
+    db.execute("INSERT INTO t VALUES (100, true)")
+    with pytest.raises(psycopg.Error, match='an earlier version reads column "is_test" of "t", which is dropped'):
+        db.execute("ALTER TABLE t DROP COLUMN is_test")
+    assert db.execute("TABLE v").fetchall() == [(101,)]
+    db.execute("SET accept = 'history:v'")
+    db.execute("ALTER TABLE t DROP COLUMN is_test")
+    assert db.execute("TABLE v").fetchall() == [(111,)]
+
+
+def test_a_change_without_a_start_computes_all_rows_again(bare: Bare) -> None:
+    shop = Shop(bare, some("revenue"))
+    shop.change()
+    shop.write_and_check()
+    shop.db.execute(f"CREATE OR REPLACE {shop.definition('revenue', 2)}")
+    for order in shop.orders:
+        order.version = 2
+    shop.check(2)
+
+
+def test_an_erasure_reaches_both_sides_of_the_start(bare: Bare) -> None:
+    shop = Shop(bare, some("lines", "revenue", "finer", "people"))
+    shop.version = 1
+    shop.db.execute(f"APPLY RELEASE {shop.file(1)} WITH (accept = '{shop.accepted()}')")
+    shop.write()
+    shop.version = 2
+    shop.db.execute(f"APPLY RELEASE {shop.file(2)} WITH (accept = '{shop.accepted()}')")
+    shop.write_and_check()
+    shop.db.execute("ERASE FROM orders WHERE id % 3 = 0 CONFIRM")
+    shop.orders = [order for order in shop.orders if order.id % 3]
+    shop.write_and_check()
+    # The version that is kept for a rollback has a start too, and was built again without the erased records.
+    until("the former version", lambda: shop.db.execute("SELECT count(*) FROM dataprism.versions WHERE name = 'revenue'").fetchone() == (1,))
+    shop.db.execute("ROLLBACK RELEASE")
+    shop.check(1)
+
+
+def test_a_backup_and_the_past_have_the_start(bare: Bare, folder: Path) -> None:
+    shop = Shop(bare, some("lines", "revenue"))
+    shop.trim()
+    shop.change()
+    shop.write()
+    shop.snapshot()
+    then = shop.rows("revenue")
+    (time,) = shop.db.execute("SELECT now()::text").fetchone()
+    shop.write_and_check()
+    shop.db.execute(f"SET as_of = '{time}'")
+    assert shop.rows("revenue") == then
+    shop.db.execute("RESET as_of")
+    assert [row[1] for row in shop.db.execute("VERIFY lines, revenue")] == ["equal", "equal"]
+    bare.command("backup", "create", str(folder / "backups"), "--data", bare.data)
+    bare.kill()
+    shutil.rmtree(bare.data)
+    bare.command("backup", "restore", str(folder / "backups"), "--data", bare.data)
+    shop.restart()
+    shop.write_and_check()
+
+
+def test_state_on_disk_is_carried_over(bare: Bare) -> None:
+    bare.extra = ["--state-memory", "64kB"]
+    shop = Shop(bare, some("lines", "hops"), TIMED)
+    until("state on disk", lambda: shop.write(3000) or metric(bare, "state_disk_reads_total"))
+    shop.trim()
+    shop.change()
+    shop.write_and_check()
+
+
+@pytest.mark.parametrize(("old", "new", "reason"), [
+    ("SELECT total FROM revenue", "SELECT total FROM revenue WHERE total > 0", "rows of a materialized view"),
+    ("SELECT o.id FROM orders o JOIN customers c ON c.id = o.customer", "SELECT id FROM orders", 'reads "customers"'),
+    ("SELECT id FROM orders ORDER BY amount LIMIT 3", "SELECT id FROM orders ORDER BY amount LIMIT 5", "a ranking"),
+    ("SELECT o.id FROM orders o JOIN customers FOR SYSTEM_TIME AS OF o._append_time AS c ON c.id = o.customer",
+     "SELECT o.id, c.name FROM orders o JOIN customers FOR SYSTEM_TIME AS OF o._append_time AS c ON c.id = o.customer", "has not kept"),
+], ids=["view", "table", "limit", "lookup"])
+def test_what_cannot_hold_from_now_on_is_refused(bare: Bare, old: str, new: str, reason: str) -> None:
+    shop = Shop(bare, some("revenue"))
+    shop.db.execute(f"CREATE MATERIALIZED VIEW v AS {old}")
+    shop.trim()
+    before = shop.rows("v")
+    shop.db.execute("SET accept = 'from-now:v'")
+    with pytest.raises(psycopg.Error, match=f"cannot change from now on, because .*{reason}"):
+        shop.db.execute(f"CREATE OR REPLACE MATERIALIZED VIEW v AS {new}")
+    assert shop.rows("v") == before
+
+
+def test_a_group_with_a_failed_row_is_not_shown_as_if_it_had_none(bare: Bare) -> None:
+    shop = Shop(bare, some("revenue"))
+    shop.db.execute("CREATE MATERIALIZED VIEW v AS SELECT region, sum(100 / (fee - 1)) AS ratio, count(*) AS n FROM orders GROUP BY 1")
+    shop.trim()
+    before = shop.rows("v")
+    assert len(before) < len(shop.rows("revenue"))
+    shop.db.execute("SET accept = 'from-now:v'")
+    with pytest.raises(psycopg.Error, match="dead letters"):
+        shop.db.execute("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT region, count(*) AS n FROM orders GROUP BY 1")
+    assert shop.rows("v") == before
+
+
+@pytest.mark.parametrize("steps", ["together", "one_by_one"])
+def test_a_column_of_deleted_records_can_go(bare: Bare, db: psycopg.Connection, steps: str) -> None:
+    def release(columns: str, query: str) -> None:
+        text = f"CREATE TABLE t (k int, {columns}) WITH (partitions = 1); CREATE MATERIALIZED VIEW v AS {query}"
+        db.execute(f"APPLY RELEASE $${text}$$ WITH (accept = 'from-now:v,drop:t.cents,drop:t.is_test')")
+
+    release("cents int, is_test boolean, euros int", "SELECT k, sum(cents / 100) AS euros FROM t WHERE NOT is_test GROUP BY k")
+    db.execute("INSERT INTO t VALUES (1, 100, false), (1, 1000, true), (2, 200, false)")
+    forget(bare, t=2)
+    db.execute("INSERT INTO t VALUES (2, 400, false)")
+    query = "SELECT k, sum(euros) AS euros FROM t GROUP BY k"
+    if steps == "one_by_one":
+        release("cents int, is_test boolean, euros int", query)
+    release("euros int", query)
+    db.execute("INSERT INTO t VALUES (1, 10)")
+    db.execute("ALTER TABLE t ADD COLUMN note text")
+    db.execute("INSERT INTO t VALUES (3, 30)")
+    assert rows(db, "v") == [(1, 11), (2, 6), (3, 30)]
+    with pytest.raises(psycopg.Error, match="reads a column that is gone"):
+        db.execute("REPLAY v WHERE k = 2")
+    bare.kill()
+    assert rows(connect(bare.start()), "v") == [(1, 11), (2, 6), (3, 30)]
+
+
+def test_the_alert_of_a_source_offers_a_start_first(bare: Bare) -> None:
+    with database("postgres") as shop:
+        shop.name_in(bare.start())
+        shop("CREATE TABLE events (kind int, amount int)", "INSERT INTO events VALUES (1, 5), (2, 7)")
+        capture(bare, "events", partitions="1")
+        db = connect(bare)
+        db.execute("CREATE MATERIALIZED VIEW v AS SELECT kind, sum(amount) AS total FROM events GROUP BY 1")
+        until("the rows", lambda: rows(db, "v") == [(1, 5), (2, 7)])
+        forget(bare, events=db.execute("SELECT max(_offset) + 1 FROM events").fetchone()[0])
+        shop("ALTER TABLE events ALTER amount TYPE bigint")
+        said = until("the alert", lambda: alert(bare, "events"))
+        assert said.index("ACCEPT 'from-now:v") < said.rindex("history:v")
+        db.execute(re.search(r"ALTER SOURCE events ACCEPT '[^']*'", said)[0])
+        shop(f"INSERT INTO events VALUES (1, {2**40})")
+        until("the later row", lambda: rows(db, "v") == [(1, 5 + 2**40), (2, 7)])
