@@ -156,14 +156,6 @@ struct StateLoans {
     }
 }
 
-extension Relation {
-    /// Whether it is a view whose operators could take over those of its former version as they are.
-    var canBorrow: Bool {
-        guard inheritsAllState, kind != .sink, let heir: Inheritance = inheritance else { return false }
-        return heir.terms == nil && heir.conversions == nil && heir.limits == nil
-    }
-}
-
 extension ControlState {
     /// For each table that only `former` reads, the version that `id` reads. nil unless it is proved that each pair accepts
     /// the same records.

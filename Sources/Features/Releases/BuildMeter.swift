@@ -113,6 +113,10 @@ struct BuildMeter {
             new.hasShards ? projected(version, replaced) ?? asBefore(version, replaced, records: line.records) : (0, 0)
         // Nothing is computed for a view that takes all state of the former one.
         if new.inheritsAllState { own.seconds = 0 }
+        // If no view changes, each shares its operators with its former version.
+        if new.canBorrow, plan.versions.map(\.new.relation).allSatisfy({ !$0.isQueryable || $0.canBorrow }) {
+            own.bytes = 0
+        }
         work += own.seconds ?? 0
         (line.seconds, line.bytes) = (own.seconds.map { ($0 + reading) / workers }, own.bytes)
     }

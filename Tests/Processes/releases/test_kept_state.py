@@ -462,3 +462,17 @@ def test_the_nodes_of_a_cluster_move_their_operators(cluster: Cluster) -> None:
     cluster.settle()
     shop.reconnect()
     shop.write_and_check()
+
+
+def test_a_start_finds_the_state_under_the_names_of_a_dropped_version(bare: Bare) -> None:
+    shop = Shop(bare, some("sums", "bands", "pairs", "hourly"), "--snapshot-interval", "3600")
+    shop.db.execute(f"STAGE RELEASE {shop.file(CHANNEL)}")
+    shop.trim()
+    last = max(epoch for (epoch,) in shop.db.execute("SELECT epoch FROM dataprism.snapshots"))
+    shop.db.execute("SWITCH RELEASE")
+    shop.db.execute("FINISH RELEASE")
+    shop.write_and_check()
+    for (epoch,) in shop.db.execute(f"SELECT epoch FROM dataprism.snapshots WHERE epoch > {last} ORDER BY 1 DESC").fetchall():
+        assert bare.request("POST", f"/admin/v1/snapshots/{epoch}/delete")[0] == 200
+    shop.restart(workers=1)
+    shop.write_and_check()
