@@ -209,7 +209,9 @@ class History:
 
     @step(2)
     def trim(self) -> None:
-        """Lets a retention delete all records that are there."""
+        """Lets a retention delete all records that are there. A release that can be rolled back would keep the former retention."""
+        while not self.pair.only_ours("FINISH RELEASE"):
+            pass
         for name in self.streams.tables:
             self.pair.must(f"ALTER TABLE {name} SET (retention = '1 second')")
         for _ in polls(pause=0.5):
