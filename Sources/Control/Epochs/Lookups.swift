@@ -40,3 +40,24 @@ struct Lookups: Sendable {
         plan.watermarks[.appendTimes] = passed
     }
 }
+
+extension [SinkStop] {
+    /// The same stops for a replay that looks these tables up.
+    ///
+    /// A stop knows only the offsets of the topics that its sinks read. Its events must still find their rows, so the other
+    /// tables that are looked up are read as far as the next stop that needs them exactly, or else to the `end`.
+    func reading(ahead tables: Set<RelationID>, until end: Frontier, _ fold: ControlState) -> [SinkStop] {
+        var stops: [SinkStop] = self
+        for topic in fold.topics(of: tables) {
+            var next: Frontier = end
+            for place in stops.indices.reversed() {
+                let isExact: Bool = stops[place].sinks.contains { sink in
+                    fold.tables(under: sink).contains { $0.topic == topic.plan.name }
+                }
+                if isExact { next = stops[place].frontier }
+                for partition in topic.partitions { stops[place].frontier[partition] = next[partition] }
+            }
+        }
+        return stops
+    }
+}

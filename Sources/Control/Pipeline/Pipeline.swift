@@ -116,6 +116,7 @@ struct Pipeline: Sendable {
             opening, exchanged: sinks.exchanged(written),
             together: lane.checkpoints.saved.map { Set($0.relations.keys) }, fold)
         let stops: [SinkStop] = SinkStop.all(written.filter { !absent.contains($0.key) }, in: fold)
+            .reading(ahead: fold.nodes.lookedUpTables, until: opening.last?.frontier ?? Frontier(), fold)
         return (absent, stops.filter { $0.epoch > opening.snapshot?.manifest.epoch ?? .min })
     }
 

@@ -171,6 +171,7 @@ struct ResumePlanner {
             clock = stop.clock
             way.stops.append(stop)
         }
+        way.stops = way.stops.reading(ahead: way.nodes.lookedUpTables, until: lane.committed.frontier, fold)
         return hasRecords(for: way.nodes, behind: snapshot) ? way : nil
     }
 

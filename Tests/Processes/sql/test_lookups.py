@@ -2,12 +2,14 @@
 
 import random
 import time
+from pathlib import Path
 
 import psycopg
 import pytest
+from outputs import OFTEN, in_files
 
 from testbed.postgres_client import connect
-from testbed.support import Bare, seeds
+from testbed.support import Bare, seeds, until
 
 TABLES = """
     CREATE TABLE prices (item int PRIMARY KEY, price int) WITH (partitions = 3);
@@ -85,3 +87,24 @@ def test_a_conversion_warns_of_old_versions(bare: Bare) -> None:
         own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
         own.execute("ALTER TABLE prices ALTER price TYPE smallint")
         assert any("old versions" in notice for notice in notices)
+
+
+def test_a_start_looks_up_the_same_rows_beside_a_sink_of_the_events(bare: Bare, folder: Path) -> None:
+    """The start stops where each sink's last batch ended, and a batch knows only the offsets of its own tables."""
+    bare.extra = ["--snapshot-interval", "3600"]
+    db = connect(bare.start())
+    db.execute("""CREATE TABLE visits (customer int); CREATE TABLE customers (id int PRIMARY KEY, tier text);
+        CREATE MATERIALIZED VIEW tiers AS SELECT c.tier FROM visits v JOIN customers FOR SYSTEM_TIME AS OF v._append_time c ON c.id = v.customer""")
+    for table in ("visits", "customers"):
+        db.execute(f"CREATE SINK {table}_out FROM {table} WITH (connector = 'file', path = '{folder}', {OFTEN})")
+    db.execute("INSERT INTO customers VALUES (1, 'new')")
+    until("a snapshot", lambda: bare.request("POST", "/admin/v1/snapshots/create")[0] == 200)
+    for count, tier in enumerate(("silver", "gold", "black"), 1):
+        db.execute(f"UPDATE customers SET tier = '{tier}'")
+        db.execute("INSERT INTO visits VALUES (1)")
+        until("the visit in the sink", lambda count=count: len(in_files(folder, "visits_out")) == count)
+        if tier == "gold":
+            db.execute("DROP SINK customers_out")
+        bare.kill()
+        db = connect(bare.start())
+        assert sorted(db.execute("TABLE tiers")) == sorted((tier,) for tier in ("silver", "gold", "black")[:count])
