@@ -16,6 +16,8 @@ enum {
     DATAPRISM_OPTION_PATH = 8,
     /// It names a server. A statement with it needs USAGE ON ADDRESSES, also with a connection.
     DATAPRISM_OPTION_ADDRESS = 16,
+    /// Another value gives the same rows, as for a password or a time-out. It then changes without a new version.
+    DATAPRISM_OPTION_IN_PLACE = 32,
 };
 
 /// An option of WITH (…).

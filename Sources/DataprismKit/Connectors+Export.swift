@@ -27,6 +27,7 @@ private struct ConnectorItem: PluginItem, Sendable {
             let flags: Int =
                 (option.isRequired ? DATAPRISM_OPTION_REQUIRED : 0) | (option.isSecret ? DATAPRISM_OPTION_SECRET : 0)
                 | (option.isOfConnection ? DATAPRISM_OPTION_OF_CONNECTION : 0)
+                | (option.changesInPlace ? DATAPRISM_OPTION_IN_PLACE : 0)
             let names: Int =
                 (option.isPath ? DATAPRISM_OPTION_PATH : 0) | (option.isAddress ? DATAPRISM_OPTION_ADDRESS : 0)
             return DataprismOption(

@@ -111,6 +111,7 @@ public struct ConnectorOption: Sendable {
     let standard: String?
     let (isRequired, isSecret, isOfConnection): (Bool, Bool, Bool)
     let (isPath, isAddress): (Bool, Bool)
+    let changesInPlace: Bool
 
     /// - Parameters:
     ///   - name: Lower-case letters, digits and underscores.
@@ -121,10 +122,14 @@ public struct ConnectorOption: Sendable {
     ///   - isOfConnection: Whether `CREATE CONNECTION` can keep it, as for an address.
     ///   - isPath: Whether it names files of the node. A statement with it needs `USAGE ON FILES`.
     ///   - isAddress: Whether it names a server. A statement with it needs `USAGE ON ADDRESSES`, also with a connection.
+    ///   - changesInPlace: Whether another value gives the same rows, as for a password or a time-out. A change of it then
+    ///     needs no new version.
     public init(
         _ name: String, _ help: String, default standard: String? = nil, isRequired: Bool = false,
-        isSecret: Bool = false, isOfConnection: Bool = false, isPath: Bool = false, isAddress: Bool = false
+        isSecret: Bool = false, isOfConnection: Bool = false, isPath: Bool = false, isAddress: Bool = false,
+        changesInPlace: Bool = false
     ) {
+        self.changesInPlace = changesInPlace
         (self.isPath, self.isAddress) = (isPath, isAddress)
         (self.name, self.help, self.standard) = (name, help, standard)
         (self.isRequired, self.isSecret, self.isOfConnection) = (isRequired, isSecret, isOfConnection)

@@ -48,7 +48,8 @@ struct PluginTransport: ConnectorMaker, @unchecked Sendable {
                 own.help.map { String(cString: $0) } ?? "",
                 standard: own.standard.map { String(cString: $0) },
                 example: flags & DATAPRISM_OPTION_REQUIRED != 0 ? example : nil)
-            options.append((option, flags & DATAPRISM_OPTION_OF_CONNECTION != 0))
+            let isInPlace: Bool = flags & DATAPRISM_OPTION_IN_PLACE != 0
+            options.append((isInPlace ? option.inPlace : option, flags & DATAPRISM_OPTION_OF_CONNECTION != 0))
         }
     }
 
