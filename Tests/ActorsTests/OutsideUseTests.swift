@@ -32,7 +32,7 @@ import Testing
                 let name: Comment = "\(connector.name): \(option.name)"
                 switch option.type {
                 case .secret: #expect(found.contains(.secret("file:/a")), name)
-                case .textOrFile: #expect(found.contains(.file("file:/a")), name)
+                case .textOrFile: #expect(found.contains(.files), name)
                 case .path: #expect(found.contains(.files), name)
                 case .address: #expect(found.contains(.address), name)
                 // With a connection, it only follows `base_url`.
@@ -53,6 +53,6 @@ import Testing
         let given: [String: String] = ["connection": "c", "host": "a", "password": "file:/a"]
         #expect(redis.uses(given) == [.connection("c")])
         let kafka: ConnectorDescription = try #require(connectors.first { $0.name == "kafka" })
-        #expect(kafka.uses(["connection": "c", "schema": "file:/a"]).contains(.file("file:/a")))
+        #expect(kafka.uses(["connection": "c", "schema": "file:/a"]).contains(.files))
     }
 }

@@ -154,7 +154,6 @@ extension ConnectorRegistry {
         return description.uses(options).map { use in
             switch use {
             case .files: .right(.files)
-            case .file(let place): .file(place)
             case .secret(let place): .secret(place)
             case .address: .right(.addresses)
             case .connection(let name): .useConnection(name)

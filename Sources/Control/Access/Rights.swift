@@ -8,8 +8,6 @@ package enum Demand: Hashable, Sendable {
     case right(Right)
     /// To use the secret that is there.
     case secret(String)
-    /// To use the text of one file, as `file:PATH`.
-    case file(String)
     /// To find the relation in lists and hints.
     case see(RelationID)
     /// To read all its rows and columns.
@@ -297,8 +295,6 @@ package struct Rights: Sendable {
         case .logIn: return nil
         case .right(let right): return need(Grant(right))
         case .secret(let place): return need(Grant(.secrets, on: place))
-        case .file(let place):
-            return need(Grant(.files)) == nil ? nil : need(Grant(.secrets, on: place)).map { "USAGE ON FILES or \($0)" }
         // A function reads with the rights of its caller, so everybody may call it.
         case .see(let id) where catalog.servesFunction(id), .read(let id) where catalog.servesFunction(id),
             .history(let id) where catalog.servesFunction(id):

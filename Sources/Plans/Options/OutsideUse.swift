@@ -2,8 +2,6 @@
 package enum OutsideUse: Hashable, Sendable {
     /// Files and folders.
     case files
-    /// The text of one file, as `file:PATH`.
-    case file(String)
     case secret(String)
     case address
     case connection(String)
@@ -22,7 +20,7 @@ extension ConnectorDescription {
             case .address: uses.append(.address)
             case .path: uses.append(.files)
             case .secret: uses.append(.secret(value))
-            case .textOrFile: if value.hasPrefix("file:") { uses.append(.file(value)) }
+            case .textOrFile: if value.hasPrefix("file:") { uses.append(.files) }
             // A plug-in may not say that an option is an address.
             case .text: if named != nil, value.contains("://") { uses.append(.address) }
             case .oneOf, .integer, .number, .boolean, .interval, .timestamp, .delimiter, .quote, .encoding: break
