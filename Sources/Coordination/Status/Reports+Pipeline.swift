@@ -139,7 +139,13 @@ extension Reports {
                 failure: suspension ?? epochs.lostReason(name, state) ?? pause,
                 stoppedTables: isStale ? [relation.name] : self.connectors.staleTables(under: name))
             view.held = hold?.reason(for: name, state.catalog)
-            view.correction = control.outdated.stale[name]?.explanation
+            if relation.standby?.role == .previous {
+                // A version that is only kept for a rollback needs no correction.
+                let outdated: [String] = state.catalog.names(of: control.outdated.ids(under: name, state.catalog))
+                view.stoppedTables.removeAll(where: outdated.contains)
+            } else {
+                view.correction = control.outdated.stale[name]?.explanation
+            }
             if let size = facts.views[relation.id] {
                 view.rows = size.rows
                 view.bytes = size.bytes

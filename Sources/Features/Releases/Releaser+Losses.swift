@@ -56,7 +56,7 @@ extension Release {
         let isAccepted: Bool = draft.accepted.contains { id in
             ReleaseEffect.namesLoss(id) && names.contains { id.subject == $0 || id.subject.hasPrefix($0 + ".") }
         }
-        if isAccepted || draft.acceptsLoss { keep = max(keep, Releaser.standardKeep) }
+        if isAccepted { keep = max(keep, Releaser.standardKeep) }
     }
 }
 

@@ -96,8 +96,7 @@ extension Releaser {
         }
         if !outdated.faults.allSatisfy(\.isInTarget) {
             var draft = ReleaseDraft(correcting: outdated)
-            draft.acceptsLoss = acceptsLoss
-            if !acceptsLoss { try await checkHistory(of: draft) }
+            try await settleLostHistory(of: &draft, isAccepted: acceptsLoss)
             _ = try await runWithNotes(draft)
         }
         if outdated.faults.contains(where: \.isInTarget) {
@@ -106,10 +105,16 @@ extension Releaser {
         }
     }
 
-    private func checkHistory(of draft: ReleaseDraft) async throws(SessionError) {
+    /// Refuses a correction that loses history, or else makes it a release that accepts the loss and can be rolled back.
+    private func settleLostHistory(of draft: inout ReleaseDraft, isAccepted: Bool) async throws(SessionError) {
         let plan: ReleasePlan = try await compile(draft, await platform.catalog().0)
         let losing: [String] = plan.release.losses(in: plan.after).map { "\"\($0)\"" }
         guard !losing.isEmpty else { return }
+        guard !isAccepted else {
+            draft.accepted = plan.release.lostHistory(in: plan.after).map(\.id)
+            draft.keep = Self.standardKeep
+            return
+        }
         throw SessionError.refusal(
             "a retention has deleted records that the rows of \(losing.joined(separator: ", ")) came from",
             hint:

@@ -79,6 +79,16 @@ def test_a_view_that_would_lose_history_waits_and_says_so_everywhere(folder):
         assert answer(node, "TABLE fresh") == (['{"id":1}'], None)
 
 
+def test_an_accepted_loss_can_be_rolled_back(folder):
+    with upgraded("0f35608c/faults", folder) as node:
+        until("two waiting views", lambda: "\ndataprism_corrections_waiting 2\n" in node.request("GET", "/metrics")[2].decode())
+        node.sql("CORRECT refunded ACCEPT LOSS")
+        assert answer(node, "TABLE refunded") == ([], None)
+        [number] = [row["number"] for row in node.sql("SHOW RELEASES") if row["source"] == "CORRECT refunded"]
+        node.sql(f"ROLLBACK RELEASE {number}")
+        assert answer(node, "TABLE refunded") == (['{"id":1}', '{"id":2}'], "refunded")
+
+
 def test_a_kept_plan_is_not_said_to_hold_results_back(folder):
     with upgraded("0f35608c/faults", folder) as node:
         node.change("INSERT INTO refunds (id, parts) VALUES (1, 'many')")

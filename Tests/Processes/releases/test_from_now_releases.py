@@ -255,3 +255,4 @@ def test_the_alert_of_a_source_offers_a_start_first(bare: Bare) -> None:
         db.execute(re.search(r"ALTER SOURCE events ACCEPT '[^']*'", said)[0])
         shop(f"INSERT INTO events VALUES (1, {2**40})")
         until("the later row", lambda: rows(db, "v") == [(1, 5 + 2**40), (2, 7)])
+        assert any(row["kept_until"] for row in bare.sql("SHOW RELEASES"))

@@ -178,7 +178,10 @@ extension Releaser {
             !findings.contains { $0.id == id }
         }
         draft.terms = terms
-        if accepted?.contains(where: ReleaseEffect.namesLoss) == true { draft.keep = Self.standardKeep }
+        // A start from now on cannot be computed again either.
+        if accepted?.contains(where: { ReleaseEffect.namesLoss($0) || $0.hasPrefix("from-now:") }) == true {
+            draft.keep = Self.standardKeep
+        }
         return draft
     }
 
