@@ -31,7 +31,7 @@ package struct ControlState: Sendable {
     /// All nodes deployed, in order of deployment, which is a topological one.
     package var nodes: [GraphNode] { catalog.nodes }
     /// Topics that tables read, by name.
-    package private(set) var topics: SortedMap<String, Topic> = SortedMap()
+    package internal(set) var topics: SortedMap<String, Topic> = SortedMap()
     /// The same in order of name. The first call after a change copies them.
     package var orderedTopics: [Topic] { topics.values }
     /// Views that outgrew the memory of a node. Neither they nor their readers have operators: see ``idle``.
@@ -471,62 +471,10 @@ package struct ControlState: Sendable {
     }
 
     /// Returns the reason if the relation is not there, or cannot have the name.
-    private mutating func update(_ id: RelationID, _ operation: CatalogOperation, naming name: String? = nil) -> String?
-    {
+    mutating func update(_ id: RelationID, _ operation: CatalogOperation, naming name: String? = nil) -> String? {
         guard catalog[id] != nil else { return "relation \"\(id.label)\" does not exist" }
         if let name, catalog[named: name] != nil { return "relation \"\(name)\" exists already" }
         catalog.apply(operation)
-        return nil
-    }
-
-    private mutating func dismiss(_ id: RelationID, _ operation: CatalogOperation) -> String? {
-        if let reason: String = update(id, operation) { return reason }
-        guard let schema: TableSchema = catalog[id]?.schema,
-            let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
-        else { return "\"\(id.label)\" is no table" }
-        topics[schema.topic]?.tables[place].schema.amendments = schema.amendments
-        return nil
-    }
-
-    private mutating func followOptions(of id: RelationID) -> String? {
-        guard let schema: TableSchema = catalog[id]?.schema,
-            let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
-        else { return "\"\(catalog.name(of: id))\" is no table" }
-        topics[schema.topic]?.tables[place].schema = schema
-        return nil
-    }
-
-    private mutating func alter(_ id: RelationID, _ alteration: Alteration) -> String? {
-        if let generation: Int64 = alteration.generation, generation != cluster.generation.rawValue {
-            return "another driver may have read further in \"\(catalog.name(of: id))\""
-        }
-        if let reason: String = update(id, .alter(id, alteration)) { return reason }
-        guard let schema: TableSchema = catalog[id]?.schema else { return nil }
-        if schema.isExternal, alteration.timeRule == nil, let reason: String = planAgain(schema) { return reason }
-        return followOptions(of: id)
-    }
-
-    /// Lets the topic of an external table be read with the options that the table has now.
-    private mutating func planAgain(_ schema: TableSchema) -> String? {
-        do throws(OptionError) {
-            let plan: TopicPlan = try connectors.plan(of: schema, found: topics[schema.topic]?.files ?? [])
-            topics[schema.topic]?.plan = plan
-            return nil
-        } catch {
-            return error.description
-        }
-    }
-
-    /// External tables have a copy of their connection's options, because workers have no catalog.
-    private mutating func reconnect(from old: Connection?) -> String? {
-        guard let old else { return nil }
-        for table in catalog.externalTables(ofConnection: old.name) {
-            guard var schema: TableSchema = table.schema, topics[schema.topic] != nil else { continue }
-            schema.options = catalog.connected(schema.options.filter { old.options[$0.key] == nil })
-            if let reason: String = planAgain(schema) { return reason }
-            catalog.apply(.setOptions(table.id, schema.options, statement: table.statement))
-            if let reason: String = followOptions(of: table.id) { return reason }
-        }
         return nil
     }
 

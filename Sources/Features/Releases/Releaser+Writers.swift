@@ -176,7 +176,16 @@ extension TableChange {
     fileprivate var judgesRecordsSingly: Bool {
         !changesKey && !changesNewestBy && nextSchema.lineage?.eras.contains { $0.ends == nil } != true
             && zip(serving.key, next.key).allSatisfy { serving.columns[$0].type == next.columns[$1].type }
-            && (nextSchema.lateTime == nil || nextSchema.lateTime == servingSchema.lateTime)
+            && !mayFindOtherRecordsLate
+    }
+
+    /// A version with rules for event times follows those of the version that serves, unless its windows are closed.
+    private var mayFindOtherRecordsLate: Bool {
+        guard nextSchema.lateTime != nil else { return false }
+        guard let rule: TimeRule = nextSchema.timeRules?.last else {
+            return nextSchema.lateTime != servingSchema.lateTime
+        }
+        return rule.closedColumn != nil
     }
 
     /// Whether the next version refuses a record that the version that serves accepts.

@@ -67,7 +67,8 @@ extension Relation {
             own.primaryKey.isEmpty == former.primaryKey.isEmpty
         else { return true }
         let names: [String: String] = old.columnNames(in: self)
-        if let time: TableSchema.EventTime = former.eventTime {
+        // A version with rules for event times judges the earlier records as the former one did.
+        if own.timeRules == nil, let time: TableSchema.EventTime = former.eventTime {
             guard let new: TableSchema.EventTime = own.eventTime, new.lateness <= time.lateness,
                 new.skew ?? .max <= time.skew ?? .max,
                 names[former.columns[time.column].name] == own.columns[new.column].name

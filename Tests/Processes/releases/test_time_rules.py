@@ -193,6 +193,24 @@ def test_a_staged_version_follows_the_lateness_of_the_one_that_serves(bare: Bare
         stream.check_replay()
 
 
+def test_a_new_column_and_a_new_lateness_need_no_old_record(bare: Bare) -> None:
+    stream = begin(bare.start(), "a", 20)
+    for lateness, more in [(60, ", x int"), (5, ", x int"), (5, ", x int, y int"), (30, ", x int, y int, z int")]:
+        stream.check()
+        stream.trimmed = stream.count
+        forget(bare, t=stream.trimmed)
+        release(bare, "apply", pipeline("a", lateness, more))
+        stream.check()
+        stream.model.use("a", lateness)
+        stream.push(30)
+        stream.check()
+        step(bare, "finish")
+    bare.kill()
+    bare.start()
+    stream.push(10)
+    stream.check_replay()
+
+
 @pytest.mark.seconds(15)
 @pytest.mark.parametrize("seed", seeds(3))
 def test_verdicts_outlast_changes_rollbacks_kills_and_trims(bare: Bare, seed: int) -> None:

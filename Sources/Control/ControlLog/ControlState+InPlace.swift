@@ -1,0 +1,59 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+
+/// The operations that change a table in place. Its topic has a copy of its schema, which follows. Each function returns the
+/// reason if its operation does not fit.
+extension ControlState {
+    mutating func dismiss(_ id: RelationID, _ operation: CatalogOperation) -> String? {
+        if let reason: String = update(id, operation) { return reason }
+        guard let schema: TableSchema = catalog[id]?.schema,
+            let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
+        else { return "\"\(id.label)\" is no table" }
+        topics[schema.topic]?.tables[place].schema.amendments = schema.amendments
+        return nil
+    }
+
+    mutating func followOptions(of id: RelationID) -> String? {
+        guard let schema: TableSchema = catalog[id]?.schema,
+            let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
+        else { return "\"\(catalog.name(of: id))\" is no table" }
+        topics[schema.topic]?.tables[place].schema = schema
+        return nil
+    }
+
+    mutating func alter(_ id: RelationID, _ alteration: Alteration) -> String? {
+        if let generation: Int64 = alteration.generation, generation != cluster.generation.rawValue {
+            return "another driver may have read further in \"\(catalog.name(of: id))\""
+        }
+        if let reason: String = update(id, .alter(id, alteration)) { return reason }
+        guard let schema: TableSchema = catalog[id]?.schema else { return nil }
+        if schema.isExternal, alteration.timeRule == nil, let reason: String = planAgain(schema) { return reason }
+        return followOptions(of: id)
+    }
+
+    /// Lets the topic of an external table be read with the options that the table has now.
+    private mutating func planAgain(_ schema: TableSchema) -> String? {
+        do throws(OptionError) {
+            let plan: TopicPlan = try connectors.plan(of: schema, found: topics[schema.topic]?.files ?? [])
+            topics[schema.topic]?.plan = plan
+            return nil
+        } catch {
+            return error.description
+        }
+    }
+
+    /// External tables have a copy of their connection's options, because workers have no catalog.
+    mutating func reconnect(from old: Connection?) -> String? {
+        guard let old else { return nil }
+        for table in catalog.externalTables(ofConnection: old.name) {
+            guard var schema: TableSchema = table.schema, topics[schema.topic] != nil else { continue }
+            schema.options = catalog.connected(schema.options.filter { old.options[$0.key] == nil })
+            if let reason: String = planAgain(schema) { return reason }
+            let operation: CatalogOperation = .setOptions(table.id, schema.options, statement: table.statement)
+            if let reason: String = update(table.id, operation) ?? followOptions(of: table.id) { return reason }
+        }
+        return nil
+    }
+}
