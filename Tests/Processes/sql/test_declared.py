@@ -199,15 +199,24 @@ def test_a_release_cannot_give_a_constraint_unchecked_input(bare: Bare, folder: 
     assert bare.sql("TABLE checked") == []
 
 
-@pytest.mark.parametrize("change", ["ALTER note DROP NOT NULL", "DROP COLUMN note"])
-def test_a_change_lets_no_dead_letter_past_a_constraint(bare: Bare, change: str) -> None:
+def test_a_change_lets_no_dead_letter_past_a_constraint(bare: Bare) -> None:
+    change = "ALTER TABLE t ALTER size TYPE bigint"
+    bare.start().sql("CREATE TABLE t (id int, size int) WITH (partitions = 1)")
+    bare.append("t", [{"id": 1, "size": 1}, {"id": -1, "size": 2**40}])
+    bare.sql("ALTER TABLE t ADD CHECK (id > 0)")
+    assert "outside of a transaction" in refusal(bare, f"BEGIN; {change}; COMMIT")
+    assert "23514" in refusal(bare, change)
+    bare.sql("DISMISS DEAD LETTERS OF t")
+    bare.append("t", [{"id": -3, "size": 1}])
+    bare.sql(f"BEGIN; {change}; COMMIT")
+    assert column(bare, "SELECT id FROM t") == [1]
+
+
+@pytest.mark.parametrize("change", ["SET (lateness = '2 days')", "ALTER note DROP NOT NULL", "DROP COLUMN note"])
+def test_a_change_that_keeps_verdicts_lets_no_dead_letter_in(bare: Bare, change: str) -> None:
     bare.start().sql("CREATE TABLE t (id int, note text NOT NULL, at timestamp) WITH (event_time = 'at', lateness = '1 second', partitions = 1)")
     bare.append("t", [{"id": 1, "note": "", "at": "2026-03-02"}, {"id": -1, "note": "", "at": "2026-03-01"}, {"id": -2, "at": "2026-03-02"}])
     bare.sql("ALTER TABLE t ADD CHECK (id > 0)")
-    assert "outside of a transaction" in refusal(bare, f"BEGIN; ALTER TABLE t {change}; COMMIT")
-    assert "23514" in refusal(bare, f"ALTER TABLE t {change}")
-    bare.sql("DISMISS DEAD LETTERS OF t")
-    bare.append("t", [{"id": -3, "note": "", "at": "2026-03-02"}])
     bare.sql(f"BEGIN; ALTER TABLE t {change}; COMMIT")
     assert column(bare, "SELECT id FROM t") == [1]
 
