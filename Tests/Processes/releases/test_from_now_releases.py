@@ -2,7 +2,9 @@
 
 import re
 import shutil
+import threading
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psycopg
@@ -16,7 +18,7 @@ from test_sharing import forget, rows
 from testbed.admin import metric
 from testbed.databases import capture, database
 from testbed.postgres_client import connect
-from testbed.support import Bare, until
+from testbed.support import Bare, Cluster, until
 
 pytestmark = pytest.mark.seconds(10)
 
@@ -256,3 +258,86 @@ def test_the_alert_of_a_source_offers_a_start_first(bare: Bare) -> None:
         shop(f"INSERT INTO events VALUES (1, {2**40})")
         until("the later row", lambda: rows(db, "v") == [(1, 5 + 2**40), (2, 7)])
         assert any(row["kept_until"] for row in bare.sql("SHOW RELEASES"))
+
+
+def test_a_transaction_gives_its_own_rows_the_new_logic(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (a int) WITH (partitions = 1); CREATE MATERIALIZED VIEW v AS SELECT sum(a) AS a FROM t; INSERT INTO t VALUES (1), (2)")
+    forget(bare, t=2)
+    db.execute("SET accept = 'from-now:v'")
+    db.execute("BEGIN")
+    db.execute("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT sum(a * 10) AS a, count(*) AS n FROM t")
+    db.execute("INSERT INTO t VALUES (4)")
+    db.execute("COMMIT")
+    assert rows(db, "v") == [(43, 1)]
+
+
+def test_an_earlier_version_keeps_the_plain_view_that_it_has_read(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("""CREATE TABLE t (a int) WITH (partitions = 1); CREATE VIEW p AS SELECT * FROM t WHERE a < 10;
+        CREATE MATERIALIZED VIEW v AS SELECT * FROM p; INSERT INTO t VALUES (1), (20)""")
+    db.execute("SET accept = 'from-now:v'")
+    db.execute("CREATE OR REPLACE VIEW p AS SELECT * FROM t WHERE a > 10")
+    db.execute("ALTER TABLE t ADD COLUMN b int DEFAULT 7")
+    db.execute("INSERT INTO t VALUES (2), (30)")
+    db.execute("REPLAY v")
+    assert rows(db, "v") == [(1,), (30,)]
+
+
+def test_a_view_behind_it_loses_nothing_if_the_new_logic_can_fail(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("""CREATE TABLE t (k text, a int) WITH (partitions = 1); CREATE MATERIALIZED VIEW v AS SELECT k, sum(a) AS total FROM t GROUP BY k;
+        CREATE MATERIALIZED VIEW best AS SELECT k, total FROM v ORDER BY total DESC LIMIT 1; INSERT INTO t VALUES ('x', 50), ('y', 30)""")
+    forget(bare, t=2)
+    db.execute("SET accept = 'from-now:v'")
+    db.execute("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k, sum(a * 2) AS total, max(a) / min(a) AS spread FROM t GROUP BY k")
+    assert rows(db, "best") == [("x", 50)]
+    db.execute("INSERT INTO t VALUES ('y', 15)")
+    assert (rows(db, "v"), rows(db, "best")) == ([("x", 50, None), ("y", 60, 1)], [("y", 60)])
+
+
+def test_the_offered_start_is_enough_for_a_wider_column(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("""CREATE TABLE t (k int, a int) WITH (partitions = 1); CREATE MATERIALIZED VIEW v AS SELECT k, sum(a) AS total FROM t GROUP BY k;
+        CREATE MATERIALIZED VIEW grand AS SELECT sum(total) FROM v; INSERT INTO t VALUES (1, 10), (2, 20)""")
+    forget(bare, t=2)
+    with pytest.raises(psycopg.Error) as refusal:
+        db.execute("ALTER TABLE t ALTER a TYPE bigint")
+    db.execute(re.search(r"SET accept = '[^']*'", refusal.value.diag.message_hint)[0])
+    db.execute("ALTER TABLE t ALTER a TYPE bigint")
+    db.execute(f"INSERT INTO t VALUES (1, {2**40})")
+    assert (rows(db, "v"), rows(db, "grand")) == ([(1, 10 + 2**40), (2, 20)], [(30 + 2**40,)])
+    bare.kill()
+    assert rows(connect(bare.start()), "grand") == [(30 + 2**40,)]
+
+
+def test_each_record_counts_once_while_a_cluster_takes_writes(cluster: Cluster) -> None:
+    """The records before the start count 1, and the later ones 1,000,000."""
+    nodes = cluster.start(2)
+    db = connect(nodes[1])
+    db.execute("CREATE TABLE t (k int) WITH (partitions = 3, retention = '1 second')")
+    db.execute("CREATE MATERIALIZED VIEW v AS SELECT k, sum(1::bigint) AS n FROM t GROUP BY k")
+    stop = threading.Event()
+    written: list[int] = []
+
+    def write() -> None:
+        with connect(nodes[0]) as own:
+            while not stop.wait(0.02):
+                written.append(own.execute("INSERT INTO t SELECT generate_series(1, 5)").rowcount)
+
+    def write_more() -> None:
+        count = len(written)
+        until("more writes", lambda: len(written) > count + 5)
+
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(write)
+        try:
+            write_more()
+            before = len(written)
+            db.execute("SET accept = 'from-now:v'")
+            db.execute("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k, sum(1000000::bigint) AS n FROM t GROUP BY k")
+            after = len(written)
+            write_more()
+        finally:
+            stop.set()
+        writer.result()
+    found = until("all rows", lambda: (now := rows(db, "v")) and sum(sum(divmod(n, 1_000_000)) for _, n in now) == sum(written) and now)
+    # The start lies between two statements, and within the change.
+    assert len({n for _, n in found}) == 1
+    assert before <= found[0][1] % 1_000_000 <= after + 1

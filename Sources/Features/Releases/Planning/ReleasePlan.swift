@@ -391,6 +391,8 @@ extension Release {
         members.filter { member in
             guard let old: Relation = member.old?.id.flatMap({ catalog[$0] }), old.hasShards else { return false }
             let new: Relation? = member.new?.id.flatMap { catalog[$0] }
+            // A view over other views has all their rows, even if it reads their tables to find the rows that have failed.
+            if let new, new.schema == nil, catalog.state.since(new) ?? .min <= old.since ?? .min { return false }
             let since: Int64? = if let new { new.since } else { old.cut?.time ?? catalog.state.since(old) }
             return since ?? .min > old.since ?? .min
         }.map(\.name)
