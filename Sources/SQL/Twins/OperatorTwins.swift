@@ -8,7 +8,7 @@ package struct OperatorTwins {
         var columns: ColumnMatch
         /// Whether the two have the same operators before them, apart from the places of a table's columns.
         var isSamePlan: Bool
-        /// Whether an operator on the way may take back a row error that it would now show with other columns.
+        /// Whether an operator on the way would now show its row errors with other columns, where that matters.
         var changesErrors: Bool = false
     }
 
@@ -27,6 +27,8 @@ package struct OperatorTwins {
     private var likenesses: [OperatorID: [OperatorID: Likeness]] = [:]
     /// The twin of each new operator that has one and keeps state.
     private(set) var twins: [OperatorID: GraphNode] = [:]
+    /// Whether a sink takes the former view's dead letters. It computes them itself, and must get the same as the view shows.
+    private let hasSinkOfErrors: Bool
     /// The new operators whose rows may be taken back.
     private var retracting: Set<OperatorID> = []
 
@@ -48,6 +50,10 @@ package struct OperatorTwins {
         self.catalog = catalog
         self.needsProof = needsProof
         lacksRecords = old.contains { $0.kind.isSource && catalog[$0.owner]?.cut != nil }
+        hasSinkOfErrors = (old.last.map { catalog.state.readers(of: $0.owner) } ?? []).contains { reader in
+            guard case .sink(let sink)? = catalog.state.node(catalog[reader]?.node)?.kind else { return false }
+            return sink.deadLetters == .ofView
+        }
         new = feeders(of: root)
         former = Dictionary(uniqueKeysWithValues: old.map { ($0.id, $0) })
         var readers: [OperatorID: [GraphNode]] = [:]
@@ -177,7 +183,7 @@ package struct OperatorTwins {
         // A view answers for its own errors.
         likeness.changesErrors = zip(node.inputs, inputs).contains { id, input in
             input.changesErrors && !isView(id)
-                || !input.columns.isIdentity && retracting.contains(id) && kind.mayFailRows
+                || !input.columns.isIdentity && (hasSinkOfErrors || retracting.contains(id)) && kind.mayFailRows
         }
         switch kind.inheritable {
         case .nothing: return (likeness, false)
