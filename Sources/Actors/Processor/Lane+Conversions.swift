@@ -75,7 +75,7 @@ extension Lane {
 
     /// Those of an operator or of a view. Empty if this lane does not have the node.
     private func tables(of id: OperatorID) -> [StateTable] {
-        let view: String? = worker.view(at: id).map(Self.table)
+        let view: String? = worker.view(at: id).map { Self.table(ofView: $0.id) }
         return stateTables.filter { $0.name == view || $0.name.hasPrefix("\(id.rawValue).") }
     }
 }

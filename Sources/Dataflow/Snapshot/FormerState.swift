@@ -11,11 +11,6 @@ package struct FormerState {
 }
 
 extension Worker {
-    /// The view whose node this is. nil for other nodes.
-    package func view(at id: OperatorID) -> RelationID? {
-        if case .view(let view)? = nodes[id]?.spec.kind { view.id } else { nil }
-    }
-
     /// For ``StateConversion/Step/groups(_:calls:)``.
     package func formerGroups(_ former: StateConversion.Former, calls: [StateConversion.CallSource], for id: OperatorID)
         throws(StateError) -> FormerState
