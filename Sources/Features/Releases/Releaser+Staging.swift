@@ -63,6 +63,9 @@ extension Releaser {
                 try await requireConsent(
                     to: (step?.effects ?? Self.lostHistory(of: plan, draft)) + returning, of: plan.release,
                     planned: plan.after)
+            } else if plan.versions.contains(where: { $0.new.looksUpDeletedVersions(in: plan.after) }) {
+                // It cannot be staged, so no switch would come to offer the other ways.
+                try await requireConsent(to: Self.lostHistory(of: plan, draft), of: plan.release, planned: plan.after)
             }
             for change in TableChange.all(of: plan) {
                 try await checkKey(of: change)
@@ -226,6 +229,16 @@ extension Release {
     /// Whether its file has the draft's name, in whichever folder.
     fileprivate func isOf(_ draft: ReleaseDraft) -> Bool {
         file.map { PipelineName(stored: $0.name).name } == draft.file.map { PipelineName(stored: $0).name }
+    }
+}
+
+extension Deployment {
+    /// Whether it is built from the log, and joins a table as of a time although that table's first records were deleted.
+    fileprivate func looksUpDeletedVersions(in catalog: Catalog) -> Bool {
+        relation.inheritance == nil
+            && graph.nodes.contains {
+                if case .records(let table) = $0.kind { catalog[table]?.cut != nil } else { false }
+            }
     }
 }
 

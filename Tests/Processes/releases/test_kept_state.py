@@ -476,3 +476,12 @@ def test_a_start_finds_the_state_under_the_names_of_a_dropped_version(bare: Bare
         assert bare.request("POST", f"/admin/v1/snapshots/{epoch}/delete")[0] == 200
     shop.restart(workers=1)
     shop.write_and_check()
+
+
+def test_a_release_that_needs_the_deleted_versions_of_a_table_offers_a_change_from_now_on(bare: Bare) -> None:
+    query = "SELECT c.region, sum(o.amount * 2) AS amount FROM orders o JOIN customers FOR SYSTEM_TIME AS OF o._append_time AS c ON c.id = o.customer GROUP BY 1"
+    shop = Shop(bare, {"by_region": query})
+    shop.trim()
+    with pytest.raises(psycopg.Error, match="Accept from-now:by_region"):
+        shop.db.execute(f"APPLY RELEASE {shop.file(('* 2', '* 3'))}")
+    shop.write_and_check()
