@@ -54,7 +54,8 @@ extension ResumePlanner {
         return GraphInputs(of: nodes, fold.catalog).tables.subtracting(formerTables).allSatisfy { id in
             guard let table: Relation = fold.catalog[id] else { return false }
             // A sink has also written what came after the snapshot.
-            if relation.kind != .sink, table.inheritance?.sameColumns == nil || !hasServed(table, by: snapshot) {
+            let isTheOnlyState: Bool = table.inheritance?.sameColumns == nil && table.inheritance?.keepsTimes != false
+            if relation.kind != .sink, isTheOnlyState || !hasServed(table, by: snapshot) {
                 return true
             }
             return fold.otherTables([id], than: formerTables)?.allSatisfy {
@@ -65,6 +66,13 @@ extension ResumePlanner {
 
     /// Whether the snapshot may have records that a table's new version has judged by its own rules.
     private func hasServed(_ table: Relation, by snapshot: SnapshotManifest) -> Bool {
+        if table.inheritance?.keepsTimes == false, let schema: TableSchema = table.schema,
+            let rule: TimeRule = schema.timeRules?.dropFirst().first(where: { $0.judges(like: schema.statedTimeRule) })
+        {
+            guard let frontier: Frontier = fold.frontier(of: snapshot) else { return true }
+            return fold.topics[schema.topic]?.partitions.contains { frontier[$0] > rule.starts[$0.partition] ?? 0 }
+                != false
+        }
         guard let schema: TableSchema = table.schema, let succession: Succession = schema.lineage?.succession,
             let topic: ControlState.Topic = fold.topics[schema.topic], let frontier = fold.frontier(of: snapshot)
         else { return snapshot.has(table) }

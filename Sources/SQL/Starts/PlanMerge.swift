@@ -168,6 +168,14 @@ struct PlanMerge {
 
     private func records(of leaf: Plan.Leaf) throws(Failure) -> Rows {
         guard let table: TableSchema = catalog[leaf.id]?.schema else { return timeless(.leaf(leaf)) }
+        // A table with another key may begin with copies of its rows, and these would count as later records.
+        if catalog[leaf.id]?.sequence == 0, let lineage: Lineage = table.lineage,
+            let former: TableSchema = catalog[lineage.predecessor]?.schema,
+            table.primaryKey.map({ lineage.origins[$0] }) != former.primaryKey
+        {
+            throw .noStart(
+                "\"\(leaf.name)\" gets another primary key, so its rows no longer tell when they were written")
+        }
         func isSince(_ version: Int) throws(Failure) -> Expression {
             guard let start: StartOffsets = starts[version - 1].first(where: { $0.topic == table.topic }) else {
                 throw .noStart("\"\(leaf.name)\" has other records than the versions before have read")

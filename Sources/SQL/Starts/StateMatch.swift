@@ -203,7 +203,7 @@ final class StateMatch {
             return Branch(origin: node.id, values: node.types.enumerated().map { .column($0, type: $1) })
         }
         guard schema.amendments == was.amendments, schema.primaryKey.map({ lineage.origins[$0] }) == was.primaryKey,
-            table.inheritance?.keepsTimes == true, schema.primaryKey.isEmpty || table.inheritance?.rows != nil
+            table.keepsAcceptedRecords, schema.primaryKey.isEmpty || table.inheritance?.rows != nil
         else { throw .noStart("the new version of \"\(table.name)\" reads its earlier records differently") }
         var branch: Branch = try flow(former.id)[0]
         tableNodes[former.id] = node.id

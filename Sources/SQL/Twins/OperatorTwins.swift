@@ -112,7 +112,7 @@ package struct OperatorTwins {
         // The former state is all that there is of deleted records, even if the new version might judge others differently.
         guard !needsProof, lacksRecords, let lineage: Lineage = schema.lineage, lineage.predecessor == formerID,
             schema.primaryKey.map({ lineage.origins[$0] }) == formerSchema.primaryKey,
-            table.inheritance?.keepsTimes == true, schema.primaryKey.isEmpty || table.inheritance?.rows != nil
+            table.keepsAcceptedRecords, schema.primaryKey.isEmpty || table.inheritance?.rows != nil
         else { return nil }
         return lineage.origins.enumerated().map { lineage.converted.contains($0) ? nil : $1 }
             + schema.sourceColumns.dropFirst(schema.columns.count).map { own in
@@ -253,4 +253,10 @@ extension OperatorKind {
         default: false
         }
     }
+}
+
+extension Relation {
+    /// For a table's new version: whether its event time judges the earlier records as the former version did. An operator that
+    /// depends on the event time names its column, so it has no twin once that column is another.
+    var keepsAcceptedRecords: Bool { inheritance?.keepsTimes == true || inheritance?.keepsTimeRules == true }
 }

@@ -341,3 +341,37 @@ def test_each_record_counts_once_while_a_cluster_takes_writes(cluster: Cluster) 
     # The start lies between two statements, and within the change.
     assert len({n for _, n in found}) == 1
     assert before <= found[0][1] % 1_000_000 <= after + 1
+
+
+@pytest.mark.parametrize("change", ["SET (event_time = 'b')", "RESET (event_time, lateness)"])
+def test_another_event_time_costs_a_view_without_windows_no_history(bare: Bare, db: psycopg.Connection, change: str) -> None:
+    db.execute("""CREATE TABLE t (k int, a timestamp, b timestamp) WITH (partitions = 1, event_time = 'a', lateness = '1 minute');
+        CREATE MATERIALIZED VIEW v AS SELECT k, count(*) FROM t GROUP BY k;
+        CREATE MATERIALIZED VIEW hours AS SELECT date_trunc('hour', a), count(*) FROM t GROUP BY 1;
+        INSERT INTO t VALUES (1, '2026-01-01', '2025-01-02'), (2, '2026-01-02', '2025-01-01')""")
+    forget(bare, t=2)
+    with pytest.raises(psycopg.Error) as refusal:
+        db.execute(f"ALTER TABLE t {change}")
+    assert "'history:hours'" in refusal.value.diag.message_hint
+    db.execute("DROP MATERIALIZED VIEW hours")
+    db.execute(f"ALTER TABLE t {change}")
+    db.execute("INSERT INTO t VALUES (1, '2020-01-01', '2025-01-03')")
+    assert rows(db, "v") == [(1, 2), (2, 1)]
+    bare.kill()
+    assert rows(connect(bare.start()), "v") == [(1, 2), (2, 1)]
+
+
+def test_another_primary_key_needs_consent_to_give_earlier_rows_the_new_logic(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, tenant int, a int); CREATE MATERIALIZED VIEW v AS SELECT id, a FROM t")
+    db.execute("INSERT INTO t VALUES (1, 1, 10), (2, 1, 20)")
+    db.execute("SET accept = 'from-now:v'")
+    db.execute("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, a * 2 AS a FROM t")
+    db.execute("RESET accept")
+    db.execute("UPDATE t SET a = 11 WHERE id = 1")
+    change = "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (tenant, id)"
+    with pytest.raises(psycopg.Error, match="gets another primary key"):
+        db.execute(change)
+    assert rows(db, "v") == [(1, 22), (2, 20)]
+    db.execute("SET accept = 'history:v'")
+    db.execute(change)
+    assert rows(db, "v") == [(1, 22), (2, 40)]
