@@ -34,6 +34,10 @@ extension PlanMerge {
             plan: left, columns: zip(sides[0].rows.columns, sides[1].rows.columns).map { $0 + $1.map(shifted) },
             since: lookedUp.map { $0 == 0 ? sides[1].rows.since.map(shifted) : sides[0].rows.since }
                 ?? Self.since(ofPairs: sides[0].rows, sides[1].rows))
+        let eventPorts: [Int] = (0...1).filter { hasEvents(plans[0].inputs[$0]) }
+        if lookedUp == nil, eventPorts.count == 1 {
+            rows.since = try Self.since(ofEventsAt: eventPorts[0], sides.map(\.rows))
+        }
         var conditions: [[Expression]] = zip(sides[0].conditions, sides[1].conditions).map { $0 + $1.map(shifted) }
         var merged: [Plan] = []
         for (version, plan) in plans.enumerated() {
@@ -127,6 +131,20 @@ extension PlanMerge {
         var rows: Rows = timeless(.project(.filtered(stages[0].core, common), values))
         rows.columns = columns
         return Side(rows: rows, conditions: conditions)
+    }
+
+    /// For a join that also shows the rows without an event: a pair belongs to its event's version, and such a row to its own.
+    private static func since(ofEventsAt port: Int, _ sides: [Rows]) throws(Failure) -> [Expression] {
+        let other: Rows = sides[1 - port]
+        guard other.columns.joined().allSatisfy({ other.birth(of: $0) == 0 }) else {
+            throw .noStart("it needs another column of a table whose rows a join shows even without a partner")
+        }
+        let width: Int = sides[0].plan.types.count
+        return other.since.indices.map { version in
+            let flags: [Expression] = [sides[0].since[version], sides[1].since[version].mappingColumns { $0 + width }]
+            let own: Expression = .coalesce([flags[1 - port], .boolean(false)], type: .boolean)
+            return version == 0 ? .boolean(true) : .coalesce([flags[port], own], type: .boolean)
+        }
     }
 
     /// A pair belongs to a version if one of its rows does, and if both rows have the columns that this version reads.

@@ -375,3 +375,16 @@ def test_another_primary_key_needs_consent_to_give_earlier_rows_the_new_logic(db
     db.execute("SET accept = 'history:v'")
     db.execute(change)
     assert rows(db, "v") == [(1, 22), (2, 40)]
+
+
+def test_an_event_keeps_its_version_in_an_outer_join(bare: Bare, db: psycopg.Connection) -> None:
+    view = "MATERIALIZED VIEW v AS SELECT c.id, sum(e.a * {}) AS total FROM c LEFT JOIN e ON e.c = c.id GROUP BY 1"
+    db.execute("CREATE TABLE c (id int PRIMARY KEY, rate int); CREATE TABLE e (c int, a int) WITH (partitions = 1)")
+    db.execute(f"CREATE {view.format(1)}; INSERT INTO c VALUES (1, 5), (2, 5); INSERT INTO e VALUES (1, 1)")
+    forget(bare, e=1)
+    db.execute("SET accept = 'from-now:v'")
+    with pytest.raises(psycopg.Error, match="cannot change from now on, because it needs another column"):
+        db.execute(f"CREATE OR REPLACE {view.format('c.rate')}")
+    db.execute(f"CREATE OR REPLACE {view.format(2)}")
+    db.execute("INSERT INTO e VALUES (1, 100); UPDATE c SET rate = 6; INSERT INTO c VALUES (3, 5)")
+    assert rows(db, "v") == [(1, 201), (2, None), (3, None)]
