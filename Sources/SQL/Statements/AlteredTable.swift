@@ -284,9 +284,24 @@ struct AlteredTable {
         if columns.contains(where: { $0.using != nil }) { draft.rebuilt = [id] }
         draft.dropped = dropped
         draft.notes += skipped + [binder.catalog.notice(ofCascadeTo: dropped)].compactMap(\.self)
-        if changesValues { draft.rereads = [id] }
+        if changesValues || givesNameToOtherColumn { draft.rereads = [id] }
         if !draft.checks.isEmpty { draft.notes += noticesOfOldVersions }
         return .action(draft)
+    }
+
+    /// Whether a column gets a name that another column has now, or may have had earlier in the transaction. The records that
+    /// the transaction has written name their fields, and reach the log only after all its changes.
+    private var givesNameToOtherColumn: Bool {
+        let lineage: Lineage? = table.isUncommittedVersion ? table.schema?.lineage : nil
+        return columns.contains { column in
+            let own: String? = column.origin.map { table.columns[$0].name }
+            guard column.name != own else { return false }
+            // A field finds a column whose name differs only in case.
+            return (table.columns.map(\.name) + (lineage?.retired ?? [])).contains { name in
+                name.lowercased() == column.name.lowercased() && name != own
+                    && (own == nil || lineage?.fields.aliases[name] != own)
+            }
+        }
     }
 
     /// The checks see only today's rows.

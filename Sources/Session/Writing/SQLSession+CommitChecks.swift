@@ -39,6 +39,12 @@ extension SQLSession {
             && (table.standby == nil || coming.contains(table.id))
         {
             guard var schema: TableSchema = table.schema else { continue }
+            if !table.isUncommittedVersion, let name: String = written.lazy.compactMap(schema.reusedName(of:)).first {
+                var error: SessionError = Self.concurrent(
+                    "table \"\(catalog.name(of: catalog.serving(for: table.id)))\" was altered")
+                error.detail = "The name \"\(name)\" may now mean another column."
+                throw error
+            }
             // These rows will lie behind the records of former versions.
             schema.lineage?.eras = []
             var refused: Verdict.Problem?
@@ -193,4 +199,16 @@ extension SQLSession {
 
 extension Delta {
     func offsets(at column: Int) -> [Int64] { columns[column].withValues(as: Int64.self) { Array($0.prefix(count)) } }
+}
+
+extension TableSchema {
+    /// A name that a column of an earlier version has given up, and that a column of this version has. A record of that
+    /// version would give its value to this column. nil if there is no such name.
+    fileprivate func reusedName(of earlier: TableSchema) -> String? {
+        let givenUp: Set<String> = Set(lineage?.retired ?? []).subtracting(earlier.lineage?.retired ?? [])
+        // A field finds a column whose name differs only in case.
+        return earlier.columns.map(\.name).first { name in
+            givenUp.contains(name) && columns.contains { $0.name.lowercased() == name.lowercased() }
+        }
+    }
 }
