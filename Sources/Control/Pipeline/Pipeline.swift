@@ -249,13 +249,15 @@ struct Pipeline: Sendable {
         let wait: EpochDriver.Wait = due.map { $0 <= pass.now } == true ? .none : given.ending(at: due)
         if moves.displacesRows(lane) { return changes.dropAny(&lane, &pass) ? .changing : .look(wait) }
         if changes.reverseLoans(sinks, &lane, &pass) {
-            snapshots.noteChange()
+            snapshots.noteLoans(now: pass.now)
             return .changing
         }
         replays.begin(&changes, &lane, &pass)
         guard let slice: Splice = slices.takeDue(&changes, &lane, &pass) else {
             changes.getsSnapshots = snapshots.isWorking
-            let next: Next = changes.next(orWait: wait, &sinks, &lane, &pass)
+            let loanCount: Int = lane.loans.count
+            let next: Next = changes.next(orWait: wait.ending(at: snapshots.postponedUntil), &sinks, &lane, &pass)
+            if lane.loans.count > loanCount { snapshots.noteLoans(now: pass.now) }
             if changes.awaitsSnapshot, snapshots.epoch == nil, !snapshots.isWanted { snapshots.request(&lane, &pass) }
             return next
         }

@@ -31,6 +31,8 @@ package struct SnapshotClock: Sendable {
     private var began = Instant(microseconds: 0)
     /// Until then none begins, so that a move gets at least half of the time.
     private var restsUntil: Instant?
+    /// When the snapshot begins that has made way for a release, even without input.
+    private(set) var postponedUntil: Instant?
     private var failures: Int64 = 0
     /// How many relations had come when the last one began.
     private var activations: Int = 0
@@ -76,6 +78,10 @@ package struct SnapshotClock: Sendable {
 
     /// Between two epochs. Asks for an epoch if a snapshot has waited for a move long enough.
     mutating func review(_ lane: inout MainLane, _ pass: inout Pass) {
+        if let end: Instant = postponedUntil, pass.now >= end {
+            postponedUntil = nil
+            if isDue { lane.force(&pass) }
+        }
         guard let end: Instant = restsUntil, pass.now >= end || pass.fold.move == nil else { return }
         restsUntil = nil
         if isWanted { lane.force(&pass) }
@@ -83,6 +89,15 @@ package struct SnapshotClock: Sendable {
 
     /// State has changed that no replay would bring back.
     mutating func noteChange() { isDue = true }
+
+    /// Versions of views have begun to share their state, or have changed places. A snapshot follows a little later, because
+    /// writing all of that state would slow the last steps of their release.
+    mutating func noteLoans(now: Instant) {
+        guard interval != nil else { return }
+        isDue = true
+        soon = max(soon, now + Self.changeInterval)
+        postponedUntil = soon
+    }
 
     mutating func noteDamage() {
         isDamaged = true
