@@ -90,6 +90,7 @@ extension Releaser {
             forecast.notes.append(
                 SessionError.busy(with: .release(other)).message + ". The first of both that switches ends the other")
         }
+        forecast.notes += catalog.undoNotes(of: plan.release)
         var meter: BuildMeter? = measuring ? await BuildMeter(plan, catalog, services) : nil
         if measuring { forecast.notes += await callNotes(of: plan) }
         let lost: [String] = plan.release.losses(in: plan.after)

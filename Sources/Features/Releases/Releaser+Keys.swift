@@ -26,6 +26,13 @@ extension Releaser {
             }
         } else {
             try await checkRowsFitKey(of: change)
+            let catalog: Catalog = await platform.catalog().0
+            // Once the next version is built, only a comparison tells whether the rows must be copied.
+            if catalog[change.next.id] == nil, let refusal: SessionError = try await refusal(toCopy: change, catalog),
+                try await mayHaveOtherRows(change)
+            {
+                throw refusal
+            }
         }
         // A connector that runs on would go on placing records by the former key.
         guard isStored(change.servingSchema), !isPushed(change.servingSchema),
@@ -34,6 +41,27 @@ extension Releaser {
         throw SessionError.refusal(
             "\(subject) while its source is running",
             hint: "Run ALTER SOURCE \(SQLText.typed(change.serving)) PAUSE first, and RESUME it afterwards.")
+    }
+
+    /// Copies have other places and times than their rows, and leave no former versions. nil unless a view needs those.
+    func refusal(toCopy change: TableChange, _ catalog: Catalog) async throws(SessionError) -> SessionError? {
+        let ofPlaces: [RelationID]
+        do throws(SQLError) {
+            ofPlaces = try await SQLCompiler.binding { catalog.views(namingMetadataOf: change.serving).map(\.id) }
+        } catch { throw SessionError(error) }
+        let versions = Set(catalog.state.nodes.filter { $0.kind == .records(table: change.serving.id) }.map(\.id))
+        let ofVersions: [RelationID] = versions.isEmpty ? [] : catalog.state.nodes(from: versions).map(\.owner)
+        guard let reader: RelationID = (ofVersions + ofPlaces).filter({ !catalog.standsBy($0) }).min() else {
+            return nil
+        }
+        let need: String =
+            ofVersions.contains(reader)
+            ? "the former versions of its rows" : "the places or the append times of its records"
+        return SessionError.refusal(
+            "the primary key of \"\(change.name)\" cannot change, because its rows would have to be copied, and \"\(catalog.name(of: reader))\" depends on \(need)",
+            hint:
+                "Create a table with another name and that key, and copy the rows with INSERT … SELECT. Or drop \"\(catalog.name(of: reader))\" first."
+        )
     }
 
     /// Why the table's topic cannot take copies of its rows. nil if it can.

@@ -60,6 +60,19 @@ extension Release {
     }
 }
 
+extension Catalog {
+    /// Tells of the accepted losses that can no longer be undone once this release has switched.
+    func undoNotes(of release: Release) -> [String] {
+        guard !release.keepsRivals else { return [] }
+        return rivals(of: release).filter { $0.state == .switched && $0.keep > 0 }.compactMap { other in
+            let losses: [String] = (other.terms?.accepted ?? []).filter(ReleaseEffect.namesLoss)
+            guard !losses.isEmpty else { return nil }
+            return
+                "this ends the old versions of release \(other.number), so its loss (\(losses.joined(separator: ", "))) can no longer be undone"
+        }
+    }
+}
+
 extension ReleaseEffect {
     /// Whether an effect with this id takes rows or values away.
     static func namesLoss(_ id: String) -> Bool {

@@ -84,7 +84,7 @@ extension Releaser {
     // MARK: Comparing
 
     /// Whether a next version that reads the records again may get other rows than the table has.
-    private func mayHaveOtherRows(_ change: TableChange) async throws(SessionError) -> Bool {
+    func mayHaveOtherRows(_ change: TableChange) async throws(SessionError) -> Bool {
         try await services.catchUp(beforeAmending: change.servingSchema)
         if change.serving.cut != nil || change.nextSchema.lateTime != nil { return true }
         if try await count(change.serving.deadRows) > 0 { return true }
@@ -172,6 +172,7 @@ extension Releaser {
     ///
     /// The copies have the columns of the version that serves, so the next version converts them like its other records.
     private func copyRows(of change: TableChange) async throws(SessionError) -> Amendment {
+        if let refusal: SessionError = try await refusal(toCopy: change, await platform.catalog().0) { throw refusal }
         let table: TableSchema = change.servingSchema
         guard let topic: ControlState.Topic = await services.topic(of: table) else {
             throw SessionError.changedMeanwhile("\"\(change.name)\"")

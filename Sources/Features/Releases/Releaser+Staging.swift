@@ -103,7 +103,8 @@ extension Releaser {
             try checkLimits(isAutomatic: isAutomatic, catalog)
             try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
             return (
-                await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes + fates
+                await platform.catalog().0.releases[plan.release.number] ?? plan.release,
+                plan.notes + fates + catalog.undoNotes(of: plan.release)
             )
         }
     }

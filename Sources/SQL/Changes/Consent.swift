@@ -86,7 +86,7 @@ extension [ReleaseEffect] {
                 }
                 ?? "If that is meant, add --accept '\(ids)'"
             return
-                "\(way). In SQL and in project.yaml, the option is accept too. In project.yaml, an id counts for only one release."
+                "\(way). In SQL, add WITH (accept = '…') to the statement. In project.yaml, the option is accept too, and an id counts for only one release."
         }
     }
 }

@@ -166,6 +166,36 @@ def test_the_loss_of_a_source_can_be_undone_after_accept(bare: Bare, clock: Cloc
     until("the alert again", lambda: alert(bare, "t"))
 
 
+def test_a_change_says_that_it_ends_the_undo_of_a_loss(bare: Bare) -> None:
+    bare.start().sql(f"{TABLE.format('int')} CREATE {VIEW.format('')}; INSERT INTO t VALUES (1, 1)")
+    forget(bare, t=1)
+    db, notices = connect(bare), []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    for statement in ("SET accept = 'history:sums'", f"CREATE OR REPLACE {VIEW.format('WHERE id > 0')}", "RESET accept", "ALTER TABLE t ADD note text"):
+        db.execute(statement)
+    assert "(history:sums) can no longer be undone" in str(notices)
+
+
+@pytest.mark.parametrize("form", ["{}", "BEGIN; {}; COMMIT"], ids=["alone", "transaction"])
+@pytest.mark.parametrize("query", [
+    "SELECT n, price FROM o JOIN p FOR SYSTEM_TIME AS OF o._append_time ON p.id = o.id AND p.tenant = o.tenant", "SELECT id, _offset AS place FROM p",
+], ids=["versions", "places"])
+def test_another_key_changes_no_view_of_former_versions_or_places(db: psycopg.Connection, query: str, form: str) -> None:
+    db.execute("CREATE TABLE p (id int PRIMARY KEY, tenant int, price int); CREATE TABLE o (n int, id int, tenant int); INSERT INTO p VALUES (1, 1, 10)")
+    for statement in (f"CREATE MATERIALIZED VIEW v AS {query}", "INSERT INTO o VALUES (1, 1, 1)", "UPDATE p SET price = 20"):
+        db.execute(statement)
+    before = until("the row", lambda: rows(db, "v"))
+    change = form.format("ALTER TABLE p DROP CONSTRAINT p_pkey, ADD PRIMARY KEY (id, tenant)")
+    with pytest.raises(psycopg.Error, match='"v" depends on'):
+        db.execute(change)
+    db.execute("ROLLBACK")
+    assert rows(db, "v") == before
+    db.execute("DROP MATERIALIZED VIEW v")
+    db.execute("CREATE MATERIALIZED VIEW cheapest AS SELECT * FROM p ORDER BY price LIMIT 1; CREATE SINK s FROM p WITH (connector = 'blackhole')")
+    db.execute(change)
+    assert rows(db, "p") == rows(db, "cheapest") == [(1, 1, 20)]
+
+
 WINDOWS = """CREATE TABLE orders (id int, customer int, placed timestamp{column}) WITH (event_time = 'placed', lateness = '1 minute', partitions = 1);
 CREATE TABLE payments (id int, paid timestamp) WITH (event_time = 'paid', lateness = '1 minute');
 CREATE VIEW once AS SELECT DISTINCT ON (id, placed) id, customer, placed FROM orders {condition};
