@@ -68,6 +68,18 @@ struct KnownFaultTests {
         #expect(try faults(in: stored(view)).isEmpty)
     }
 
+    @Test(arguments: [("sales", [KnownFault.lookupAfterRestart]), ("shops", []), ("refunds", []), ("v", [])])
+    mutating func onlyASinkOfTheEventsHasMisledALookup(input: String, expected: [KnownFault]) throws {
+        try pipeline.run(
+            """
+            CREATE TABLE shops (id int PRIMARY KEY, city text);
+            CREATE MATERIALIZED VIEW v AS
+            SELECT h.city FROM sales s JOIN shops FOR SYSTEM_TIME AS OF s._append_time h ON h.id = s.id;
+            CREATE SINK export FROM \(input) WITH (connector = 'blackhole')
+            """)
+        #expect(try faults(in: pipeline.catalog) == expected)
+    }
+
     @Test mutating func onlyAJoinWithAViewMayLackOldPairs() throws {
         try pipeline.run("CREATE MATERIALIZED VIEW large AS SELECT id, at FROM sales WHERE amount > 9")
         for (input, expected) in [("large", [KnownFault.joinWithoutOldPairs]), ("sales", [])] {

@@ -14,6 +14,7 @@ package enum KnownFault: CaseIterable, Sendable {
     case clockBesideNaN
     case castWithMonthFirst
     case lookupByPartOfKey
+    case lookupAfterRestart
     case rowsOrAddressesAsTexts
     case failedRowAsAbsent
     case unescapedKeys
@@ -35,6 +36,7 @@ package enum KnownFault: CaseIterable, Sendable {
         case .clockBesideNaN: "its comparison with the clock is wrong for rows with NaN or infinite numbers"
         case .castWithMonthFirst: "it casts texts to dates with the month first, although its DateStyle is DMY"
         case .lookupByPartOfKey: "its FOR SYSTEM_TIME AS OF takes the versions of several keys for those of one"
+        case .lookupAfterRestart: "its FOR SYSTEM_TIME AS OF may have found outdated rows while a node was starting"
         case .rowsOrAddressesAsTexts: "it tests rows, or searches arrays of rows or addresses, by their texts"
         case .failedRowAsAbsent: "it takes the rows that have failed for absent"
         case .unescapedKeys: "its target may have keys that several rows have shared"
@@ -45,7 +47,7 @@ package enum KnownFault: CaseIterable, Sendable {
     }
 
     /// Whether the plan is right, and only the state that was built with it is wrong. Such state must not be used again.
-    package var isInState: Bool { self == .joinWithoutOldPairs }
+    package var isInState: Bool { self == .joinWithoutOldPairs || self == .lookupAfterRestart }
 
     /// Whether the rows are right for as long as no row has failed.
     package var needsFailedRow: Bool { self == .patternWithoutFailedRows || self == .failedRowAsAbsent }
@@ -64,6 +66,7 @@ package enum KnownFault: CaseIterable, Sendable {
         case .clockBesideNaN: plan.comparesClockWithFractions
         case .castWithMonthFirst: plan.castsTextToDate && plan.definitions.contains { $0.readsDayFirst == true }
         case .lookupByPartOfKey: plan.looksUpByCast
+        case .lookupAfterRestart: plan.looksUpBesideSinkOfEvents
         case .rowsOrAddressesAsTexts: plan.hasRowValues || plan.searchesArraysOfAddresses
         case .failedRowAsAbsent:
             plan.relation.isMaintained
@@ -99,6 +102,21 @@ extension StoredOperators {
                 return false
             }
             return origins(of: node).contains { catalog[$0.owner]?.isQueryable == true }
+        }
+    }
+
+    /// Whether a sink reads one of its tables, but not all that it looks up by append time. A start then read the events up to
+    /// that sink's last batch before the rows that they look up.
+    fileprivate var looksUpBesideSinkOfEvents: Bool {
+        let lookedUp: Set<RelationID> = nodes.lookedUpTables
+        guard !lookedUp.isEmpty else { return false }
+        let tables: [RelationID] = catalog.nodes(upTo: Set(nodes.map(\.id))).map(\.owner).filter {
+            catalog[$0]?.schema != nil
+        }
+        let readers: Set<RelationID> = catalog.dependents(of: Set(tables))
+        let readersOfLookedUp: [Set<RelationID>] = lookedUp.map { catalog.dependents(of: [$0]) }
+        return catalog.relations(with: .sink).contains { sink in
+            readers.contains(sink.id) && !readersOfLookedUp.allSatisfy { $0.contains(sink.id) }
         }
     }
 
