@@ -81,6 +81,24 @@ extension Releaser {
         }
     }
 
+    /// Copies the rows again if the versions of a release have come to differ, so that its gate judges only its logic.
+    func renewKeyCopies(of number: Int) async throws(SessionError) {
+        _ = try await retrying { catalog, version async throws(SessionError) -> Bool? in
+            let release: Release = try Self.release(number, in: catalog)
+            var different: [TableChange] = []
+            for change in await keyChanges(among: TableChange.all(of: release, in: catalog)) {
+                try await services.catchUp(beforeAmending: change.servingSchema)
+                if try await haveOtherRows(change) { different.append(change) }
+            }
+            guard !different.isEmpty, release.state != .switched else { return true }
+            try await locking(different.map(\.serving), checking: []) { _ async throws(SessionError) in
+                for change in different { try await checkKey(of: change) }
+                try await rebuild(release, fromCopiesOf: different, after: version)
+            }
+            return true
+        }
+    }
+
     // MARK: Comparing
 
     /// Whether a next version that reads the records again may get other rows than the table has.

@@ -231,8 +231,12 @@ extension Releaser {
 
     /// If it is forced, the gate's rules do not count.
     package func switchOver(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
-        let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
+        var release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
         try await wait(for: release.number, withCopies: !isForced)
+        if !isForced, !release.rules.isEmpty {
+            try await renewKeyCopies(of: release.number)
+            release = try Self.release(release.number, in: await platform.catalog().0)
+        }
         let counted: Frontier = try await ends(of: release)
         let effects: [ReleaseEffect] = try await effects(of: release)
         let passes: Bool =

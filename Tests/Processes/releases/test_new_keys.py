@@ -289,3 +289,13 @@ def test_a_key_changes_in_a_cluster(cluster: Cluster) -> None:
     for node in (first, second):
         until("the rows", lambda node=node: node.sql("SELECT sum(n)::int AS n FROM totals") == [{"n": 40}])
         assert [row["id"] for row in node.sql("SELECT id FROM t ORDER BY code")] == [*range(11, 41), *range(-41, -51, -1)]
+
+
+def test_the_gate_judges_a_new_key_by_the_present_rows(bare: Bare, db: psycopg.Connection) -> None:
+    text = "CREATE TABLE c (id int NOT NULL, k int NOT NULL, r text, PRIMARY KEY ({})); CREATE MATERIALIZED VIEW v AS SELECT id, r FROM c; GATE v UNCHANGED"
+    step(bare, "apply", text.format("id"))
+    db.execute("INSERT INTO c VALUES (1, 1, 'n'), (2, 2, 's'), (3, 3, 'x'); DELETE FROM c WHERE id = 3")
+    step(bare, "stage", text.format("k"))
+    db.execute("UPDATE c SET r = 'w', k = 7 WHERE id = 1; DELETE FROM c WHERE id = 2")
+    assert step(bare, "switch")["result"] == "switched"
+    assert rows(db, "v") == [(1, "w")]
