@@ -80,15 +80,27 @@ extension CatalogChanges {
         }
     }
 
+    /// These topics, and all that an epoch may not read further than these.
+    private func topicsThatWait(with topics: [String]) -> Set<String> {
+        // A source appends a transaction to all its topics at once, and no epoch may show only a part of one.
+        let groups: [[String]] = state.sourceGroups.map { $0.members.map(\.schema.topic) }
+        func withGroups(_ given: Set<String>) -> Set<String> {
+            given.union(groups.filter { $0.contains(where: given.contains) }.joined())
+        }
+        let held: Set<String> = withGroups(Set(topics))
+        guard state.topics(of: state.nodes.lookedUpTables).contains(where: { held.contains($0.plan.name) }) else {
+            return held
+        }
+        // An event would miss the rows that wait in the table that it looks up, and a lookup is never corrected.
+        let events: [TableSchema] = state.nodes.filter(\.kind.isLookup).flatMap { state.tables(under: $0.owner) }
+        return withGroups(held.union(events.map(\.topic)))
+    }
+
     /// Returns the limit of the hold, once an epoch covers it.
     private func beginHold(_ holder: UInt64, topics: [String], for change: InputHolds.Change?)
         async throws(CoordinationError) -> Frontier
     {
-        // A source appends a transaction to all its topics at once, and no epoch may show only a part of one.
-        let together: [String] = state.sourceGroups.map { $0.members.map(\.schema.topic) }.filter {
-            $0.contains(where: topics.contains)
-        }.flatMap { $0 }
-        let names: Set<String> = Set((topics + together).compactMap { state.topics[$0]?.frontierName })
+        let names: Set<String> = Set(topicsThatWait(with: topics).compactMap { state.topics[$0]?.frontierName })
         let fixed: Doorbell = generation.inputHolds.begin(holder, topics: names)
         if let change { generation.inputHolds.bind(holder, to: change) }
         generation.bell.ring()

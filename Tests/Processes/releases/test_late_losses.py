@@ -128,6 +128,26 @@ def test_a_transaction_of_a_database_stays_whole_while_one_of_its_tables_switche
         same(bare, shop, "TABLE checking")
 
 
+@pytest.mark.seconds(15)
+def test_events_wait_with_the_table_that_they_look_up(bare: Bare) -> None:
+    """An event that was read while the table's changes waited would keep an outdated row, and a replay would give it another."""
+    with database("postgres") as shop:
+        shop.name_in(bare.start())
+        shop("CREATE TABLE prices (id int PRIMARY KEY, amount int, stock int)", "INSERT INTO prices VALUES (1, 0, 0)")
+        capture(bare, "prices", "(id int PRIMARY KEY, amount int, stock int)")
+        copied(bare, "prices")
+        bare.sql("CREATE TABLE orders (id int); CREATE MATERIALIZED VIEW bills AS "
+                 "SELECT p.amount FROM orders o JOIN prices FOR SYSTEM_TIME AS OF o._append_time p ON p.id = o.id")
+        with writing(shop, lambda session, _: session("UPDATE prices SET amount = amount + 1")), ThreadPoolExecutor() as pool:
+            for change in ("RENAME stock TO supply", "RENAME supply TO stock") * 3:
+                switching = pool.submit(connect(bare).execute, f"ALTER TABLE prices {change}")
+                pushed = bare.append("orders", [{"id": 1}])
+                while not switching.done():
+                    pushed = bare.append("orders", [{"id": 1}])
+                switching.result()
+        assert [row["result"] for row in bare.sql("VERIFY bills", after=pushed["token"])] == ["equal"]
+
+
 def test_a_view_that_cannot_read_its_topic_leaves_nothing(bare: Bare, topics_of_log: Topics) -> None:
     bare.sql("CREATE TABLE t (id int) WITH (partitions = 1); INSERT INTO t SELECT generate_series(1, 10)")
     topics_of_log.expire("t", {0: 5})
