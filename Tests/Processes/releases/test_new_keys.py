@@ -230,6 +230,15 @@ def test_an_erasure_finds_the_records_under_both_keys(bare: Bare, db: psycopg.Co
     assert rows(connect(bare.start()), "t") == [(2, "a", "Kept Person")]
 
 
+def test_an_erasure_that_cannot_follow_the_former_key_is_refused(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, email text NOT NULL); INSERT INTO t VALUES (1, 'former'); UPDATE t SET email = 'present'")
+    db.execute(alteration("id", "email"))
+    db.execute("ALTER TABLE t DROP id")
+    with pytest.raises(psycopg.Error, match=r"former key \(id\) was dropped"):
+        db.execute("ERASE FROM t WHERE email = 'present' CONFIRM")
+    assert rows(db, "t") == [("present",)]
+
+
 def test_a_key_that_others_need_stays(db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE child (id int PRIMARY KEY, parent int REFERENCES t)")
     with pytest.raises(psycopg.errors.DependentObjectsStillExist):

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Coordination
 package import Dataflow
 internal import Log
@@ -97,7 +98,24 @@ struct RecordSearch: Sendable {
         former.primaryKey = (amendment.formerKey ?? []).compactMap { name in
             table.columns.firstIndex { $0.name == aliases[name] ?? name }
         }
-        guard !former.primaryKey.isEmpty, former.primaryKey.count == amendment.formerKey?.count else { return }
+        guard let formerKey: [String] = amendment.formerKey, !formerKey.isEmpty else { return }
+        var end = Frontier()
+        for (partition, ranges) in amendment.void.ranges {
+            end[TopicPartition(table.topic, partition)] = ranges.last?.upperBound ?? 0
+        }
+        guard former.primaryKey.count == formerKey.count else {
+            let hasCopies: Bool = found.rows.contains { partition, offsets in
+                offsets.contains { amendment.admitted.contains($0, in: partition) }
+            }
+            var hasEarlierRecords: Bool = false
+            if hasCopies { try await scan(services, below: end) { _, _, _ in hasEarlierRecords = true } }
+            guard hasEarlierRecords else { return }
+            throw SessionError.refusal(
+                "the earlier versions of these rows cannot be found, because a column of the table's former key (\(formerKey.joined(separator: ", "))) was dropped",
+                hint:
+                    "Give the table a retention, so that the records from before its new key are deleted, and erase again."
+            )
+        }
         let going: OffsetSet = found.all
         var keys: Set<[UInt8]> = []
         let search = RecordSearch(table: former, plan: plan)
@@ -109,10 +127,6 @@ struct RecordSearch: Sendable {
                 }
                 keys.insert(former.key(of: batch.rows, row))
             }
-        }
-        var end = Frontier()
-        for (partition, ranges) in amendment.void.ranges {
-            end[TopicPartition(table.topic, partition)] = ranges.last?.upperBound ?? 0
         }
         try await search.addVersions(of: keys, deleted: keys, to: &found, services, below: end)
     }
@@ -285,9 +299,7 @@ struct RecordSearch: Sendable {
         _ services: CorrectionServices, below frontier: Frontier?, isWhole: Bool = false,
         _ body: (SourceBatch, Int, (Int64) -> Record) throws -> Void
     ) async throws {
-        var lenient: TableSchema = table
-        lenient.eventTime = nil
-        lenient.timeRules = nil
+        var lenient: TableSchema = table.timeless
         let read: Set<Int> = conditions.reduce(Set(table.primaryKey)) { $0.union($1.columns) }
         for index in table.columns.indices where table.format == .json && !isWhole && !read.contains(index) {
             lenient.columns[index] = ColumnSchema(name: "\u{2}\(index)", type: table.columns[index].type)
