@@ -84,8 +84,7 @@ package struct Verdict: Sendable {
     private static let decoders = TableTools<SourceDecoder>()
 
     private static func makeDecoder(_ table: TableSchema) -> SourceDecoder {
-        var schema = table.present
-        schema.eventTime?.lateness = .max
+        let schema: TableSchema = table.present.withoutLateness
         let decoder = SourceDecoder(schema: schema, partition: 0, explainsSkew: true)
         decoder.needs = schema.sourceColumns.map { _ in .nothing }
         return decoder

@@ -13,9 +13,7 @@ extension SourceDecoder {
 
     /// For a table's input as it is now, whatever its times are.
     package convenience init(timeless table: TableSchema) {
-        var schema: TableSchema = table.present
-        schema.eventTime = nil
-        self.init(schema: schema, partition: 0)
+        self.init(schema: table.present.timeless, partition: 0)
     }
 
     /// Each row has its record's number as its offset. nil for no records.

@@ -32,7 +32,7 @@ struct AnswerFiles {
         var table: TableSchema = schema
         table.columns.removeAll { $0.name == schema.options[BusPart.parameter.name] }
         table.primaryKey = schema.primaryKey.compactMap { place in table.columns.firstIndex(of: schema.columns[place]) }
-        table.eventTime = nil
+        table = table.timeless
         if schema.format == .csv, !table.columns.isEmpty {
             // With that, lines become objects.
             table.lineage = table.lineage ?? Lineage(predecessor: table.id)

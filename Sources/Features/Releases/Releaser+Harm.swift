@@ -133,7 +133,7 @@ extension Releaser {
         if fromCopies {
             schema.amendments = change.servingSchema.amendments
             // A copy counts at any event time.
-            schema.eventTime = nil
+            schema = schema.timeless
         }
         let trial: TableTrial = try await readRecords(
             of: change.serving, as: schema, findsReplaced: change.changesKey && !fromCopies)
@@ -253,7 +253,7 @@ extension Releaser {
     }
 
     /// The `bigint` that a query gives, or 0 for NULL.
-    private func number(of query: String) async throws(SessionError) -> Int64 {
+    func number(of query: String) async throws(SessionError) -> Int64 {
         if case .bigint(let number)? = try await rows(of: query).first?.first { number } else { 0 }
     }
 }

@@ -261,11 +261,7 @@ extension Releaser {
     }
 
     private func count(_ relation: String) async throws(SessionError) -> Int64 {
-        if case .bigint(let count)? = try await rows(of: "SELECT count(*) FROM \(relation)").first?.first {
-            count
-        } else {
-            0
-        }
+        try await number(of: "SELECT count(*) FROM \(relation)")
     }
 }
 

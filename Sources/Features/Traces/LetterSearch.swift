@@ -1,3 +1,4 @@
+internal import Actors
 internal import Dataflow
 internal import Reading
 internal import SQL
@@ -11,8 +12,9 @@ struct LetterSearch {
     init(_ slice: TraceSlice, of table: TableSchema) throws {
         constants = slice.constants.map(Self.words).filter { !$0.isEmpty }
         terms = try slice.eachTerm.map { term in
-            var lenient: TableSchema = table.present
-            (lenient.eventTime, lenient.primaryKey, lenient.amendments) = (nil, [], nil)
+            var lenient: TableSchema = table.present.timeless
+            lenient.primaryKey = []
+            lenient.amendments = nil
             for place in table.columns.indices where !term.columns.contains(place) {
                 lenient.columns[place] = ColumnSchema(
                     name: table.columns[place].name, type: table.format == .json ? .json : .text)

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
@@ -91,10 +92,8 @@ final class OwnTable {
     /// Reads records just as the table will. `body` gets nil for a truncation.
     private func decode(_ records: TopicRecords, from first: Int, _ body: (Delta?) -> Void) throws(SessionError) {
         guard first < records.count else { return }
-        var timeless: TableSchema = schema
-        timeless.eventTime?.lateness = .max
         let (decoder, now): (SourceDecoder, Int64) = (
-            SourceDecoder(schema: timeless.present, partition: 0), WallClock.microseconds
+            SourceDecoder(schema: schema.withoutLateness.present, partition: 0), WallClock.microseconds
         )
         var offset: Int64 = Self.firstOffset + Int64(first)
         do throws(CoordinationError) {

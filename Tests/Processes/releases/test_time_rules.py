@@ -549,3 +549,11 @@ def test_a_topic_that_others_write_has_one_boundary(bare: Bare, topics: Topics, 
     bare.kill()
     bare.start()
     stream.check()
+
+
+def test_a_check_sees_the_records_that_only_the_new_lateness_accepts(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE t (at timestamp, amount int CHECK (amount > 0)) WITH (event_time = 'at', lateness = '1 minute', partitions = 1)")
+    bare.sql("INSERT INTO t VALUES ('2026-03-01 09:00', 3)")
+    bare.sql("ALTER TABLE t SET (lateness = '1 day')")
+    pushed = bare.append("t", [{"at": "2026-03-01 12:00", "amount": 1}, {"at": "2026-03-01 11:00", "amount": -1}, {"at": "2026-03-01 10:00", "amount": 2}])
+    assert bare.sql("SELECT amount FROM t ORDER BY 1", after=pushed["token"]) == [{"amount": 1}, {"amount": 2}, {"amount": 3}]

@@ -195,8 +195,7 @@ extension ConnectorRegistry {
     }
 
     private static func show(_ records: RecordSet, of table: TableSchema, in result: inout CheckResult) {
-        var timeless: TableSchema = table
-        timeless.eventTime = nil
+        let timeless: TableSchema = table.timeless
         let batch: SourceBatch? = records.lengths.withUnsafeBytes { lengths in
             records.bytes.withUnsafeBytes { bytes in
                 guard let base: UnsafeRawPointer = lengths.baseAddress, records.count > 0 else { return nil }

@@ -1,3 +1,4 @@
+internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
@@ -160,8 +161,7 @@ private struct Letters {
 
     func correct() async throws -> (Int64, String?) {
         var pending: PendingAmendment = PendingAmendment(table: table, kind: .correct, void: offsets(rows))
-        var lenient: TableSchema = schema
-        lenient.eventTime?.lateness = .max
+        let lenient: TableSchema = schema.withoutLateness
         let rules: InputRules = try await context.rules(of: table, before: "CORRECT", deletes: false)
         for batch in rows {
             for (row, place) in batch.places(at: 0).enumerated()
