@@ -43,6 +43,7 @@ struct StateLoans {
     /// With only the relation's own operators. nil if it cannot borrow, whatever others do.
     private func loan(for relation: Relation) -> StateLoan? {
         guard relation.canBorrow, let heir: Inheritance = relation.inheritance, lane.runs(heir.from),
+            fold.member(below: WireVersions.safeDefaults) == nil,
             lane.isCommitted(heir.from), !lane.endedLoans.contains(relation.id),
             !fold.nodes(of: relation.id).contains(where: { lane.nodes.contains($0.id) }),
             let tables: [RelationID: RelationID] = fold.otherTables(under: relation.id, than: heir.from),

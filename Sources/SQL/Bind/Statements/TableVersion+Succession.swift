@@ -46,9 +46,29 @@ extension TableVersion {
         !isAltered && origins[index].map { was.columns[$0].defaultValue != new.columns[index].defaultValue } == true
     }
 
+    /// Whether each version may accept a record that the other one refuses. Equal counts of accepted records would then not show
+    /// that the two have the same rows.
+    private var acceptsBothMoreAndLess: Bool {
+        func isRequired(_ column: ColumnSchema) -> Bool { !column.isNullable && column.defaultValue == nil }
+        var acceptsMore: Bool = was.columns.indices.contains { !origins.contains($0) }
+        var acceptsLess: Bool = false
+        for (column, origin) in zip(new.columns, origins) {
+            guard let former: ColumnSchema = origin.map({ was.columns[$0] }) else {
+                acceptsLess = true
+                continue
+            }
+            if column.isNullable && !former.isNullable || isRequired(former) && !isRequired(column) {
+                acceptsMore = true
+            }
+            if isRequired(column) && !isRequired(former) { acceptsLess = true }
+        }
+        return acceptsMore && acceptsLess
+    }
+
     /// See ``Inheritance/sameColumns``.
     var sameColumns: [Int?]? {
-        guard keepsVerdicts, keepsTimes, was.rules == new.rules, was.hasPlaces == new.hasPlaces,
+        guard keepsVerdicts, keepsTimes, !acceptsBothMoreAndLess, was.rules == new.rules,
+            was.hasPlaces == new.hasPlaces,
             was.connector == new.connector, was.formatName == new.formatName,
             ReadingOptions(was.options) == ReadingOptions(new.options),
             newestBy.new.map({ origins[$0] ?? -1 }) == newestBy.old
