@@ -209,7 +209,10 @@ extension Catalog {
         }
         guard !below.isEmpty else { return startOffer(for: new, named: name, after: old) }
         var all: Set<String> = []
-        for member in below {
+        // The others would only pass on the offers of those that read none of them.
+        let inputs: [RelationID] = below.compactMap(\.new?.id)
+        let readers: Set<RelationID> = state.dependents(of: Set(inputs.flatMap(state.readers(of:))))
+        for member in below where member.new?.id.map(readers.contains) != true {
             guard case .possible(let ids, _)? = startOffer(for: release, member: member.name) else {
                 return .impossible("it reads \"\(member.name)\", which cannot")
             }
