@@ -114,6 +114,10 @@ extension SQLSession {
                 guard Self.hasMetNewKey(error) else { throw error }
                 if let open: Transaction = transaction { _ = try await end(open, commits: false) }
             }
+            // The statement finds the new version only once queries get that.
+            guard await platform.coordinator.news(of: .catalog).next(within: .milliseconds(100)) else {
+                throw .cancelled
+            }
         }
     }
 

@@ -126,8 +126,15 @@ extension Releaser {
         _ change: () async throws(SessionError) -> Void
     ) async throws(SessionError) {
         try await session.holdingOtherInput(of: tables) { held async throws(SessionError) in
-            try await releasingWriters(
-                of: changes, in: session, after: version, awaitsNames: held.contains(where: isPushed), change)
+            // The driver holds the input of a table whose rule for times changes, until the change has ended.
+            let isRetimed: Bool = tables.count > changes.count
+            if isRetimed { try await change() }
+            let awaitsNames: Bool =
+                held.contains(where: isPushed) || changes.contains { $0.nextSchema.timeRules != nil }
+            try await releasingWriters(of: changes, in: session, after: version, awaitsNames: awaitsNames) {
+                () async throws(SessionError) in
+                if !isRetimed { try await change() }
+            }
         }
     }
 
