@@ -126,7 +126,9 @@ extension Release {
             {
                 let earlier: Member = members.remove(at: place)
                 member.old = earlier.old
-                if member.change == .follows { member.change = earlier.change }
+                // The rollback of a new version also takes back the options that were changed in place after it.
+                if member.change == .renamed, earlier.change != .renamed { member.options = nil }
+                if member.change == .follows || member.change == .renamed { member.change = earlier.change }
             }
             members.append(member)
         }
