@@ -107,6 +107,7 @@ extension Releaser {
 
     /// Refuses a correction that loses history, or else makes it a release that accepts the loss and can be rolled back.
     private func settleLostHistory(of draft: inout ReleaseDraft, isAccepted: Bool) async throws(SessionError) {
+        draft.acceptsLoss = isAccepted
         let plan: ReleasePlan = try await compile(draft, await platform.catalog().0)
         let losing: [String] = plan.release.losses(in: plan.after).map { "\"\($0)\"" }
         guard !losing.isEmpty else { return }
