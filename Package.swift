@@ -214,7 +214,7 @@ let tests: [Module] = [
         exclude: ["", "type_", "json_", "array_", "range_"].flatMap {
             ["Expressions/\($0)cases.tsv", "Expressions/generate_\($0)cases.py"]
         }),
-    Module(name: "SQLTests", kind: .tests, on: ["Connectors", "SQL"], settings: plain),
+    Module(name: "SQLTests", kind: .tests, on: ["Connectors", "Releases"], settings: plain),
     Module(
         name: "OracleTests", kind: .tests, on: ["Connectors", "SQL", "PostgresOracle"], c: ["CSQLite"],
         exclude: [

@@ -1,6 +1,7 @@
 import Actors
 import Connectors
 import Dataflow
+import Releases
 import SQL
 import Testing
 
