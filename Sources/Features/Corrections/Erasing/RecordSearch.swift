@@ -153,7 +153,12 @@ struct RecordSearch: Sendable {
                 }
             }
             var next: [UInt64: Int64] = [:]
-            for (key, all) in versions {
+            for (key, given) in versions {
+                var all: [Version] = given
+                // The records from before the table had this key may lie in other partitions.
+                if given.contains(where: { $0.partition != given[0].partition }) {
+                    all.sort { ($0.time, $0.offset) < ($1.time, $1.offset) }
+                }
                 // If the key has a row again, that is another person's.
                 var last: Int? = all.count - 1
                 if let time: Int64 = left[FormerKey.hash(key)] {
