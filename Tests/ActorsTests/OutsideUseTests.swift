@@ -10,7 +10,7 @@ import Testing
     private static let plain: Set<Substring> = Set(
         """
         access_key_id client_id client_rack connection connector cursor cursor_field cursor_parameter cursor_start database
-        delivery_field delivery_header domain error_field event_time exchange id_field id_header key
+        declined_columns delivery_field delivery_header domain error_field event_time exchange id_field id_header key
         group_id key_columns value_columns marker message more_field
         newest_by next_field null oauth_client_id oauth_scope overlap page_parameter parameter_column parameters partition_column
         prefix publication queue records routing_key sasl_username schedule schema_registry_user schema_subject
