@@ -183,11 +183,33 @@ extension MainLane {
     /// Two versions of a table accept the same records until the new one serves. After that, only their counters tell.
     func haveJudgedAlike(_ id: RelationID, _ other: RelationID, _ fold: ControlState) -> Bool {
         guard has(id), has(other), let topic: ControlState.Topic = fold.topics(of: [id]).first else { return false }
+        guard !mayHaveOtherDefaults(id, than: other, in: topic, fold),
+            !mayHaveOtherDefaults(other, than: id, in: topic, fold)
+        else { return false }
         return topic.partitions.allSatisfy { partition in
             let counters: [SourceCounters] = [id, other].map {
                 sources.reports[$0, partition]?.counters ?? SourceCounters()
             }
             return counters[0].applied == counters[1].applied
         }
+    }
+
+    /// Whether a version has another default than its former one, and has read records since it began to serve. Both accept a
+    /// record without that field, but they give it different values.
+    private func mayHaveOtherDefaults(
+        _ id: RelationID, than formerID: RelationID, in topic: ControlState.Topic, _ fold: ControlState
+    ) -> Bool {
+        guard let table: Relation = fold.catalog[id], let former: Relation = fold.catalog[formerID],
+            table.inheritance?.from == formerID, let same: [Int?] = table.inheritance?.sameColumns,
+            let border: [Int: Int64] = table.schema?.borders.first
+        else { return false }
+        let hasOtherDefault: Bool = zip(table.columns, same).contains { column, origin in
+            origin.map { former.columns[$0].defaultValue != column.defaultValue } == true
+        }
+        return hasOtherDefault
+            && topic.partitions.contains { partition in
+                let position: Int64 = sources.reports[id, partition]?.position ?? 0
+                return position > (border[partition.partition] ?? 0)
+            }
     }
 }

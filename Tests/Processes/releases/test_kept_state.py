@@ -424,6 +424,18 @@ def test_versions_part_when_only_one_table_accepts_a_record(bare: Bare, folder: 
     check_sinks(shop, folder / "out")
 
 
+@pytest.mark.parametrize("key", ["", "PRIMARY KEY"], ids=["keyless", "keyed"])
+def test_versions_part_when_their_defaults_differ(bare: Bare, key: str) -> None:
+    bare.extra = ["--snapshot-interval", "3600"]
+    bare.start().sql(f"CREATE TABLE t (id int {key}, n int DEFAULT 1); CREATE MATERIALIZED VIEW v AS SELECT sum(n) AS total FROM t")
+    bare.sql("INSERT INTO t (id) VALUES (1)")
+    until("a snapshot", lambda: bare.request("POST", "/admin/v1/snapshots/create")[0] == 200)
+    bare.sql("ALTER TABLE t ALTER n DROP DEFAULT")
+    bare.sql("INSERT INTO t (id) VALUES (2)")
+    bare.kill()
+    assert connect(bare.start()).execute("TABLE v").fetchall() == [(1,)]
+
+
 def test_a_transaction_moves_the_operators(bare: Bare) -> None:
     shop = Shop(bare, some("sums", "bands", "pairs"))
     with shop.db.transaction():
