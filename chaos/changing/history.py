@@ -240,5 +240,6 @@ class History:
     def verify(self) -> None:
         rows = self.pair.node.sql(f"VERIFY {', '.join(self.streams.logic)}, ranked, balances")
         self.pair.say(f"VERIFY: {rows}")
-        if different := [row for row in rows if row["result"] != "equal"]:
+        # After a trim, a new view can be checked only from a snapshot that has it.
+        if different := [row for row in rows if row["result"] != "equal" and "no snapshot has the view yet" not in str(row["note"])]:
             raise Fault(f"VERIFY finds a difference: {different}")
