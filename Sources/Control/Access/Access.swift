@@ -70,6 +70,8 @@ package struct Role: Hashable, Sendable, Codable {
     package var memberOf: Set<String> = []
     package var grants: Set<Grant> = []
     package var limits: [RoleLimit: Int] = [:]
+    /// Set for a role with the attribute NOSQL: its members send no statements, and can only call named queries.
+    package var sendsNoSQL: Bool?
     /// Microseconds since 1970. It tells the role from a later one of its name. Earlier releases have not kept it.
     package internal(set) var created: Int64?
 }
@@ -93,6 +95,8 @@ package enum AccessOperation: Hashable, Sendable, Codable {
     case policy(RelationID, name: String, RowPolicy?)
     case rowSecurity(RelationID, isEnabled: Bool)
     indirect case defaults(RoleDefaults.Operation)
+    /// Sets a role's attribute SQL, or NOSQL.
+    case sql(String, isAllowed: Bool)
 
     /// Whether nodes before ``WireVersions/finerRights`` cannot judge it.
     var isFiner: Bool {
@@ -208,6 +212,9 @@ package struct Access: Hashable, Sendable, Codable {
         case .logIn(let name, let isAllowed):
             if name != Self.admin || !isAllowed { try checkOwn(name) }
             try update(name) { $0.canLogIn = isAllowed }
+        case .sql(let name, let isAllowed):
+            try checkOwn(name)
+            try update(name) { $0.sendsNoSQL = isAllowed ? nil : true }
         case .password(let name, let verifier):
             if name != Self.admin { try checkOwn(name) }
             try update(name) { $0.verifier = verifier }
@@ -524,6 +531,7 @@ extension AccessOperation {
         case .createRole(let name): "create role \(name)"
         case .dropRole(let name): "drop role \(name)"
         case .logIn(let name, let isAllowed): "\(isAllowed ? "allow" : "forbid") \(name) to log in"
+        case .sql(let name, let isAllowed): "\(isAllowed ? "allow" : "forbid") \(name) to send SQL"
         case .password(let name, let verifier): "\(verifier == nil ? "remove" : "set") the password of \(name)"
         case .limit(let name, let limit, let value):
             value.map { "limit \(limit.rawValue) of \(name) to \($0)" }

@@ -1,5 +1,6 @@
 internal import CCrypto
 internal import CUTF8Proc
+package import Dataflow
 internal import FoundationEssentials
 internal import Glibc
 
@@ -118,9 +119,10 @@ package struct PasswordVerifier: Hashable, Sendable {
     }
 }
 
-/// An OpenID Connect provider whose tokens are a log-in.
+/// An OpenID Connect provider, or an application with a key of its own, whose tokens are a log-in.
 package struct IdentityProvider: Hashable, Sendable, Codable {
     package var name: String
+    /// With a ``key``, the issuer and the audience may be empty. Tokens may then name any.
     package var issuer: String
     package var audience: String
     package var userClaim: String
@@ -128,6 +130,10 @@ package struct IdentityProvider: Hashable, Sendable, Codable {
     package var rolesClaim: String
     /// Where the console's secret is, if the provider demands one.
     package var clientSecret: String?
+    /// nil if the issuer publishes its keys.
+    @Indirect package var key: SigningKey? = nil
+    /// The role of all bearers. nil if ``rolesClaim`` names their roles.
+    package var role: String?
 
     package init(name: String, issuer: String, audience: String, userClaim: String, rolesClaim: String) {
         (self.name, self.issuer, self.audience) = (name, issuer, audience)

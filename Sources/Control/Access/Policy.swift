@@ -27,6 +27,9 @@ package struct SessionFacts: Hashable, Sendable {
     /// The application's own settings, such as `app.tenant`.
     package var settings: [String: String] = [:]
 
+    /// The setting that has the claims of the client's JSON Web Token. Only the node sets it.
+    package static let claims: String = "request.jwt.claims"
+
     package init() {}
 }
 
@@ -36,7 +39,9 @@ package struct Client: Hashable, Sendable {
     package var identity: Identity
     package var address: String
     package var session = SessionFacts()
-    /// When the user was created that it has logged in as.
+    /// Set by the routes that run only named queries for it. Without this, a client that may send no SQL has no rights.
+    package var callsNamedQuery: Bool = false
+    /// When the user, or the application's signing key, was created that it has logged in with.
     fileprivate var userCreated: Int64?
 
     package init(_ identity: Identity, address: String) { (self.identity, self.address) = (identity, address) }

@@ -19,6 +19,8 @@ package enum Demand: Hashable, Sendable {
     case history(RelationID)
     /// To call a recorded function. Whoever may read its answers may.
     case call(RelationID)
+    /// To call a function in SQL as a named query, for a client that may send no SQL.
+    case execute(RelationID)
     /// To append records. `deletes` says whether some of them delete rows.
     case write(topic: String, deletes: Bool)
     /// To insert, update or delete rows of one table, by a statement that does nothing else.
@@ -306,6 +308,7 @@ package struct Rights: Sendable {
         case .read(let id): return need(.select, on: id)
         case .history(let id): return need(.history, column: nil, on: id)
         case .call(let id): return need(.select, on: id) == nil ? nil : need(.execute, column: nil, on: id)
+        case .execute(let id): return need(.execute, column: nil, on: id)
         case .readSome(let id, let column): return need(.select, column: column, on: id)
         case .changeColumns(let id, let right, let columns):
             guard need(right, column: nil, on: id) != nil, hasAny([right], on: id) else { return need(right, on: id) }

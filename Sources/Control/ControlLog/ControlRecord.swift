@@ -107,6 +107,10 @@ package indirect enum ControlRecord: Hashable, Sendable {
         var wire: Int {
             if history != nil { return WireVersions.safeDefaults }
             for case .defaults in operations { return WireVersions.safeDefaults }
+            for case .sql in operations { return WireVersions.safeDefaults }
+            for case .createProvider(let provider) in operations where provider.key != nil || provider.role != nil {
+                return WireVersions.safeDefaults
+            }
             for case .grant(let grants, _, _) in operations where grants.contains(where: { $0.right == .history }) {
                 return WireVersions.safeDefaults
             }
