@@ -24,6 +24,7 @@ package import Logging
     nonisolated let replays: Replays
     let sources: Sources
     let sourceTasks: SourceTasks
+    nonisolated let sourcePositions: SourcePositions
     nonisolated let reads: Reads
     private let indexes: Indexes
     let pastReads: PastReads
@@ -65,6 +66,7 @@ package import Logging
         replays = Replays(context, control: control, holds: readers, snapshots: snapshots)
         sources = Sources(context, control: control, generation: generation, ticks: ticks)
         sourceTasks = SourceTasks(context, control: control, seat: seat, generation: generation, served: served)
+        sourcePositions = SourcePositions(context, control: control, seat: seat, served: served, tasks: sourceTasks)
         reads = Reads(
             context, control: control, seat: seat, generation: generation, served: served, ticks: ticks,
             connectors: sourceTasks, replays: replays)
@@ -469,7 +471,7 @@ package import Logging
     package nonisolated func memberPort(in system: ClusterActorSystem) -> MemberPort {
         MemberPort(
             current: generation, generations: generations, changes: changes, reports: reports, turns: turns,
-            actorSystem: system)
+            positions: sourcePositions, actorSystem: system)
     }
 
     /// The cluster's id. The first node creates it together with the log. Call this before ``run()``.

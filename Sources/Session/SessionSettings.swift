@@ -7,6 +7,10 @@ internal import SQL
 package struct SessionSettings: Sendable {
     /// Answers must cover this frontier, besides what the session itself has written and seen.
     package var after = Frontier()
+    /// The positions and tokens of the setting `wait_for`. nil if there are none.
+    package var waitFor: AwaitedWrites?
+    /// Whether each query first waits for all that the other sides of its sources have committed.
+    package var waitsForSources: Bool = false
     /// How long a query waits for an epoch that covers it.
     package var waitLimit = Duration.seconds(30)
     /// How long a statement may run.

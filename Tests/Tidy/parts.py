@@ -28,6 +28,7 @@ ORDER = [
     "Sources",  # opens topics of all kinds and finds their ends
     "SourceAides",  # helps tasks of other nodes with first copies, and watches the log that a source holds back
     "SourceTasks",  # runs this node's tasks of sources, and cleans up after dropped ones
+    "SourcePositions",  # translates between the positions of other systems and frontiers of the log
     "Floors",  # lets watermarks go on without idle origins and quiet partitions
     "BoundedSources",  # waits for sources that end
     "Reads",  # the rows of one committed epoch

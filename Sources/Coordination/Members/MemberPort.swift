@@ -20,10 +20,11 @@ package distributed actor MemberPort {
     private let changes: CatalogChanges
     private let reports: Reports
     private let turns: Turns
+    private let positions: SourcePositions
 
     init(
         current: CurrentGeneration, generations: Generations, changes: CatalogChanges, reports: Reports,
-        turns: Turns, actorSystem: ClusterActorSystem
+        turns: Turns, positions: SourcePositions, actorSystem: ClusterActorSystem
     ) {
         self.actorSystem = actorSystem
         self.current = current
@@ -31,6 +32,7 @@ package distributed actor MemberPort {
         self.changes = changes
         self.reports = reports
         self.turns = turns
+        self.positions = positions
     }
 
     /// Every method, by its name on the wire.
