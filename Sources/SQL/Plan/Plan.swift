@@ -50,6 +50,8 @@ indirect enum Plan: Hashable {
         var mayWait: Bool = false
         /// In a view: whether it is a materialized view that may lack rows because they have failed.
         var mayFail: Bool = false
+        /// Set if the rows of a materialized view are computed a second time, so that they tell when their records came.
+        var copy: ViewCopy?
     }
 
     /// A join like ``OperatorKind/Join``, before it is known how long its state is kept. Until the join rules have run,
