@@ -17,10 +17,9 @@ package enum Demand: Hashable, Sendable {
     case readDeadLetters(RelationID)
     /// To read the rows that it had earlier, as far as the client may read its present ones.
     case history(RelationID)
-    /// To call a recorded function. Whoever may read its answers may.
+    /// To call a recorded function, which whoever may read its answers may. Or to call a function in SQL as a whole
+    /// query, for which a client that may send no SQL needs EXECUTE.
     case call(RelationID)
-    /// To call a function in SQL as a named query, for a client that may send no SQL.
-    case execute(RelationID)
     /// To append records. `deletes` says whether some of them delete rows.
     case write(topic: String, deletes: Bool)
     /// To insert, update or delete rows of one table, by a statement that does nothing else.
@@ -79,8 +78,17 @@ package struct Rights: Sendable {
         login = (user, self.roles)
     }
 
+    /// Whether the client can only call named queries, because one of its roles has the attribute NOSQL. That holds
+    /// whatever role its session has taken, and also for the scope of its token. It never holds for an administrator.
+    package var sendsNoSQL: Bool {
+        func isLimited(_ roles: Set<String>) -> Bool {
+            roles.contains { policy.access[role: $0]?.sendsNoSQL == true } && !roles.contains(Access.admin)
+        }
+        return isLimited(login.roles) || scope.map(isLimited) == true
+    }
+
     /// nil if it is no member of the session's role.
-    func with(_ session: SessionFacts) -> Rights? {
+    package func with(_ session: SessionFacts) -> Rights? {
         var rights: Rights = self
         if let role: String = session.role {
             guard policy.access[role: role] != nil, role != Access.everybody, roles.contains(role) || mayDoAll else {
@@ -307,8 +315,9 @@ package struct Rights: Sendable {
             return isSeen ? nil : "a right on \(view.name(of: id))"
         case .read(let id): return need(.select, on: id)
         case .history(let id): return need(.history, column: nil, on: id)
+        case .call(let id) where catalog.servesFunction(id):
+            return sendsNoSQL ? need(.execute, column: nil, on: id) : nil
         case .call(let id): return need(.select, on: id) == nil ? nil : need(.execute, column: nil, on: id)
-        case .execute(let id): return need(.execute, column: nil, on: id)
         case .readSome(let id, let column): return need(.select, column: column, on: id)
         case .changeColumns(let id, let right, let columns):
             guard need(right, column: nil, on: id) != nil, hasAny([right], on: id) else { return need(right, on: id) }
