@@ -9,7 +9,7 @@ import psycopg
 from testbed.pace import polls
 
 from .documents import Documents
-from .pair import ZONES, Fault, Pair, literal
+from .pair import ZONES, Fault, Pair, literal, read
 from .streams import Streams, Table
 
 WEIGHTS: dict[str, float] = {}
@@ -30,13 +30,15 @@ class History:
         self.weights = {name: weight for name, weight in WEIGHTS.items() if self.chance.random() < 0.6} or WEIGHTS
         if only:
             self.weights = {name: WEIGHTS[name] for name in only}
+        # For the same reason, some histories stay in UTC.
+        self.session_zones = ZONES if self.chance.random() < 0.7 else ["UTC"]
         self.counts: Counter[str] = Counter()
         # By view of `t`, the time zone in which it computes.
         self.zones: dict[str, str] = {}
         self.step_name = "the set-up"
 
     def run(self, steps: int) -> None:
-        self.pair.set_zone(self.chance.choice(ZONES))
+        self.pair.set_zone(self.chance.choice(self.session_zones))
         self.documents, self.streams = Documents(self.pair, self.zones), Streams(self.pair)
         for _ in range(3):
             self.streams.write()
@@ -45,7 +47,7 @@ class History:
             name = self.chance.choices(list(self.weights), list(self.weights.values()))[0]
             self.step_name = f"step {number} ({name})"
             self.pair.say(f"-- {self.step_name}")
-            self.pair.set_zone(self.chance.choice(ZONES))
+            self.pair.set_zone(self.chance.choice(self.session_zones))
             getattr(self, name)()
             self.counts[name] += 1
             self.compare()
@@ -185,7 +187,11 @@ class History:
     @step(1)
     def release_the_same(self) -> None:
         """The same definition, with its options in another order and its names spelled otherwise."""
-        self.release(self.any_table().statement(self.pair), "SELECT")
+        text = self.pair.spelled(self.any_table().statement(self.pair))
+        outcome = read(self.pair.ours, f"APPLY RELEASE {literal(text)}")
+        self.pair.say(f"APPLY RELEASE {literal(text)}\n      -> {outcome}")
+        if "'unchanged'" not in str(outcome):
+            raise Fault(f"an equal definition is a change: {text}\n    {outcome}")
 
     @step(4)
     def replace_view(self) -> None:
