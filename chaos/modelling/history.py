@@ -76,9 +76,12 @@ class Tally:
         print(f"  {self.left_out} steps were left out, because earlier ones were refused")
 
     def stubborn(self) -> list[str]:
-        """The kinds of steps that were nearly always refused when the nodes had the choice."""
+        """The kinds of steps that were nearly always refused when the nodes had the choice.
+
+        One history may try the same outdated release ten times, so ten refusals prove nothing.
+        """
         chosen = collections.Counter(kind for kind, reason in self.refused.elements() if not reason.startswith(FORBIDDEN))
-        return [kind for kind, count in chosen.items() if count >= 10 and count > 9 * self.accepted[kind]]
+        return [kind for kind, count in chosen.items() if count >= 20 and count > 9 * self.accepted[kind]]
 
 
 @dataclass
