@@ -76,6 +76,7 @@ let tls = products("NIOSSL", of: "swift-nio-ssl") + products("NIOTLS", of: "swif
 let service =
     products("Configuration", of: "swift-configuration")
     + products("ServiceLifecycle", "UnixSignals", of: "swift-service-lifecycle")
+let webSocket = products("NIOWebSocket", of: "swift-nio")
 let yaml = products("Yams", of: "Yams")
 /// SwiftPM warns of a package that no target uses. These uses never apply.
 let pins: [Target.Dependency] = indirect.map {
@@ -185,7 +186,7 @@ let interfaces: [Module] = [
     Module(
         name: "Node", kind: .command, on: ["Commands", "Plugins", "Postgres", "SystemTables"] + features.map(\.name),
         c: ["CConsole", "CCrypto"],
-        packages: [argumentParser, httpClient, httpServer, logging, nio, tls, service, pins].flatMap { $0 },
+        packages: [argumentParser, httpClient, httpServer, logging, nio, tls, service, webSocket, pins].flatMap { $0 },
         settings: testable),
 ]
 
