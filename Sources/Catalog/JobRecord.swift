@@ -122,7 +122,7 @@ package struct ReplayRecord: Hashable, Sendable {
     }
 }
 
-/// The record of a `StoredJob`. Only its feature can read its progress.
+/// The record of a job by which releases before 0.7.0 gave a table a primary key. Only they can read its progress.
 package struct FeatureRecord: Hashable, Sendable {
     package enum State: Hashable, Sendable, Codable {
         /// `progress` is JSON.

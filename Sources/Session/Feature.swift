@@ -5,8 +5,6 @@ package import SQL
 /// Statements and jobs that a module adds to a node. docs/internals.md says how to write one.
 package protocol Feature: Sendable {
     var statements: [any OwnStatement.Type] { get }
-    /// Those that its statements give to ``Action/Context/run(_:source:)``.
-    var storedJobs: [any StoredJob.Type] { get }
 
     /// The jobs that the driver should run now. It asks again when the catalog changes.
     func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder]
@@ -20,8 +18,6 @@ package protocol Feature: Sendable {
 }
 
 extension Feature {
-    package var storedJobs: [any StoredJob.Type] { [] }
-
     package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] { [] }
 
     package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform)

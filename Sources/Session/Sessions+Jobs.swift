@@ -18,7 +18,7 @@ extension Sessions {
         await coordinator.jobs.run {
             guard await coordinator.drives else { return [] }
             let catalog: Catalog = await coordinator.catalog().0
-            return features.list.flatMap { $0.jobs(in: catalog, self) } + storedJobs(in: catalog)
+            return features.list.flatMap { $0.jobs(in: catalog, self) }
         }
         stop.begin()
     }

@@ -9,7 +9,6 @@ package struct CorrectionFeature: AmendingFeature {
         Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
         Erase.self, AlterTable.self,
     ]
-    package let storedJobs: [any StoredJob.Type] = [KeyJob.self]
 
     package init() {}
 
@@ -19,6 +18,9 @@ package struct CorrectionFeature: AmendingFeature {
         }
             + catalog.releases.replays.map(\.head).map {
                 ReplayWorkflow(sessions: sessions, number: $0.number).order("replay", of: $0.source)
+            }
+            + catalog.releases.jobs.compactMap(\.feature).filter(\.isRunning).map(\.head).map {
+                AbandonedKeyJob(sessions: sessions, number: $0.number).order("primary key", of: $0.source)
             }
     }
 

@@ -28,6 +28,8 @@ package struct Amendment: Hashable, Sendable, Codable {
     package var topic: String?
     /// For a `rekey`: the names that the columns of the former primary key had then.
     package var formerKey: [String]?
+    /// Holds ``keyChange``, outside of this value.
+    var keyChanges: [KeyChange]?
     /// How many amendments it stands for. nil for one, if the table's old ones were not merged when it was made.
     package var count: Int?
 

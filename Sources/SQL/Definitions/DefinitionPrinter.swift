@@ -83,10 +83,8 @@ struct DefinitionPrinter {
         }
     }
 
-    /// `key` is a primary key to add, and `topic` takes the place of the table's own. `setting` changes options.
-    func table(named name: String, key: String? = nil, topic: String? = nil, setting: [(String, String?)] = [])
-        throws(Failure) -> String
-    {
+    /// `setting` changes options.
+    func table(named name: String, setting: [(String, String?)] = []) throws(Failure) -> String {
         let syntax: CreateTableSyntax = try tableSyntax()
         var lines: [String] = columns(syntax)
         for constraint in relation.allConstraints {
@@ -95,8 +93,7 @@ struct DefinitionPrinter {
             let head: String = isUnnamed ? "" : "CONSTRAINT \(constraint.typedName) "
             lines.append(head + constraint.definition(of: relation, in: catalog))
         }
-        if let key { lines.append(key) }
-        var options: [(String, String)] = options(syntax.options, topic: topic)
+        var options: [(String, String)] = options(syntax.options)
         for (name, value) in setting {
             options.removeAll { $0.0 == name }
             if let value { options.append((name, value)) }
@@ -124,7 +121,7 @@ struct DefinitionPrinter {
         }
     }
 
-    func options(_ written: [OptionSyntax], topic other: String?) -> [(String, String)] {
+    func options(_ written: [OptionSyntax]) -> [(String, String)] {
         var options: [(String, String)] = written.filter {
             $0.name != "topic" && $0.name != "dead_letters" && !StorageParameters.has($0)
         }.map { ($0.name, $0.value) }
@@ -136,7 +133,7 @@ struct DefinitionPrinter {
         {
             options.append(("kafka_topic", name))
         }
-        if let topic: String = other ?? relation.schema?.topic, !relation.isTemporary,
+        if let topic: String = relation.schema?.topic, !relation.isTemporary,
             topic != TopicName.valid(relation.name) || written.contains(where: { $0.name == "topic" })
         {
             options.append(("topic", topic))

@@ -42,7 +42,7 @@ struct AlteredTable {
         let syntax: CreateTableSyntax = try printer.tableSyntax()
         self.table = table
         self.binder = binder
-        options = printer.options(syntax.options, topic: nil)
+        options = printer.options(syntax.options)
         for (index, written) in printer.columns(syntax).enumerated() {
             columns.append(Column(definition: try ColumnDefinition(parsing: written), origin: index))
         }

@@ -1,5 +1,5 @@
 internal import CPgQuery
-package import Dataflow
+internal import Dataflow
 
 /// What follows ALTER TABLE in PostgreSQL's grammar.
 package struct TableAlteration: Sendable {
@@ -125,6 +125,13 @@ package struct TableAlteration: Sendable {
             }
         }
         try binder.catalog.check(.read, table.id, at: name.location)
+        // Such a node cannot start a table from copies of its rows.
+        if binder.catalog.hasFormerNodes, !table.isTemporary {
+            throw Failure(
+                .objectNotInPrerequisiteState,
+                "the primary key of \"\(table.name)\" cannot change while a node runs a release before 0.7.0",
+                hint: "Upgrade all nodes first.")
+        }
         if drops { try checkUnreferenced(keyOf: table, binder.catalog) }
         var next: AlteredTable = try AlteredTable(table, binder)
         try next.changeKey(dropping: drops, adding: clause)
@@ -156,17 +163,5 @@ package struct TableAlteration: Sendable {
         let name: String = syntax.constraint.name
         let columns: String = places.map { SQLText.typed(table.columns[$0].name) }.joined(separator: ", ")
         return (name.isEmpty ? "" : "CONSTRAINT \(SQLText.typed(name)) ") + "PRIMARY KEY (\(columns))"
-    }
-
-    /// Nodes before 0.7.0 cannot start a table from copies of its rows. While one is a member, a table gets its first key
-    /// together with a new topic. nil for any other statement. `clause` is that key in CREATE TABLE.
-    package func newKey(_ binder: StatementBinder) throws(Failure) -> (table: Relation, clause: String)? {
-        guard binder.catalog.hasFormerNodes, steps.count == 1, case .add(let syntax) = steps[0],
-            syntax.constraint.kind == .primaryKey, let table: Relation = binder.catalog[name],
-            table.schema?.primaryKey.isEmpty == true, !table.isTemporary,
-            binder.connectors.first(where: { $0.name == table.schema?.connector })?.source?.isPushed == true
-        else { return nil }
-        try binder.catalog.check(.read, table.id, at: name.location)
-        return (table, try clause(of: syntax, table, binder))
     }
 }

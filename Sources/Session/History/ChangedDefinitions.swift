@@ -36,7 +36,7 @@ struct ChangedDefinitions {
     private var relationPairs: [Pair] {
         var seen: Set<RelationID> = []
         let touched: [RelationID] = operations.flatMap(relations(touchedBy:)).filter { seen.insert($0).inserted }
-        let olds: [Relation] = touched.compactMap { before.entry($0) }.filter { !$0.isKeyedCopy }
+        let olds: [Relation] = touched.compactMap { before.entry($0) }
         var unpaired: [RelationID: Relation] = Dictionary(uniqueKeysWithValues: olds.map { ($0.id, $0) })
         var predecessors: [RelationID: RelationID] = [:]
         for (old, new) in operations.handovers { predecessors[new] = old }
@@ -45,10 +45,10 @@ struct ChangedDefinitions {
         var sinks: [Int64?: RelationID] = [:]
         for old in olds where old.kind == .sink { sinks[old.history?.id ?? old.sequence] = old.id }
         var pairs: [Pair] = []
-        for new in touched.compactMap({ after.entry($0) }) where !new.isKeyedCopy {
+        for new in touched.compactMap({ after.entry($0) }) {
             var id: RelationID? = new.id
             while let own: RelationID = id, unpaired[own] == nil { id = predecessors.removeValue(forKey: own) }
-            if id == nil, new.kind == .sink || before[new.id]?.isKeyedCopy == true {
+            if id == nil, new.kind == .sink {
                 let namesake: Relation? = before[named: new.name].flatMap { $0.owner == new.owner ? $0 : nil }
                 id = (sinks[new.history?.id] ?? namesake?.id).flatMap { after.entry($0) == nil ? $0 : nil }
             }
@@ -146,14 +146,5 @@ extension AccessOperation {
         case .policy(let id, _, _), .rowSecurity(let id, _): id
         default: nil
         }
-    }
-}
-
-extension Relation {
-    /// Whether it is a ``KeyedCopy`` that has not taken its table's name yet. To the user, that table only gets a key.
-    fileprivate var isKeyedCopy: Bool {
-        let words: [Substring] = localName.split(separator: "_")
-        return words.count == 4 && words.starts(with: ["with", "key"]) && words[2...].allSatisfy { Int64($0) != nil }
-            && schema?.topic.hasSuffix("-\(words[3])") == true
     }
 }

@@ -23,7 +23,7 @@ extension Platform {
         } catch { throw SessionError(error) }
         guard !definitions.isEmpty else { return nil }
         var record: HistoryRecord = try await record(
-            of: release ?? Self.release(exchangedBy: operations, before), definitions, before, after: previous)
+            of: release ?? Self.release(exchangedBy: operations, before), after: previous)
         record.definitions = definitions
         do throws(CoordinationError) { return try await coordinator.append(history: record) } catch {
             throw SessionError(error)
@@ -42,9 +42,9 @@ extension Platform {
     }
 
     /// Says who makes the change, and why.
-    private func record(
-        of release: Release?, _ definitions: [DefinitionChange], _ before: Catalog, after previous: HistoryLink?
-    ) async throws(SessionError) -> HistoryRecord {
+    private func record(of release: Release?, after previous: HistoryLink?) async throws(SessionError)
+        -> HistoryRecord
+    {
         var act: Release.Act = try await caller.act()
         var cause: HistoryRecord.Cause = .statement
         if let release, !release.isOfStatement { cause = .release }
@@ -53,12 +53,8 @@ extension Platform {
         if release?.state == .rolledBack { cause = .rollback }
         switch caller.client.identity {
         case .node:
-            // The driver finishes what a user has begun: a release, or the job of a statement such as ADD PRIMARY KEY.
-            let job: JobRecord? = before.releases.jobs.last { job in
-                job.feature?.isRunning == true
-                    && definitions.contains { job.head.source.hasPrefix("ALTER TABLE \($0.after?.name ?? "") ") }
-            }
-            guard let begun: Release.Act = job?.head.begun ?? release?.staged else {
+            // The driver finishes a release that a user has begun.
+            guard let begun: Release.Act = release?.staged else {
                 cause = .automatic
                 break
             }
