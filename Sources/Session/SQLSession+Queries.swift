@@ -36,15 +36,16 @@ extension SQLSession {
 
     /// Runs a query. The parts that look at rows one by one run where the rows are.
     /// It sees tables with the `own` rows of its transaction. With `check`, it minds the failed rows of the views that it reads.
+    /// With `isRerun`, it runs for a ``PreparedQuery``, and does not count among its role's queries.
     package func query(
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false,
-        own: [RelationID: OwnRows] = [:], pin: PinnedEpoch? = nil,
+        isRerun: Bool = false, own: [RelationID: OwnRows] = [:], pin: PinnedEpoch? = nil,
         checking check: (use: RowsUse, catalog: Catalog)? = nil
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
         let (plan, loan): (QueryPlan, FunctionLoan?) = try await filled(plan)
         defer { withExtendedLifetime(loan) {} }
-        let place: RoleUse.Share? = isLookUp ? nil : use.share(.queries, rights)
+        let place: RoleUse.Share? = isLookUp || isRerun ? nil : use.share(.queries, rights)
         defer { place?.release() }
         if let rights, let reason: String = place?.set(1) {
             let error: SessionError = SessionError(.overload, .tooManyConnections, reason + "; try again soon")

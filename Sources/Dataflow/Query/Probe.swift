@@ -1,0 +1,69 @@
+/// The rows of one relation that a run of a query has asked for, whether or not it found any.
+///
+/// A run gives the same answer at a later epoch unless a row that one of its probes ``covers(_:row:)`` has come or gone.
+package struct Probe: Sendable {
+    package let relation: RelationID
+    /// What the rows must be like, by column of the relation. If it is empty, the run has asked for any row.
+    package let ranges: [Int: ColumnRange]
+    /// If the run has asked only for the first rows of an order: the keys of the last one, as columns of one row.
+    package let last: [(key: SortKey, value: Column)]
+
+    package init(_ relation: RelationID, ranges: [Int: ColumnRange] = [:], last: [(key: SortKey, value: Column)] = []) {
+        self.relation = relation
+        self.ranges = ranges
+        self.last = last
+    }
+
+    /// The columns that must have one of some values, in ascending order of the columns. Each list is sorted and has no
+    /// NULL. Values are equal as in SQL, so encode them with ``KeyEncoder`` and its equality `sql` to use them as keys.
+    package var lists: [(column: Int, values: Column)] {
+        ranges.compactMap { column, range in range.values.map { (column, $0) } }.sorted { $0.column < $1.column }
+    }
+
+    /// Whether the run has asked for this row of the relation.
+    package func covers(_ columns: [Column], row: Int) -> Bool {
+        guard ranges.allSatisfy({ $0.value.contains(columns[$0.key], row: row) }) else { return false }
+        for (key, value) in last {
+            let own = SortKey(column: 0, descending: key.descending, nullsFirst: key.nullsFirst)
+            let order: Int = SortedRows.compare([columns[key.column]], row, [value], 0, by: [own])
+            if order != 0 { return order < 0 }
+        }
+        return true
+    }
+
+    /// Whether the run has asked for any of these rows.
+    package func covers(anyOf rows: Delta) -> Bool { (0..<rows.count).contains { covers(rows.columns, row: $0) } }
+}
+
+extension ColumnRange {
+    /// Whether a row's value meets all that is known of its column.
+    package func contains(_ column: Column, row: Int) -> Bool {
+        guard !column.isNull(row) else { return false }
+        if let low, RowOrder.compareValues(column, row, low.value, 0) < (low.isStrict ? 1 : 0) { return false }
+        if let high, RowOrder.compareValues(column, row, high.value, 0) > (high.isStrict ? -1 : 0) { return false }
+        guard let values else { return true }
+        var start: Int = 0
+        var end: Int = values.count
+        while start < end {
+            let middle = (start + end) / 2
+            let order: Int = RowOrder.compareValues(column, row, values, middle)
+            if order == 0 { return true }
+            if order < 0 { end = middle } else { start = middle + 1 }
+        }
+        return false
+    }
+}
+
+extension QueryPlan {
+    /// What the plan reads of these relations, as far as the conditions right behind its scans tell.
+    package func probes(of relations: [RelationID]) -> [Probe] {
+        let fragments: [RelationID: QueryFragment] = split { _ in true }.fragments
+        return relations.map { id in
+            // A condition on the clock lets other rows through later.
+            guard let fragment: QueryFragment = fragments[id],
+                !fragment.nodes.contains(where: { $0.kind.expressions.contains(where: \.readsClock) })
+            else { return Probe(id) }
+            return Probe(id, ranges: RowAccess(fragment, key: []).ranges)
+        }
+    }
+}

@@ -1,0 +1,97 @@
+package import Coordination
+package import Dataflow
+package import Log
+internal import SQL
+
+/// A query with all its arguments, as one client may run it. It needs no session, so it can be kept and run again.
+///
+/// It has the rights, policies and definitions of the moment at which it was made. Ask ``isCurrent(among:)`` before each run,
+/// and make it anew if that says no.
+package struct PreparedQuery: Sendable {
+    /// Queries with equal identities give equal rows at equal epochs and times, whoever has made them.
+    package struct Identity: Hashable, Sendable {
+        let plan: QueryPlan
+    }
+
+    /// What one run has found and read.
+    package struct Run: Sendable {
+        /// The rows in the query's order, each with the weight 1.
+        package var rows: [Delta]
+        package var epoch: Epoch
+        /// See ``StatementResult/frontier``.
+        package var frontier: Frontier?
+        /// It includes what the sub-queries of policies have read.
+        package var probes: [Probe]
+        package var notice: String?
+        /// See ``StatementResult/stoppedTables``.
+        package var stoppedTables: [String] = []
+    }
+
+    package let identity: Identity
+    package let columns: [ColumnSchema]
+    /// All relations that it may read, also for policies.
+    package let relations: [RelationID]
+    /// Whether its rows may change with the time alone.
+    package let readsClock: Bool
+    /// Whether it reads the node's own state, or calls a volatile function. No probe tells when its rows change then.
+    package let isUnsteady: Bool
+    fileprivate let text: String
+    fileprivate let client: Client
+    fileprivate let settings: SessionSettings
+    fileprivate let rights: Rights?
+    fileprivate let catalog: Catalog
+
+    /// Whether the client's rights and the definitions are still those that it was made with.
+    package func isCurrent(among sessions: Sessions) async -> Bool {
+        guard Caller(client, sessions.coordinator).stillHas(rights) else { return false }
+        return Catalog(await sessions.coordinator.currentCatalog()) == catalog
+    }
+
+    /// Runs it at a pinned epoch, or else at the newest one that covers `after`. The limit on a role's queries does not count.
+    ///
+    /// - Parameter clock: its `now()`, in microseconds since 1970.
+    package func run(
+        among sessions: Sessions, at pin: PinnedEpoch? = nil, after: Frontier = Frontier(), clock: Int64
+    ) async throws(SessionError) -> Run {
+        var own: SessionSettings = settings
+        own.after = after
+        own.deadline = nil
+        return try await sessions.open(own, for: client).run(self, at: pin, clock: clock)
+    }
+}
+
+extension SQLSession {
+    /// Binds a query with this session's rights and settings. The arguments stand for `$1` and so on, and are read as
+    /// quoted texts are.
+    ///
+    /// - Throws: what the query would, and 42809 if the text is no single query.
+    package func preparedQuery(_ text: String, arguments: [String?] = []) async throws(SessionError) -> PreparedQuery {
+        let all: ArraySlice<ParsedStatement> = try await statements(text, arguments).rest
+        let catalog: Catalog = await platform.catalogForQueries()
+        guard all.count == 1, let statement: ParsedStatement = all.first, statement.isQuery,
+            case .query(let plan, let relations) = try await bind(statement, catalog), plan.locks == nil
+        else { throw SessionError(.statement, .wrongObjectType, "this text must be one query that only reads rows") }
+        let isVolatile: Bool = plan.graph.nodes.contains { $0.kind.expressions.contains(where: \.isVolatile) }
+        return PreparedQuery(
+            identity: PreparedQuery.Identity(plan: plan), columns: plan.columns, relations: relations,
+            readsClock: plan.readsClock, isUnsteady: plan.readsSystem == true || isVolatile, text: text,
+            client: platform.caller.client, settings: settings, rights: rights, catalog: catalog)
+    }
+
+    fileprivate func run(_ prepared: PreparedQuery, at pin: PinnedEpoch?, clock: Int64) async throws(SessionError)
+        -> PreparedQuery.Run
+    {
+        text = prepared.text
+        rights = prepared.rights
+        let plan: QueryPlan = prepared.identity.plan
+        let result: StatementResult = try await query(
+            plan.at(clock: clock), prepared.relations, isExplained: false, isRerun: true, pin: pin,
+            checking: (.shown, prepared.catalog)
+        ).result
+        var rows: [Delta] = []
+        while let batch: Delta = try await result.rows?.pull() { rows.append(batch) }
+        return PreparedQuery.Run(
+            rows: rows, epoch: result.epoch ?? .min, frontier: result.frontier,
+            probes: plan.probes(of: prepared.relations), notice: result.notice, stoppedTables: result.stoppedTables)
+    }
+}
