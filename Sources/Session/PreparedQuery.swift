@@ -41,6 +41,16 @@ package struct PreparedQuery: Sendable {
     fileprivate let rights: Rights?
     fileprivate let catalog: Catalog
 
+    /// The plan, with all arguments in their places.
+    var plan: QueryPlan { identity.plan }
+
+    /// Another plan over some of its relations, such as a part of its own, with the same client and rights.
+    func replacing(_ plan: QueryPlan, relations: [RelationID]) -> PreparedQuery {
+        PreparedQuery(
+            identity: Identity(plan: plan), columns: plan.columns, relations: relations, readsClock: plan.readsClock,
+            isUnsteady: isUnsteady, text: text, client: client, settings: settings, rights: rights, catalog: catalog)
+    }
+
     /// Whether the client's rights and the definitions are still those that it was made with.
     package func isCurrent(among sessions: Sessions) async -> Bool {
         guard Caller(client, sessions.coordinator).stillHas(rights) else { return false }
@@ -67,14 +77,22 @@ extension SQLSession {
     /// - Throws: what the query would, and 42809 if the text is no single query.
     package func preparedQuery(_ text: String, arguments: [String?] = []) async throws(SessionError) -> PreparedQuery {
         let all: ArraySlice<ParsedStatement> = try await statements(text, arguments).rest
+        guard all.count == 1, let statement: ParsedStatement = all.first else { throw Self.noSingleQuery }
+        return try await preparedQuery(statement)
+    }
+
+    private static let noSingleQuery = SessionError(
+        .statement, .wrongObjectType, "this text must be one query that only reads rows")
+
+    func preparedQuery(_ statement: ParsedStatement) async throws(SessionError) -> PreparedQuery {
         let catalog: Catalog = await platform.catalogForQueries()
-        guard all.count == 1, let statement: ParsedStatement = all.first, statement.isQuery,
-            case .query(let plan, let relations) = try await bind(statement, catalog), plan.locks == nil
-        else { throw SessionError(.statement, .wrongObjectType, "this text must be one query that only reads rows") }
+        guard statement.isQuery, case .query(let plan, let relations) = try await bind(statement, catalog),
+            plan.locks == nil
+        else { throw Self.noSingleQuery }
         let isVolatile: Bool = plan.graph.nodes.contains { $0.kind.expressions.contains(where: \.isVolatile) }
         return PreparedQuery(
             identity: PreparedQuery.Identity(plan: plan), columns: plan.columns, relations: relations,
-            readsClock: plan.readsClock, isUnsteady: plan.readsSystem == true || isVolatile, text: text,
+            readsClock: plan.readsClock, isUnsteady: plan.readsSystem == true || isVolatile, text: statement.text,
             client: platform.caller.client, settings: settings, rights: rights, catalog: catalog)
     }
 
@@ -84,14 +102,21 @@ extension SQLSession {
         text = prepared.text
         rights = prepared.rights
         let plan: QueryPlan = prepared.identity.plan
-        let result: StatementResult = try await query(
-            plan.at(clock: clock), prepared.relations, isExplained: false, isRerun: true, pin: pin,
-            checking: (.shown, prepared.catalog)
-        ).result
+        let log = ProbeLog()
+        let result: StatementResult = try await ProbeLog.$current.withValue(log) {
+            () async -> Result<StatementResult, SessionError> in
+            do throws(SessionError) {
+                return .success(
+                    try await query(
+                        plan.at(clock: clock), prepared.relations, isExplained: false, isRerun: true, pin: pin,
+                        checking: (.shown, prepared.catalog)
+                    ).result)
+            } catch { return .failure(error) }
+        }.get()
         var rows: [Delta] = []
         while let batch: Delta = try await result.rows?.pull() { rows.append(batch) }
         return PreparedQuery.Run(
             rows: rows, epoch: result.epoch ?? .min, frontier: result.frontier,
-            probes: plan.probes(of: prepared.relations), notice: result.notice, stoppedTables: result.stoppedTables)
+            probes: log.probes(of: prepared.relations), notice: result.notice, stoppedTables: result.stoppedTables)
     }
 }

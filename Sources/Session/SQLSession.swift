@@ -10,6 +10,7 @@ package struct Sessions: Sendable {
     package let system: any SystemSchemas
     package let features: Features
     let queries: QueryRoom
+    let live: LiveQueries
     package let statistics = StatisticsCache()
     package let stop = NodeStop()
     package let use: RoleUse = RoleUse()
@@ -24,6 +25,7 @@ package struct Sessions: Sendable {
         self.system = system
         self.features = features
         queries = QueryRoom(memory: coordinator.memory, measured: measured)
+        live = LiveQueries(coordinator)
     }
 
     /// A feature takes the ones that it needs from here, in one place. Tests/Tidy holds that.

@@ -82,7 +82,13 @@ package final class PinnedEpoch: Sendable {
     /// The relations that lacked the rows of their transaction then.
     package let incomplete: [RelationID]
 
-    package init(_ moment: Moment, time: Int64, holds: [ViewHold] = [], incomplete: [RelationID] = []) {
+    /// Whether a read may compute the rows from a snapshot and the log, once the shards have forgotten the epoch.
+    package let allowsReplay: Bool
+
+    package init(
+        _ moment: Moment, time: Int64, holds: [ViewHold] = [], incomplete: [RelationID] = [], allowsReplay: Bool = true
+    ) {
+        self.allowsReplay = allowsReplay
         (self.moment, self.time, self.holds, self.incomplete) = (moment, time, holds, incomplete)
     }
 

@@ -200,6 +200,9 @@ extension Coordinator {
             read.epoch = moment.epoch
             return read
         }
+        if case .pinned(let pinned) = point, !pinned.allowsReplay {
+            throw CoordinationError(.superseded, "the shards no longer have epoch \(moment.epoch)")
+        }
         guard !hasDeadLetters else {
             throw CoordinationError(.refused, "dead letters can only be read as they are now, or were just now")
         }

@@ -23,7 +23,8 @@ struct WorkerGroup: Sendable {
 
     func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch) async throws(CoordinationError) -> [Delta]
     {
-        try await each { member async throws(CoordinationError) in
+        if kind == .views { ProbeLog.current?.add([Probe(name)]) }
+        return try await each { member async throws(CoordinationError) in
             try await member.rows(kind, of: name, asOf: epoch)
         }.flatMap { $0 }
     }
@@ -56,6 +57,7 @@ struct WorkerGroup: Sendable {
             case .failure: return part
             }
         }
+        if kind == .views { ProbeLog.current?.add(fragment.probes(of: name, results: rows)) }
         return .success(rows)
     }
 

@@ -53,17 +53,3 @@ extension ColumnRange {
         return false
     }
 }
-
-extension QueryPlan {
-    /// What the plan reads of these relations, as far as the conditions right behind its scans tell.
-    package func probes(of relations: [RelationID]) -> [Probe] {
-        let fragments: [RelationID: QueryFragment] = split { _ in true }.fragments
-        return relations.map { id in
-            // A condition on the clock lets other rows through later.
-            guard let fragment: QueryFragment = fragments[id],
-                !fragment.nodes.contains(where: { $0.kind.expressions.contains(where: \.readsClock) })
-            else { return Probe(id) }
-            return Probe(id, ranges: RowAccess(fragment, key: []).ranges)
-        }
-    }
-}

@@ -1,0 +1,24 @@
+package import Log
+
+/// What one epoch means for the subscriptions of one client. With these updates, all of them show the rows of that epoch.
+package struct LiveBatch: Sendable {
+    package let epoch: Epoch
+    /// The positions of other systems that the epoch covers, as far as the client may know them.
+    package let position: String?
+    /// At most one for each subscription. A heartbeat has updates without rows, which only bring newer tokens.
+    package let updates: [LiveUpdate]
+    /// The subscriptions that have ended, by their ids. The others go on.
+    package let failures: [(id: Int, error: SessionError)]
+}
+
+/// The changes of one subscription.
+package struct LiveUpdate: Sendable {
+    /// The id under which the subscription was added to its group.
+    package let id: Int
+    /// Whether the client must forget the rows that it has, before it applies the changes. The first update of a subscription that
+    /// began without a token is no reset, because its client has no rows.
+    package let isReset: Bool
+    /// Resumes the subscription behind these changes.
+    package let token: String
+    package let changes: LiveChanges
+}
