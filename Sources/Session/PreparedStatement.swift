@@ -12,6 +12,7 @@ package final class PreparedStatement: Sendable {
     let statement: ParsedStatement?
     /// nil if its values are put in as quoted texts.
     let plan: KeptPlan?
+    let shared = PlanSlot()
 
     init(
         _ text: String, _ statement: ParsedStatement?, parameters: [ColumnSchema], columns: [ColumnSchema]?,

@@ -12,6 +12,7 @@ package struct Sessions: Sendable {
     let queries: QueryRoom
     let live: LiveQueries
     package let statistics = StatisticsCache()
+    package let plans = SharedPlans()
     package let stop = NodeStop()
     package let use: RoleUse = RoleUse()
     package let connected: OpenSessions = OpenSessions()
