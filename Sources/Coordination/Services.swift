@@ -112,6 +112,7 @@ package protocol ErasureService: Sendable {
     @NodeActor func emptyJournal(sparesReplays: Bool) async throws(CoordinationError) -> Bool
     func letters(of sink: SinkDefinition) async throws(CoordinationError) -> [SinkLetter]
     func eraseDeadLetters(of sink: SinkDefinition, where isErased: (String) -> Bool) async throws -> Bool
+    func editHistory(_ edit: (inout HistoryRecord) -> Void) async throws
     func overwrite(_ erased: OffsetSet, of topic: String, readBy table: TableSchema?) async throws
     func scrubLog() async throws
 }

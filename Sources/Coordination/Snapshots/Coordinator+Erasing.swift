@@ -175,6 +175,28 @@ extension Coordinator {
         return true
     }
 
+    /// Passes on each record of the history of definitions, also those of changes that have failed. What `edit` changes is
+    /// overwritten, if the log can do that.
+    package nonisolated func editHistory(_ edit: (inout HistoryRecord) -> Void) async throws {
+        let partition: TopicPartition = PlatformTopic.history
+        guard try await context.log.topics().contains(where: { $0.name == partition.topic }),
+            let bounds: PartitionBounds = try await context.bounds([partition])[partition]
+        else { return }
+        try await forEachBatch(of: partition, in: bounds.earliest..<bounds.end) { batch in
+            var new: RecordBatch = batch
+            new.records = RecordSet()
+            for (key, value) in batch.records.records {
+                let stored: HistoryRecord = try ControlCodec.decodeValue(value ?? [])
+                var record: HistoryRecord = stored
+                edit(&record)
+                new.records.append(key: key, value: record == stored ? value : try ControlCodec.encodeValue(record))
+            }
+            guard new != batch, let log = context.stored as? EmbeddedLog else { return }
+            try await context.retrying { [new] () async throws(LogError) in try await log.overwrite(new, of: partition)
+            }
+        }
+    }
+
     /// Returns when the changes that were decided have taken effect, if there are snapshots.
     package func settleChanges() async throws(CoordinationError) {
         if snapshots.store != nil { _ = try await makeSnapshot() }
