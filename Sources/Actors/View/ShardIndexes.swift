@@ -46,6 +46,8 @@ extension ViewShard {
         /// Counts the changes of `orders`. After each, the indexes get another chance to fit into memory.
         var number: Int = 0
         var hasRoom: Bool = true
+        /// Whether a query has asked for the rows in the order of their key, so that the shard keeps an index for that.
+        var keepsKeyOrder: Bool = false
         var whenReleased: @Sendable () -> Void = {}
     }
 
