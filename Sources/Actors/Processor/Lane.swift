@@ -72,6 +72,10 @@ final class Lane {
     var savedRows = 0
     /// The operators and shards that have taken over the state of others since the last snapshot began.
     var renamedState: Set<String> = []
+    /// See ``StepReport/lendersWithErrors``.
+    var watchedLenders: Set<RelationID> = []
+    /// The tables that begin to borrow rows when the main lane adopts them.
+    var borrowingTables: [LaneSetup.Table] = []
 
     /// Where the state goes when the generation ends. nil on a node that is alone for good.
     var former: FormerWorkers.Place?

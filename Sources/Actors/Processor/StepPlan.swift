@@ -176,6 +176,8 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var tapped: TappedCount?
     /// Those of ``StepPlan/watched`` that have rows or dead letters on this worker. nil for none.
     package var violated: Set<RelationID>?
+    /// The views that have row errors, and lend their rows to a version whose errors would show other columns. nil for none.
+    package var lendersWithErrors: Set<RelationID>?
     /// Those of ``StepPlan/watchedLetters`` that have dead letters on this worker. nil for none.
     package var holdingLetters: HoldingLetters?
 

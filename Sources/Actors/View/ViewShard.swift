@@ -19,6 +19,8 @@ package actor ViewShard {
     private var elders: [Elder] = []
     /// Of a view that borrows the rows of its other version (``StateLoan``). They take the place of `table` too.
     private(set) var lender: ViewShard?
+    /// Of a table that borrows: the lender's rows in its own columns.
+    private var borrowed: BorrowedRows?
     var indexing: Indexing = Indexing()
     private var clock: ShardClock = ShardClock()
     /// Versions below this are not kept.

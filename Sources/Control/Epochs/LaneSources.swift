@@ -27,6 +27,7 @@ package struct LaneSources: Sendable {
     private(set) var read: Set<String> = []
     private(set) var stopped: [String: StoppedSource] = [:]
     package var reports = SourceReports()
+    var sightings = FieldSightings()
     /// The ends at the last look.
     var ends: [TopicPartition: Int64] = [:]
     /// The topics whose feeds have changed, so that the next plan names all their partitions. nil for all.

@@ -54,6 +54,12 @@ package struct MainLane: Sendable {
     private var lastReversal: (epoch: Epoch, borrowers: Set<RelationID>)?
     /// Views whose loans have ended. They get operators of their own.
     private(set) var endedLoans: Set<RelationID> = []
+    /// The loans of views whose tables are being built. They may go on when these tables are back.
+    private(set) var pausedLoans: [RelationID: StateLoan] = [:]
+    /// See ``StepReport/lendersWithErrors``.
+    private(set) var lendersWithErrors: Set<RelationID> = []
+    /// For each table that borrows rows and has values of its own, since when it has them.
+    var ownValuesSince: [RelationID: Instant] = [:]
 
     var backfills: [LaneID: Backfill] = [:]
     var checkpoints = Checkpoints()

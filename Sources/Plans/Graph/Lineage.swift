@@ -42,6 +42,8 @@ package struct Lineage: Hashable, Sendable, Codable {
         package var values: [Expression]
         /// By partition, the offset at which it ends. nil until the driver has looked.
         package var ends: [Int: Int64]?
+        /// Whether the unknown fields of its records are counted, also under older reading rules. nil for no.
+        package var countsFields: Bool?
 
         package init(columns: [ColumnSchema], fields: Fields, values: [Expression]) {
             (self.columns, self.fields, self.values) = (columns, fields, values)
