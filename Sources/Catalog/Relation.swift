@@ -94,6 +94,8 @@ package struct Relation: Hashable, Sendable {
     package var onlyCalls: Bool?
     /// For a materialized view, the changes that hold only for later records, the oldest first. nil if there are none.
     package var starts: [ViewStart]?
+    /// For a view: the names that its renamed columns had at first, by their present names. nil if none was renamed.
+    package var firstColumnNames: [String: String]?
     /// nil if it takes nothing from a former version.
     package var inheritance: Inheritance?
 

@@ -41,6 +41,7 @@ private struct StoredRelation: Codable {
     let sharesState: Bool?
     let joinOrders: [String: [Int]]?
     let onlyCalls: Bool?
+    let firstColumnNames: [String: String]?
     let starts: [ViewStart]?
     let inheritance: Inheritance?
     let expectation: Expectation?
@@ -94,6 +95,7 @@ extension Relation: Codable {
         sharesState = stored.sharesState
         joinOrders = stored.joinOrders
         onlyCalls = stored.onlyCalls
+        firstColumnNames = stored.firstColumnNames
         starts = stored.starts
         inheritance = stored.inheritance
         exclusions = stored.exclusions
@@ -117,7 +119,7 @@ extension Relation: Codable {
             owner: owner, history: history, orders: orders, comment: comment, columnComments: columnComments,
             constraints: constraints, indexes: indexes, standby: standby, function: function,
             isType: kind == .type ? true : nil, plugins: plugins, sharesState: sharesState, joinOrders: joinOrders,
-            onlyCalls: onlyCalls, starts: starts,
+            onlyCalls: onlyCalls, firstColumnNames: firstColumnNames, starts: starts,
             inheritance: inheritance, expectation: expectation, alert: alert, recorded: recorded,
             exclusions: exclusions, review: review
         ).encode(to: encoder)

@@ -4,6 +4,8 @@ package struct SinkShape: Hashable, Sendable, Codable {
     package var lastInput: Int64
     package var columns: [ColumnSchema]
     package var key: [Int]
+    /// The options that named these columns, where the sink has other values now. nil if there are none.
+    package var options: [String: String]?
 
     /// Where the record of an event lies. The rows of an ordered sink have these columns behind their own. No statement can write their names.
     package static let places: [ColumnSchema] = TableSchema.metadataColumns.map {
