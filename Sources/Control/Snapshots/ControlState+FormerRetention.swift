@@ -3,15 +3,20 @@ internal import Dataflow
 extension ControlState {
     /// How long a topic's records are kept now, in microseconds. nil for ever.
     ///
-    /// While a release that has shortened the retention can be rolled back, the former one holds.
+    /// While a release that has shortened the retention can be rolled back, the former one holds, unless a later
+    /// change has shortened it further.
     package func retention(of topic: Topic) -> Int64? {
         guard var longest: Int64 = topic.retention else { return nil }
-        for release in catalog.releases.kept where release.state == .switched {
+        for release in catalog.releases.kept.reversed() where release.state == .switched {
             for member in release.members {
                 guard let changes: [OptionChange] = member.options,
                     var former: TableSchema = topic.tables.first(where: { $0.schema.id == member.new?.id })?.schema
                 else { continue }
-                for change in changes { former.options[change.name] = change.old }
+                var released: TableSchema = former
+                for change in changes {
+                    (former.options[change.name], released.options[change.name]) = (change.old, change.new)
+                }
+                guard longest >= released.retention ?? .max else { continue }
                 guard let retention: Int64 = former.retention else { return nil }
                 longest = max(longest, retention)
             }

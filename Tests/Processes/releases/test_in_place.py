@@ -92,6 +92,14 @@ def test_a_shorter_retention_needs_consent_and_takes_effect(bare: Bare, folder: 
     shop.check_kept()
 
 
+def test_a_statement_shortens_a_retention_at_once_although_an_earlier_release_is_kept(bare: Bare, folder: Path) -> None:
+    bare.extra = ["--snapshot-interval", "1"]
+    shop = Shop(bare, folder, table=", retention = '30 days'")
+    shop.release("apply", accept="retention:e", table=", retention = '20 days'")
+    bare.sql("ALTER TABLE e SET (retention = '1 second')")
+    until("the records to go", lambda: bare.request("POST", "/admin/v1/snapshots/create") and bare.sql("TABLE e") == [])
+
+
 def test_a_rollback_sets_back_only_what_its_release_has_changed(bare: Bare, folder: Path) -> None:
     shop = Shop(bare, folder)
     shop.release("apply", table=", idle_timeout = '1 hour'")
