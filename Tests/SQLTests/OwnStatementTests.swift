@@ -154,7 +154,7 @@ import Testing
     ]) func aSourceIsReadAsPostgresReadsATable(verb: String, rest: String) {
         var random = ParseTests.SplitMix(state: 26)
         var accepted = 0
-        for _ in 0..<1_500 {
+        for _ in 0..<TestTier.size(300, 1_500) {
             let tail = Self.mutated(rest, kept: 0, &random).joined(separator: " ")
             if tail.isEmpty { continue }
             let (ours, theirs) = (error("\(verb) SOURCE \(tail)"), error("\(verb) TABLE  \(tail)"))
@@ -165,7 +165,7 @@ import Testing
             if tail.lowercased().hasPrefix("if ") && !tail.hasPrefix(rest.prefix(verb == "DROP" ? 10 : 14)) { continue }
             #expect(ours.position == theirs.position && ours.message == theirs.message, "\(tail): \(ours), \(theirs)")
         }
-        #expect(accepted > 10)
+        #expect(accepted > TestTier.size(1, 10))
     }
 
     @Test(arguments: [
@@ -176,7 +176,7 @@ import Testing
     ]) func anErrorNamesTheTokenAtItsPlace(statement: String) {
         var random = ParseTests.SplitMix(state: 2_026)
         var named = 0
-        for _ in 0..<600 {
+        for _ in 0..<TestTier.size(120, 600) {
             let text = "SELECT '𝄞'; " + Self.mutated(statement, kept: 1, &random).joined(separator: " /* ö */ ")
             guard let error = error(text) else { continue }
             #expect(error.code != "XX000", "\(text)")
@@ -190,6 +190,6 @@ import Testing
             // The comma that stands for PARTITION BY is not in the text.
             #expect(there.hasPrefix(token) || there.hasPrefix("PARTITION"), "\(text): \(error)")
         }
-        #expect(named > 100)
+        #expect(named > TestTier.size(15, 100))
     }
 }

@@ -123,7 +123,7 @@ struct ParseTests {
         for query in NexmarkTests.queries.dropFirst() {
             let text = try #require(Files.read("bench/nexmark/\(query).sql"))
             let words = text.split(separator: " ", omittingEmptySubsequences: false).map { String($0) }
-            for index in words.indices {
+            for index in stride(from: 0, to: words.count, by: TestTier.size(5, 1)) {
                 var fewer = words
                 fewer.remove(at: index)
                 _ = pipeline.error(fewer.joined(separator: " "))
@@ -158,7 +158,7 @@ struct ParseTests {
                 tried += 1
             }
         }
-        #expect(tried > TestTier.size(400, 2_000))
+        #expect(tried > TestTier.size(300, 2_000))
     }
 
     /// SplitMix64, for the mutations; the seed is in the test.

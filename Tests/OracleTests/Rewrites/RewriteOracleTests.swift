@@ -7,7 +7,7 @@ import Testing
 /// `ORACLE_SEED` is the first seed, and `ORACLE_REWRITES` the number of seeds.
 @Suite("Plans with and without rewrites")
 struct RewriteOracleTests {
-    static let count = OracleScale.count("ORACLE_REWRITES", first: 60, second: 120, full: 2_000)
+    static let count = OracleScale.count("ORACLE_REWRITES", first: 25, second: 120, full: 2_000)
 
     @Test("conditions of joins, long lists and comparisons with the clock")
     func conditions() throws { try search { try $0.differenceInConditions(queries: 10) } }
