@@ -21,7 +21,7 @@ package struct PreparedQuery: Sendable {
         /// See ``StatementResult/frontier``.
         package var frontier: Frontier?
         /// It includes what the sub-queries of policies have read.
-        package var probes: [Probe]
+        package var probes: [ShardProbe]
         package var notice: String?
         /// See ``StatementResult/stoppedTables``.
         package var stoppedTables: [String] = []

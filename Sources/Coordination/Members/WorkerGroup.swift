@@ -23,7 +23,7 @@ struct WorkerGroup: Sendable {
 
     func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch) async throws(CoordinationError) -> [Delta]
     {
-        if kind == .views { ProbeLog.current?.add([Probe(name)]) }
+        if kind == .views { ProbeLog.current?.add([ShardProbe(name)]) }
         return try await each { member async throws(CoordinationError) in
             try await member.rows(kind, of: name, asOf: epoch)
         }.flatMap { $0 }

@@ -5,11 +5,11 @@ extension QueryFragment {
     /// The rows of the relation that can change what this fragment gives. There are none if its conditions are never true.
     ///
     /// - Parameter results: what the fragment has given. If it wants the first rows of an order, later ones do not matter.
-    package func probes(of relation: RelationID, results: [Delta] = []) -> [Probe] {
+    package func probes(of relation: RelationID, results: [Delta] = []) -> [ShardProbe] {
         alternatives.compactMap { fragment in
             let access = RowAccess(fragment, key: [])
             if case .nothing = access.path { return nil }
-            return Probe(relation, ranges: access.ranges, last: lastKeys(of: results, access.order))
+            return ShardProbe(relation, ranges: access.ranges, last: lastKeys(of: results, access.order))
         }
     }
 
