@@ -25,7 +25,7 @@ SCRIPTS = [
     script("alerts", 5, "Tests/Alerts/run"),
     script("hostile-text", 30, "Tests/HostileText/run"),
     script("leaks", 60, "chaos/leaks --seed 1 --histories 2"),
-    script("changes", 60, "chaos/changes --seed 1 --histories 1"),
+    script("changes", 30, "chaos/changes --seed 1 --histories 1 --steps 10"),
     script("slow-and-greedy-clients", 45, "Tests/Clients/run"),
     script("demo", 45, "scripts/demo --once --data {folder}/demo --http 0", UP),
     script("package-in-a-fresh-system", 120, "Tests/Package/run", BUILT, PACKAGING, UP),

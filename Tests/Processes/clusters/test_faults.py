@@ -39,6 +39,11 @@ def test_node_killed_during_ingest():
     chaos("--nodes=1", "--duration=10", "--rate=400", "--nemesis=kill,point-kill", "--parts=none")
 
 
+@pytest.mark.seconds(30)
+def test_cluster_with_three_faults():
+    chaos("--hold=1", "--rate=15", "--parts=none", "--nemesis=kill-coordinator,join,power-cut")
+
+
 @pytest.mark.seconds(70)
 def test_cluster():
     """Each fault comes once, however fast the machine is."""
