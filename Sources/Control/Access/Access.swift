@@ -514,8 +514,14 @@ package struct Access: Hashable, Sendable, Codable {
     }
 
     private mutating func add(_ provider: IdentityProvider) throws(AccessError) {
+        if let name: String = provider.role, try role(name).canLogIn || name == Self.everybody {
+            throw AccessError(
+                .invalidParameterValue, "the bearers of a provider's tokens cannot get \"\(name)\" as their role",
+                hint: "Name a role of CREATE ROLE, which cannot log in.")
+        }
+        // An application may have several keys while it replaces one.
         if let other: IdentityProvider = providers.first(where: {
-            $0.name == provider.name || $0.issuer == provider.issuer
+            $0.name == provider.name || $0.issuer == provider.issuer && ($0.key == nil || provider.key == nil)
         }) {
             throw AccessError(.duplicateObject, "identity provider \"\(other.name)\" has this name or issuer already")
         }

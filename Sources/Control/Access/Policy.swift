@@ -49,7 +49,7 @@ package struct Client: Hashable, Sendable {
     /// One that has logged in under this policy.
     package init(_ identity: Identity, address: String, admittedBy policy: Policy) {
         self.init(identity, address: address)
-        if case .user(let name) = identity { userCreated = policy.access[role: name]?.created }
+        userCreated = policy.creation(of: identity)
     }
 }
 
@@ -112,9 +112,23 @@ package final class Policy: Sendable {
     }
 
     /// nil if the log-in is no longer valid. A connection may outlive its user, and a new one may have that name.
+    ///
+    /// Also nil for a client that may send no SQL, unless it calls a named query. So no other way leads it to any row.
     package func rights(ofClient client: Client, now: Int64) -> Rights? {
-        if case .user(let name) = client.identity, access[role: name]?.created != client.userCreated { return nil }
-        return rights(of: client.identity, now: now)?.with(client.session)
+        guard creation(of: client.identity) == client.userCreated,
+            let rights: Rights = rights(of: client.identity, now: now)?.with(client.session)
+        else { return nil }
+        if case .owner = client.identity { return rights }
+        return client.callsNamedQuery || !rights.sendsNoSQL ? rights : nil
+    }
+
+    /// When the user was created that has this name now, or the signing key of the provider that has it.
+    fileprivate func creation(of identity: Identity) -> Int64? {
+        switch identity {
+        case .user(let name): access[role: name]?.created
+        case .guest(_, let provider, _, _): access.providers.first { $0.name == provider }?.key?.created
+        case .node, .anyone, .keeper, .token, .owner: nil
+        }
     }
 
     /// nil if it cannot log in.
@@ -130,9 +144,13 @@ package final class Policy: Sendable {
             guard let token: Token = access.tokens[id], access[role: token.user]?.canLogIn == true else { return nil }
             rights = Rights(self, user: token.user, roles: [token.user], scope: token.scope, expires: token.expires)
         case .guest(let name, let provider, let roles, let expires):
-            guard access.providers.contains(where: { $0.name == provider }) else { return nil }
+            guard let source: IdentityProvider = access.providers.first(where: { $0.name == provider }) else {
+                return nil
+            }
             // A claim names groups. It cannot make its bearer another user.
             let groups: [String] = roles.filter { $0 == Access.admin || access[role: $0]?.canLogIn == false }
+            // Without a role, the user of an application would not have the limits of its role either.
+            guard !groups.isEmpty || source.key == nil && source.role == nil else { return nil }
             rights = Rights(self, user: "\(provider):\(name)", roles: groups, expires: expires)
         }
         return now < rights.expires ? rights : nil

@@ -110,7 +110,13 @@ extension Releaser {
         // Only administrators create roles. If none has done so, a grant to the role fails.
         if case .createRole(let name)? = operations.first, access[role: name] != nil || !context.allows(.right(.admin))
         {
-            return []
+            // A role that exists already must not go on sending SQL if the file says NOSQL.
+            let limit = AccessOperation.sql(name, isAllowed: false)
+            guard operations.contains(limit), let role: Role = access[role: name], role.sendsNoSQL != true else {
+                return []
+            }
+            try await platform.caller.require(needs, rights, in: catalog, for: text)
+            return [limit]
         }
         try await platform.caller.require(needs, rights, in: catalog, for: text)
         return operations

@@ -6,6 +6,7 @@ internal import Session
 /// One grant, membership or policy. Two sets of them show what a release does to rights.
 enum RightsFact: Hashable {
     case role(String)
+    case noSQL(String)
     case member(String, of: String)
     case grant(Grant, to: String)
     case policy(RelationID, RowPolicy)
@@ -19,6 +20,7 @@ enum RightsFact: Hashable {
             facts +=
                 [.role(name)] + role.memberOf.map { .member(name, of: $0) }
                 + role.grants.map { .grant($0.given(by: nil), to: name) }
+            if role.sendsNoSQL == true { facts.append(.noSQL(name)) }
         }
         for (id, security) in access.rowSecurity ?? [:] {
             facts += security.policies.filter { !$0.roles.isEmpty }.map { .policy(RelationID(id), $0) }
@@ -29,13 +31,13 @@ enum RightsFact: Hashable {
 
     var relation: RelationID? {
         switch self {
-        case .role, .member: nil
+        case .role, .noSQL, .member: nil
         case .grant(let grant, _): Right.ofRelations.contains(grant.right) ? grant.object.map { RelationID($0) } : nil
         case .policy(let id, _), .rowSecurity(let id): id
         }
     }
 
-    /// What makes it true, or false. nil for the end of a role: users may have joined it.
+    /// What makes it true, or false. nil for the end of a role, which users may have joined, and for that of its NOSQL.
     func statement(holds: Bool, _ catalog: Catalog) -> String? {
         let name: String = relation.flatMap { catalog[$0] }.map { SQLText.typed($0) } ?? ""
         func granting(_ what: String, _ role: String) -> String {
@@ -43,16 +45,18 @@ enum RightsFact: Hashable {
         }
         switch self {
         case .role(let role): return holds ? "CREATE ROLE \(SQLText.typed(role))" : nil
+        case .noSQL(let role): return holds ? "ALTER ROLE \(SQLText.typed(role)) NOSQL" : nil
         case .member(let role, let group): return granting(SQLText.typed(group), role)
         case .rowSecurity: return "ALTER TABLE \(name) \(holds ? "ENABLE" : "DISABLE") ROW LEVEL SECURITY"
         case .policy(_, let policy):
             return holds ? policy.statement(on: name) : "DROP POLICY IF EXISTS \(SQLText.typed(policy.name)) ON \(name)"
         case .grant(let grant, let role):
             let column: String = grant.column.map { " (\(SQLText.typed($0)))" } ?? ""
+            let isOfFunction: Bool = grant.right == .execute
             let what: String =
                 relation == nil
                 ? Grant(grant.right, on: grant.object).text(catalog)
-                : "\(grant.right.rawValue.uppercased())\(column) ON TABLE \(name)"
+                : "\(grant.right.rawValue.uppercased())\(column) ON \(isOfFunction ? "FUNCTION" : "TABLE") \(name)"
             guard grant.isOption != nil else { return granting(what, role) }
             return holds ? granting(what, role) + " WITH GRANT OPTION" : granting("GRANT OPTION FOR " + what, role)
         }
@@ -65,6 +69,7 @@ enum RightsFact: Hashable {
         let own: (id: String, opens: Bool) =
             switch self {
             case .role(let role): ("role:\(role)", false)
+            case .noSQL(let role): ("nosql:\(role)", false)
             case .member(let role, let group): ("\(verb):\(role):\(group)", holds && former.contains(.role(role)))
             case .grant(let grant, let role):
                 (

@@ -30,6 +30,7 @@ private struct Granting: Sendable {
         case roles([String])
         /// The grants lack their object.
         case relations([Grant], [NameSyntax])
+        case functions([FunctionName])
         /// All relations that these schemas have now.
         case members([Grant], [String])
         /// CREATE on these schemas. Everybody may use every schema.
@@ -74,7 +75,7 @@ private struct Granting: Sendable {
 
     private static func onlyRecorded(at location: Int) -> Failure {
         .unsupported(
-            "a right on a function that is not recorded", at: location,
+            "a right on a function that is not recorded and returns no set", at: location,
             hint: "Everybody may call it. It reads with its caller's rights, so grant these on the relations.")
     }
 
@@ -109,13 +110,14 @@ private struct Granting: Sendable {
             return .others(rights.map { Grant($0) })
         }
         if words == ["execute"] || parser.sees("ALL FUNCTIONS") || parser.sees("FUNCTION") && words == ["all"] {
-            guard parser.take("FUNCTION") else { throw onlyRecorded(at: location) }
-            var names: [NameSyntax] = []
-            repeat {
-                names.append(try parser.name())
-                if parser.sees("(") { try parser.skipBrackets() }
-            } while parser.take(",")
-            return .relations([Grant(.execute)], names)
+            guard parser.take("FUNCTION") else {
+                throw .unsupported(
+                    "EXECUTE on anything but single functions", at: location,
+                    hint: "Name each one: GRANT EXECUTE ON FUNCTION name, ….")
+            }
+            var names: [FunctionName] = []
+            repeat { names.append(try FunctionName(&parser)) } while parser.take(",")
+            return .functions(names)
         }
         var ahead: StatementParser = parser
         if ahead.take("DATABASE"), !ahead.sees("TO"), !ahead.sees("FROM"), !ahead.sees(",") {
@@ -178,10 +180,17 @@ private struct Granting: Sendable {
         case .connection(let name):
             wanted = [(Grant(using: try binder.catalog.connection(name, at: nil)), .ownConnection(name))]
         case .relations(let grants, let names):
-            for name in names where grants.first?.right == .execute && binder.catalog[name]?.recorded == nil {
-                throw Self.onlyRecorded(at: name.location)
-            }
             try give(grants, on: try names.map { name throws(Failure) in try binder.relation(name) })
+        case .functions(let names):
+            for written in names {
+                let isRecorded: Bool = binder.catalog[written.name]?.recorded != nil
+                let function: Relation =
+                    isRecorded ? try binder.relation(written.name) : try binder.catalog.function(written)
+                guard isRecorded || function.function?.returnsSet == true else {
+                    throw Self.onlyRecorded(at: written.name.location)
+                }
+                try give([Grant(.execute)], on: [function])
+            }
         case .members(let grants, let schemas):
             for name in schemas { _ = try binder.catalog.namespace(name, at: nil) }
             try give(grants, on: binder.catalog.shown.filter { schemas.contains($0.schemaName) })

@@ -92,45 +92,91 @@ struct DropToken: OwnStatement {
 
 struct CreateIdentityProvider: OwnStatement {
     static let form: String =
-        "CREATE IDENTITY PROVIDER name WITH (issuer = '…', audience = '…' [, user_claim = 'sub', roles_claim = 'roles', client_secret = 'env:…'])"
+        "CREATE IDENTITY PROVIDER name WITH ({issuer = '…', audience = '…' [, client_secret = 'env:…'] | secret = 'env:…' | public_key = '…'}"
+        + " [, user_claim = 'sub', roles_claim = 'roles', role = '…'])"
+    private static let publicKeyBytesMax: Int = 16 << 10
     private var provider: IdentityProvider
 
     init(_ parser: inout StatementParser) throws(Failure) {
         let (location, name): (Int, String) = (parser.location, try parser.identifier())
         try parser.expect("WITH")
-        let given: [String: OptionSyntax] = try parser.options().values(among: [
-            "issuer", "audience", "user_claim", "roles_claim", "client_secret",
+        var given: [String: OptionSyntax] = try parser.options().values(among: [
+            "issuer", "audience", "user_claim", "roles_claim", "role", "client_secret", "secret", "public_key",
         ])
-        guard let issuer: OptionSyntax = given["issuer"], let audience: OptionSyntax = given["audience"] else {
+        let key: SigningKey? = try Self.key(secret: given["secret"], publicKey: given.removeValue(forKey: "public_key"))
+        guard key != nil || given["issuer"] != nil && given["audience"] != nil else {
             throw Failure(
-                .invalidParameterValue, "an identity provider needs an issuer and an audience", at: location,
+                .invalidParameterValue,
+                "an identity provider needs an issuer and an audience, or else a secret or a public_key", at: location,
                 hint: Self.form)
         }
+        let clientSecret: String? = try given["client_secret"].map(Self.place)
         if let odd: OptionSyntax = given.values.first(where: { !(1...1_000).contains($0.value.utf8.count) }) {
             throw odd.refusal("1 to 1000 bytes long")
         }
+        if key == nil, let issuer: OptionSyntax = given["issuer"] { try Self.check(issuer: issuer) }
+        if key != nil, let secret: OptionSyntax = given["client_secret"] {
+            throw Failure(
+                .invalidParameterValue, "option \"client_secret\" is only for a provider of OpenID Connect",
+                at: secret.location, hint: "Leave it out. The console cannot log in with an application's key.")
+        }
+        if given["role"] != nil, let claim: OptionSyntax = given["roles_claim"] {
+            throw Failure(
+                .invalidParameterValue, "an identity provider cannot have both a role and a roles_claim",
+                at: claim.location, hint: "Give all bearers one role, or let a claim name their roles.")
+        }
+        // Tokens that are made for PostgREST name their role in the claim `role`.
+        provider = IdentityProvider(
+            name: name, issuer: given["issuer"]?.value ?? "", audience: given["audience"]?.value ?? "",
+            userClaim: given["user_claim"]?.value ?? "sub",
+            rolesClaim: given["roles_claim"]?.value ?? (key == nil ? "roles" : "role"))
+        provider.clientSecret = clientSecret
+        provider.key = key
+        provider.role = given["role"]?.value
+    }
+
+    private static func check(issuer: OptionSyntax) throws(Failure) {
         let host: Substring = issuer.value.dropFirst("http://".count).prefix { $0 != "/" }
         let isLocal: Bool = ["127.0.0.1", "localhost", "[::1]"].contains { host == $0 || host.hasPrefix($0 + ":") }
         guard !host.contains("@"), issuer.value.hasPrefix("https://") || issuer.value.hasPrefix("http://") && isLocal
         else {
             throw issuer.refusal("an https address, exactly as the claim iss has it")
         }
-        provider = IdentityProvider(
-            name: name, issuer: issuer.value, audience: audience.value, userClaim: given["user_claim"]?.value ?? "sub",
-            rolesClaim: given["roles_claim"]?.value ?? "roles")
-        if let secret: OptionSyntax = given["client_secret"] {
-            // The message must not show a secret that stands here by mistake.
-            if let allowed: String = OptionType.secret.refusal(of: secret.value) {
-                throw Failure(
-                    .invalidParameterValue, "option \"client_secret\" must be \(allowed)", at: secret.location)
-            }
-            provider.clientSecret = secret.value
+    }
+
+    /// Where a secret is. The message must not show a secret that stands here by mistake.
+    private static func place(ofSecret option: OptionSyntax) throws(Failure) -> String {
+        guard let allowed: String = OptionType.secret.refusal(of: option.value) else { return option.value }
+        throw Failure(.invalidParameterValue, "option \"\(option.name)\" must be \(allowed)", at: option.location)
+    }
+
+    /// nil if neither is given.
+    private static func key(secret: OptionSyntax?, publicKey: OptionSyntax?) throws(Failure) -> SigningKey? {
+        guard let publicKey else {
+            guard let secret else { return nil }
+            return SigningKey(secret: try place(ofSecret: secret), publicKey: nil, created: 0)
         }
+        guard secret == nil else {
+            throw Failure(
+                .invalidParameterValue, "an identity provider cannot have both a secret and a public_key",
+                at: publicKey.location, hint: "Create a provider for each of them.")
+        }
+        // The message must not show a private key that stands here by mistake.
+        guard publicKey.value.utf8.count <= publicKeyBytesMax, SigningKey.publicKeys(in: publicKey.value) != nil else {
+            throw Failure(
+                .invalidParameterValue, "option \"public_key\" must be \(SigningKey.publicKeyForms)",
+                at: publicKey.location, hint: "`openssl pkey -pubout` prints the public key of a private one.")
+        }
+        return SigningKey(secret: nil, publicKey: publicKey.value, created: 0)
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let tag: String = "CREATE IDENTITY PROVIDER"
-        return .access(tag) { try await $0.change([.createProvider(provider)], needs: [.right(.admin)], tag: tag) }
+        return .access(tag) { context in
+            var created: IdentityProvider = provider
+            created.key?.created = WallClock.microseconds
+            return try await context.change([.createProvider(created)], needs: [.right(.admin)], tag: tag)
+        }
     }
 }
 

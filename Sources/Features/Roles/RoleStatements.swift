@@ -11,7 +11,7 @@ private struct RoleOptions {
     private let name: String
 
     static let form: String =
-        "[PASSWORD '…' | PASSWORD NULL] [LOGIN | NOLOGIN] [SUPERUSER | NOSUPERUSER] [IN ROLE role, …] [CONNECTION LIMIT n]"
+        "[PASSWORD '…' | PASSWORD NULL] [LOGIN | NOLOGIN] [SUPERUSER | NOSUPERUSER] [SQL | NOSQL] [IN ROLE role, …] [CONNECTION LIMIT n]"
 
     /// What PostgreSQL has, and what to do here.
     private static let missing: [(words: String, hint: String)] = [
@@ -37,6 +37,8 @@ private struct RoleOptions {
                 operations.append(.logIn(name, isAllowed: word == "LOGIN"))
             } else if let word: String = ["SUPERUSER", "NOSUPERUSER"].first(where: { parser.take($0) }) {
                 operations.append(.member(name, of: Access.admin, isMember: word == "SUPERUSER"))
+            } else if let word: String = ["SQL", "NOSQL"].first(where: { parser.take($0) }) {
+                operations.append(.sql(name, isAllowed: word == "SQL"))
             } else if parser.take("IN ROLE") {
                 operations += try parser.roles().map { .member(name, of: $0, isMember: true) }
             } else if parser.take("CONNECTION LIMIT") {
@@ -101,6 +103,13 @@ struct CreateRole: OwnStatement {
             [.createRole(name)] + (isUser ? [.logIn(name, isAllowed: true)] : []) + (try options.bound())
         return .access("CREATE ROLE") { context in
             let isThere: Bool = try ifNotExists && context.policy.access[role: name] != nil
+            if isThere, operations.contains(.sql(name, isAllowed: false)),
+                try context.policy.access[role: name]?.sendsNoSQL != true, context.allows(.right(.admin))
+            {
+                throw SessionError(
+                    .statement, .duplicateObject, "role \"\(name)\" already exists, and may send SQL",
+                    hint: "ALTER ROLE \(SQLText.typed(name)) NOSQL limits it to named queries.")
+            }
             var result: StatementResult = try await context.change(
                 isThere ? [] : operations, needs: [.right(.admin)], tag: "CREATE ROLE")
             if isThere { result.notice = "role \"\(name)\" already exists, skipping" }

@@ -68,9 +68,14 @@ struct ShowAccess: OwnStatement {
                 })
         case .providers:
             return .shown(
-                ["name", "issuer", "audience", "user_claim", "roles_claim"].map { ($0, .text) },
-                policy.access.providers.map {
-                    [$0.name, $0.issuer, $0.audience, $0.userClaim, $0.rolesClaim].map(Datum.text)
+                ["name", "issuer", "audience", "user_claim", "roles_claim", "role", "key"].map { ($0, .text) },
+                policy.access.providers.map { provider in
+                    let texts: [String?] = [
+                        provider.name, provider.issuer, provider.audience, provider.userClaim,
+                        provider.role == nil ? provider.rolesClaim : nil, provider.role,
+                        provider.key?.secret ?? provider.key?.publicKey,
+                    ]
+                    return texts.map { Self.text($0 == "" ? nil : $0) }
                 })
         case .audit:
             return .shown(
@@ -89,10 +94,11 @@ struct ShowAccess: OwnStatement {
     private func roles(_ context: Action.Context, _ policy: Policy) -> StatementResult.Effect {
         .shown(
             [("name", .text), ("login", .boolean), ("password", .boolean), ("member_of", .text)]
-                + RoleLimit.allCases.map { ($0.rawValue, .bigint) },
+                + RoleLimit.allCases.map { ($0.rawValue, .bigint) } + [("nosql", .boolean)],
             policy.roles(shownTo: context.rights).filter { list == .roles || $0.role.canLogIn }.map { name, role in
-                [.text(name), .boolean(role.canLogIn), .boolean(role.verifier != nil), Self.list(role.memberOf)]
-                    + RoleLimit.allCases.map { role.limits[$0].map { .bigint(Int64($0)) } ?? .null }
+                let limits: [Datum] = RoleLimit.allCases.map { role.limits[$0].map { .bigint(Int64($0)) } ?? .null }
+                return [.text(name), .boolean(role.canLogIn), .boolean(role.verifier != nil), Self.list(role.memberOf)]
+                    + limits + [.boolean(role.sendsNoSQL == true)]
             })
     }
 

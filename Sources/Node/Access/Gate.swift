@@ -1,4 +1,6 @@
+internal import Connectors
 internal import Coordination
+internal import Dataflow
 internal import Foundation
 internal import Log
 internal import Logging
@@ -31,6 +33,19 @@ struct Admission: Sendable {
 
 extension Admission {
     init(anyoneAt peer: ClientPeer) { self.init(client: Client(.anyone, address: peer.address)) }
+
+    /// Each request is a new session, so it begins with the role and the application's settings that its user has stored.
+    ///
+    /// - Parameter newest: the node's policy, for a client without rights of its own.
+    func withStoredFacts(_ newest: Policy?) -> Admission {
+        guard let policy: Policy = rights?.policy ?? newest,
+            let stored: Client = client.withStoredFacts(rights, policy)
+        else { return self }
+        var changed: Admission = self
+        changed.client = stored
+        if let rights { changed.rights = policy.rights(ofClient: stored, now: WallClock.microseconds) ?? rights }
+        return changed
+    }
 }
 
 /// Finds out who a client is. What it may do is for ``Rights`` to say.
@@ -56,7 +71,7 @@ final class Gate: Sendable {
     init(_ coordinator: any AccessService, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
         (self.coordinator, self.use, needsLogIn) = (coordinator, use, settings.needsLogIn)
         keeper = KeeperToken(settings, logger)
-        providers = OpenIDVerifier(logger: logger)
+        providers = OpenIDVerifier(logger: logger, secrets: Secrets(folders: settings.files))
         if needsLogIn { keeper.provide() }
         coordinator.watchUsers { [keeper] hasUsers in if hasUsers { keeper.provide() } }
     }
@@ -143,8 +158,10 @@ final class Gate: Sendable {
                 client: Client(.keeper, address: peer.address), expires: WallClock.microseconds + Self.keeperTime)
         }
         var policy: Policy = try await policy(acceptsOldRights)
+        var signer: IdentityProvider?
         var (identity, verifier): (Identity?, String?) = (nil, nil)
         var (user, reason): (String, String) = ("", "the token is wrong, has expired or was revoked")
+        var session = SessionFacts()
         switch credential {
         case .unreadable: reason = "the header Authorization must begin with Bearer or Basic"
         case .certificate(let name):
@@ -171,14 +188,19 @@ final class Gate: Sendable {
             do throws(OpenIDRefusal) {
                 let guest: OpenIDIdentity = try await providers.verify(secret, providers: policy.access.providers)
                 identity = .guest(guest.user, provider: guest.provider, roles: guest.roles, expires: guest.expires)
+                signer = policy.access.providers.first { $0.name == guest.provider }
+                session.settings[SessionFacts.claims] = guest.claims
+                reason = "the token names no role that exists here and cannot log in"
             } catch {
                 reason = error.reason
             }
         }
         // The check may have taken long.
         policy = try await self.policy(acceptsOldRights)
-        guard let identity, let rights: Rights = policy.rights(of: identity, now: WallClock.microseconds),
-            verifier == nil || verifier == policy.access[role: user]?.verifier
+        guard let identity,
+            let rights: Rights = policy.rights(of: identity, now: WallClock.microseconds)?.with(session),
+            verifier == nil || verifier == policy.access[role: user]?.verifier,
+            signer.map(policy.access.providers.contains) != false
         else { throw await refusal(peer, user, reason) }
         if heldLogIns.with({ $0 })?.contains(identity, policy.access) == true {
             throw await refusal(
@@ -187,9 +209,9 @@ final class Gate: Sendable {
                     "An operator logs in with the node's admin.token, revokes what must go, and runs `dataprism backup resume`."
             )
         }
-        return Admission(
-            client: Client(identity, address: peer.address, admittedBy: policy), rights: rights, verifier: verifier,
-            expires: rights.expires)
+        var client = Client(identity, address: peer.address, admittedBy: policy)
+        client.session = session
+        return Admission(client: client, rights: rights, verifier: verifier, expires: rights.expires)
     }
 
     private func policy(_ acceptsOldRights: Bool) async throws(Failure) -> Policy {
@@ -201,6 +223,16 @@ final class Gate: Sendable {
     private func newest(_ known: Policy, _ acceptsOldRights: Bool) async -> Policy {
         if !acceptsOldRights { await coordinator.readAccessNews() }
         return coordinator.lastPolicy ?? known
+    }
+
+    /// Why a client with these rights may use nothing but named queries. It is written to the audit log.
+    func refusal(ofSQL action: String, _ client: Client, _ rights: Rights) async -> SessionError {
+        let reason: String =
+            "permission denied: \"\(rights.login.user)\" has a NOSQL role, and can only call named queries"
+        await coordinator.audit(
+            often: AuditEntry(client, user: rights.login.user, action, outcome: AuditEntry.refused, reason: reason))
+        return SessionError(
+            .statement, .insufficientPrivilege, reason, hint: "Use POST /queries/{name}, or the WebSocket at /live.")
     }
 
     func refusal(_ peer: ClientPeer, _ user: String, _ reason: String, hint: String = hint) async -> Failure {

@@ -1,7 +1,6 @@
 internal import Coordination
 internal import HTTPTypes
 internal import Hummingbird
-internal import Log
 internal import NIOCore
 internal import Session
 
@@ -20,10 +19,18 @@ struct GateMiddleware: RouterMiddleware {
             throw Failure(.internalError, "the route \(path ?? "") has no rule for who may use it")
         }
         var context: NodeRequestContext = context
-        context.admission = try await admit(request, context, rule).map(withStoredFacts)
-        guard let admission: Admission = context.admission else { return try await next(request, context) }
-        let caller: Caller = Caller(admission.client, coordinator)
+        guard var admission: Admission = try await admit(request, context, rule) else {
+            return try await next(request, context)
+        }
         func action() -> String { "\(request.method.rawValue) \(request.uri.path)" }
+        admission.client.callsNamedQuery = path == QueryRoutes.namedPath
+        if !admission.client.callsNamedQuery, let rights: Rights = admission.rights, rights.sendsNoSQL {
+            if rule == .nobody { return try await next(request, context) }
+            throw await gate.refusal(ofSQL: action(), admission.client, rights)
+        }
+        admission = admission.withStoredFacts(coordinator.lastPolicy)
+        context.admission = admission
+        let caller: Caller = Caller(admission.client, coordinator)
         try await caller.require([rule.demand], admission.rights, for: action())
         guard caller.isAudited, rule == .admin || rule == .operate && request.method == .post else {
             return try await next(request, context)
@@ -37,19 +44,6 @@ struct GateMiddleware: RouterMiddleware {
             await caller.record(act, admission.rights, failure: (error as? Failure)?.message ?? "\(error)")
             throw error
         }
-    }
-
-    /// Each request is a new session, so it begins with the role and the application's settings that its user has stored.
-    private func withStoredFacts(_ admission: Admission) -> Admission {
-        guard let policy: Policy = admission.rights?.policy ?? coordinator.lastPolicy,
-            let client: Client = admission.client.withStoredFacts(admission.rights, policy)
-        else { return admission }
-        var changed: Admission = admission
-        changed.client = client
-        if let rights: Rights = admission.rights {
-            changed.rights = policy.rights(ofClient: client, now: WallClock.microseconds) ?? rights
-        }
-        return changed
     }
 
     /// nil if the client has not logged in, and need not.

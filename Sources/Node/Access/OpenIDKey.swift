@@ -1,23 +1,36 @@
 internal import CCrypto
 internal import Commands
+internal import Coordination
 internal import Foundation
 
-/// A public key of an identity provider (RFC 7517), which checks the signatures of its tokens.
+/// A key of an identity provider (RFC 7517) or of an application, which checks the signatures of its tokens.
 struct OpenIDKey: Sendable {
-    /// A way to sign (RFC 7518). Those with a shared secret, and `none`, are not among them.
+    /// A way to sign (RFC 7518). `none` is not among them.
     struct Algorithm: Sendable {
         let name: String
-        /// `RSA`, or a curve.
+        /// `RSA`, a curve, or ``OpenIDKey/secretKind``.
         fileprivate let kind: String
         fileprivate let digest: String?
 
+        /// Those with a public key.
         static let all: [Algorithm] =
             [("256", "P-256"), ("384", "P-384"), ("512", "P-521")].flatMap { bits, curve in
                 [("RS", "RSA"), ("PS", "RSA"), ("ES", curve)].map {
                     Algorithm(name: $0 + bits, kind: $1, digest: "SHA" + bits)
                 }
             } + ["EdDSA", "Ed25519"].map { Algorithm(name: $0, kind: "Ed25519", digest: nil) }
+
+        /// Those with a shared secret. Only the key of an application can be one.
+        static let shared: [Algorithm] = ["256", "384", "512"].map {
+            Algorithm(name: "HS" + $0, kind: OpenIDKey.secretKind, digest: "SHA" + $0)
+        }
+
+        var isShared: Bool { kind == OpenIDKey.secretKind }
     }
+
+    private static let secretKind: String = "oct"
+    /// A shorter secret could be guessed from any token.
+    static let secretBytesMin: Int = 32
 
     /// The object identifier of each curve, and the bytes of one of its numbers.
     private static let curves: [String: (id: [UInt8], size: Int)] = [
@@ -31,8 +44,24 @@ struct OpenIDKey: Sendable {
     private let kind: String
     /// The only algorithm that the key is for, if it names one.
     private let algorithm: String?
-    /// Its SubjectPublicKeyInfo in DER.
+    /// Its SubjectPublicKeyInfo in DER, or the shared secret.
     private let encoded: [UInt8]
+
+    init(_ key: SigningKey.PublicKey) {
+        id = nil
+        kind = key.kind
+        algorithm = nil
+        encoded = key.encoded
+    }
+
+    /// nil if the secret is too short.
+    init?(secret: String) {
+        guard secret.utf8.count >= Self.secretBytesMin else { return nil }
+        id = nil
+        kind = Self.secretKind
+        algorithm = nil
+        encoded = Array(secret.utf8)
+    }
 
     /// nil for a key that is not for signatures, is weak, or is of an unknown kind.
     init?(_ fields: [String: Any]) {
@@ -63,6 +92,13 @@ struct OpenIDKey: Sendable {
 
     func verifies(_ signature: [UInt8], of message: [UInt8], by used: Algorithm) -> Bool {
         guard used.kind == kind, algorithm ?? used.name == used.name else { return false }
+        if used.isShared {
+            var expected = [UInt8](repeating: 0, count: Int(EVP_MAX_MD_SIZE))
+            var count: UInt32 = 0
+            let digest: OpaquePointer? = used.digest.flatMap { EVP_get_digestbyname($0) }
+            return HMAC(digest, encoded, Int32(encoded.count), message, message.count, &expected, &count) != nil
+                && signature.count == Int(count) && CRYPTO_memcmp(expected, signature, signature.count) == 0
+        }
         var signature: [UInt8] = signature
         if let size: Int = Self.curves[kind]?.size {
             guard signature.count == 2 * size else { return false }

@@ -32,7 +32,7 @@ struct OpenIDMiddleware: RouterMiddleware {
 
     /// GET lists the providers, or says where people log in with one. POST exchanges its code for a token.
     private func answer(_ request: Request, _ context: NodeRequestContext) async throws -> JSON {
-        guard let all: [IdentityProvider] = coordinator.lastPolicy?.access.providers else {
+        guard let all: [IdentityProvider] = coordinator.lastPolicy?.access.providers.filter({ $0.key == nil }) else {
             throw Failure(.notReady, "the node is starting")
         }
         guard let name: String = request.parameters.get("provider") else {

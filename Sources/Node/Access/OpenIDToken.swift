@@ -11,25 +11,33 @@ struct OpenIDToken {
     private let algorithm: OpenIDKey.Algorithm
     private let keyID: String?
     private let claims: [String: Any]
+    /// The claims as the issuer wrote them.
+    private let claimsText: String
     private let signed: [UInt8]
     private let signature: [UInt8]
 
     init(_ text: String) throws(OpenIDRefusal) {
         let parts: [Substring] = text.split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
         guard parts.count == 3, let header: [String: Any] = Base64URL.decode(parts[0]).flatMap(Self.object),
-            let claims: [String: Any] = Base64URL.decode(parts[1]).flatMap(Self.object),
+            let payload: [UInt8] = Base64URL.decode(parts[1]), let claims: [String: Any] = Self.object(payload),
+            let claimsText = String(validating: payload, as: UTF8.self),
             let signature: [UInt8] = Base64URL.decode(parts[2])
         else { throw OpenIDRefusal(reason: "the token is not a signed JSON Web Token") }
-        guard let algorithm = OpenIDKey.Algorithm.all.first(where: { $0.name == header["alg"] as? String }) else {
-            let names: String = OpenIDKey.Algorithm.all.map(\.name).sorted().joined(separator: ", ")
-            throw OpenIDRefusal(reason: "the token's algorithm is none of \(names)")
+        let known: [OpenIDKey.Algorithm] = OpenIDKey.Algorithm.all + OpenIDKey.Algorithm.shared
+        guard let algorithm = known.first(where: { $0.name == header["alg"] as? String }) else {
+            throw Self.refusal(ofAlgorithmBesides: known)
         }
         guard header["crit"] == nil else {
             throw OpenIDRefusal(reason: "the token needs extensions (crit) that this node does not know")
         }
         (self.algorithm, self.claims, self.signature) = (algorithm, claims, signature)
+        self.claimsText = claimsText
         keyID = header["kid"] as? String
         signed = Array(text[..<parts[1].endIndex].utf8)
+    }
+
+    private static func refusal(ofAlgorithmBesides known: [OpenIDKey.Algorithm]) -> OpenIDRefusal {
+        OpenIDRefusal(reason: "the token's algorithm is none of \(known.map(\.name).sorted().joined(separator: ", "))")
     }
 
     /// nil if the bytes are no JSON object.
@@ -41,24 +49,28 @@ struct OpenIDToken {
         }
     }
 
-    /// The provider that the token says it is from, and for.
-    func provider(among providers: [IdentityProvider]) throws(OpenIDRefusal) -> IdentityProvider {
+    /// The providers that the token says it is from, and for: one of OpenID Connect, or some with keys of their own.
+    func providers(among providers: [IdentityProvider]) throws(OpenIDRefusal) -> [IdentityProvider] {
         // Google may leave the scheme out.
         let named: String? = (claims["iss"] as? String).map { $0 == "accounts.google.com" ? "https://" + $0 : $0 }
-        let issuers: [IdentityProvider] = providers.filter { $0.issuer == named }
+        var issuers: [IdentityProvider] = providers.filter { $0.key == nil && $0.issuer == named }
+        if !issuers.isEmpty, algorithm.isShared { throw Self.refusal(ofAlgorithmBesides: OpenIDKey.Algorithm.all) }
+        if issuers.isEmpty { issuers = providers.filter { $0.key != nil && ($0.issuer.isEmpty || $0.issuer == named) } }
         guard !issuers.isEmpty else {
             throw OpenIDRefusal(reason: "the token's issuer (iss) is that of no identity provider")
         }
         let audiences: [String] = claims["aud"] as? [String] ?? [claims["aud"] as? String].compactMap(\.self)
-        guard let provider: IdentityProvider = issuers.first(where: { audiences.contains($0.audience) }) else {
-            throw OpenIDRefusal(reason: "the token is for another audience (aud)")
-        }
-        return provider
+        let meant: [IdentityProvider] = issuers.filter { $0.audience.isEmpty || audiences.contains($0.audience) }
+        guard !meant.isEmpty else { throw OpenIDRefusal(reason: "the token is for another audience (aud)") }
+        return meant
     }
 
     func isSigned(byOneOf keys: [OpenIDKey]) -> Bool {
         keys.contains { (keyID == nil || $0.id == keyID) && $0.verifies(signature, of: signed, by: algorithm) }
     }
+
+    /// The keys of an application have no ids, so the id that the token names does not count.
+    func isSigned(byApplicationKey key: OpenIDKey) -> Bool { key.verifies(signature, of: signed, by: algorithm) }
 
     /// Who the token stands for at this time, in seconds since 1970.
     func identity(of provider: IdentityProvider, now: Double) throws(OpenIDRefusal) -> OpenIDIdentity {
@@ -80,15 +92,17 @@ struct OpenIDToken {
             throw OpenIDRefusal(reason: "the token's email address is not verified")
         }
         let listed: Any? = claim(provider.rolesClaim)
-        if listed == nil, (claims["_claim_names"] as? [String: Any])?[provider.rolesClaim] != nil {
+        if listed == nil, provider.role == nil, (claims["_claim_names"] as? [String: Any])?[provider.rolesClaim] != nil
+        {
             throw OpenIDRefusal(
                 reason:
                     "the user has too many \(provider.rolesClaim) for a token; let the provider name only those of this application, or its roles"
             )
         }
         return OpenIDIdentity(
-            provider: provider.name, user: user, roles: Self.roles(in: listed, ofClaim: provider.rolesClaim),
-            expires: Int64(min(end, Self.secondsMax) * 1e6))
+            provider: provider.name, user: user,
+            roles: provider.role.map { [$0] } ?? Self.roles(in: listed, ofClaim: provider.rolesClaim),
+            expires: Int64(min(end, Self.secondsMax) * 1e6), claims: claimsText)
     }
 
     /// Many providers send a text instead of a list if the user has only one group. A group's name may have spaces and

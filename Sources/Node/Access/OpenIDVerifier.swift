@@ -1,3 +1,5 @@
+internal import Actors
+internal import Connectors
 internal import Coordination
 internal import Foundation
 internal import Logging
@@ -11,6 +13,8 @@ struct OpenIDIdentity: Sendable {
     var roles: [String]
     /// In microseconds since 1970.
     var expires: Int64
+    /// All claims of the token, as JSON.
+    var claims: String
 }
 
 /// Why a token does not count. The reason repeats nothing of the token, and clients may see it.
@@ -18,7 +22,7 @@ struct OpenIDRefusal: Error {
     var reason: String
 }
 
-/// Checks bearer tokens of OpenID Connect providers.
+/// Checks bearer tokens of OpenID Connect providers, and those that applications sign with keys of their own.
 final class OpenIDVerifier: Sendable {
     private struct Verified {
         let provider: IdentityProvider
@@ -39,9 +43,13 @@ final class OpenIDVerifier: Sendable {
     private static let verifiedBytesMax: Int = 4 << 20
 
     private let logger: Logger
+    private let secrets: Secrets
     private let state: Mutex<State> = Mutex(State())
 
-    init(logger: Logger) { self.logger = logger }
+    init(logger: Logger, secrets: Secrets) {
+        self.logger = logger
+        self.secrets = secrets
+    }
 
     /// Only the issuers of `providers` are ever asked. A provider that is dropped or changed stops counting at once.
     func verify(_ text: String, providers: [IdentityProvider]) async throws(OpenIDRefusal) -> OpenIDIdentity {
@@ -52,13 +60,16 @@ final class OpenIDVerifier: Sendable {
             return known.identity
         }
         let token: OpenIDToken = try OpenIDToken(text)
-        let provider: IdentityProvider = try token.provider(among: providers)
+        let meant: [IdentityProvider] = try token.providers(among: providers)
+        let provider: IdentityProvider = meant[0].key == nil ? meant[0] : try signer(of: token, among: meant)
         let identity: OpenIDIdentity = try token.identity(of: provider, now: now)
-        let keys: OpenIDKeys = keys(of: provider.issuer, among: providers)
-        if !token.isSigned(byOneOf: try await keys.current(isLacking: false)),
-            !token.isSigned(byOneOf: try await keys.current(isLacking: true))
-        {
-            throw OpenIDRefusal(reason: "the token is not signed with a key of its issuer")
+        if provider.key == nil {
+            let keys: OpenIDKeys = keys(of: provider.issuer, among: providers)
+            if !token.isSigned(byOneOf: try await keys.current(isLacking: false)),
+                !token.isSigned(byOneOf: try await keys.current(isLacking: true))
+            {
+                throw OpenIDRefusal(reason: "the token is not signed with a key of its issuer")
+            }
         }
         let until: Double = min(now + Self.verifiedTime, Double(identity.expires) / 1e6)
         state.withLock { state in
@@ -67,6 +78,34 @@ final class OpenIDVerifier: Sendable {
             if state.verified.updateValue(verified, forKey: text) == nil { state.bytes += text.utf8.count }
         }
         return identity
+    }
+
+    /// The application whose own key has signed the token.
+    private func signer(of token: OpenIDToken, among applications: [IdentityProvider]) throws(OpenIDRefusal)
+        -> IdentityProvider
+    {
+        var reason: String = "the token is not signed with the key of an identity provider"
+        for application in applications {
+            var keys: [OpenIDKey] = (application.key?.publicKey.flatMap(SigningKey.publicKeys) ?? []).map {
+                OpenIDKey($0)
+            }
+            if let place: String = application.key?.secret {
+                if let key: OpenIDKey = sharedKey(at: place) {
+                    keys.append(key)
+                } else {
+                    // The bearer may be anybody, so it does not learn where the secret is.
+                    reason =
+                        "this node cannot read the secret of the identity provider \"\(application.name)\", "
+                        + "or the secret has fewer than \(OpenIDKey.secretBytesMin) bytes"
+                }
+            }
+            if keys.contains(where: token.isSigned(byApplicationKey:)) { return application }
+        }
+        throw OpenIDRefusal(reason: reason)
+    }
+
+    private func sharedKey(at place: String) -> OpenIDKey? {
+        do throws(ConnectorError) { return OpenIDKey(secret: try secrets.value(place)) } catch { return nil }
     }
 
     func keys(of issuer: String, among providers: [IdentityProvider]) -> OpenIDKeys {

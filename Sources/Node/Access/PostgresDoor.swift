@@ -77,6 +77,9 @@ struct PostgresDoor: Door {
             if case .bearer = credential { refusal.detail = error.message }
             throw refusal
         }
+        if let rights: Rights = admission.rights, rights.sendsNoSQL {
+            throw await gate.refusal(ofSQL: "log in on PostgreSQL's port", admission.client, rights)
+        }
         return Entry(
             admission.client, user: admission.rights?.user ?? Access.admin, share: admission.connection,
             lapse: lapse(of: credential, admission, visitor))

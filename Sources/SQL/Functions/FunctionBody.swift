@@ -212,6 +212,39 @@ extension QueryBinder {
             Plan.Join(kind: .left, condition: .literal(.boolean(true), type: .boolean), location: -1))
     }
 
+    /// The query of a function that returns a set, bound as if the client had sent it.
+    func presented(_ body: FunctionBody, _ arguments: [Expression]) throws(Failure) -> BoundQuery {
+        var query: BoundQuery = try inside(OuterFrame(parameters(of: body, arguments), passesOn: true)) {
+            () throws(Failure) in try bind(body.syntax.body, isTop: true)
+        }
+        let values: [Expression] = try results(of: body, in: query)
+        // The order may need the values as they were before their conversion.
+        let types: [DataType] = query.plan.types
+        if values.map(\.type) != query.columns.map(\.type) {
+            let sorted: [Expression] = query.orderBy.map { .column($0.column, type: types[$0.column]) }
+            query.plan = .project(query.plan, values + sorted)
+            for index in query.orderBy.indices { query.orderBy[index].column = values.count + index }
+        }
+        query.columns = body.columns.map {
+            BoundQuery.Column(name: $0.name, type: $0.type, isNullable: true, location: -1, label: TypeLabel($0))
+        }
+        return query
+    }
+
+    /// The columns of a function's query, converted to the types that the function declares.
+    private func results(of body: FunctionBody, in query: BoundQuery) throws(Failure) -> [Expression] {
+        guard query.columns.count == body.columns.count else {
+            throw body.mismatch(
+                "Final statement returns too \(query.columns.count < body.columns.count ? "few" : "many") columns.")
+        }
+        var values: [Expression] = []
+        for (place, column) in query.columns.enumerated() {
+            let value: Bound = Bound(expression: .column(place, type: column.type), location: column.location)
+            values.append(try body.converted(value, column: place, column.isOpen ? .explicit : .assignment))
+        }
+        return values
+    }
+
     /// All rows of a function that returns a set, and the first of any other.
     private func rows(of body: FunctionBody, inside frame: OuterFrame, areNumbered: Bool = false) throws(Failure)
         -> Plan
@@ -220,15 +253,8 @@ extension QueryBinder {
         let query: BoundQuery = try inside(frame) { () throws(Failure) in
             try bind(body.syntax.body, isTop: false, keepsOrder: needsOrder)
         }
-        guard query.columns.count == body.columns.count else {
-            throw body.mismatch(
-                "Final statement returns too \(query.columns.count < body.columns.count ? "few" : "many") columns.")
-        }
-        var (plan, values): (Plan, [Expression]) = (query.plan, [])
-        for (place, column) in query.columns.enumerated() {
-            let value: Bound = Bound(expression: .column(place, type: column.type), location: column.location)
-            values.append(try body.converted(value, column: place, column.isOpen ? .explicit : .assignment))
-        }
+        var plan: Plan = query.plan
+        var values: [Expression] = try results(of: body, in: query)
         if !body.head.returnsSet, !plan.isAtMostOneRow {
             plan = .topN(plan, partitionBy: [], orderBy: query.orderBy, limit: 1, emitsRowNumber: false)
         }

@@ -11,7 +11,7 @@ package struct FunctionName: Sendable {
         var location: Int
     }
 
-    let name: NameSyntax
+    package let name: NameSyntax
     /// nil without brackets.
     private(set) var parameters: [Parameter]?
 

@@ -61,6 +61,7 @@ extension Client {
     package func withStoredFacts(_ rights: Rights?, _ policy: Policy) -> Client? {
         guard policy.access.defaults?.settings.isEmpty == false else { return nil }
         var settings = SessionSettings()
+        settings.facts = session
         settings.begin(for: self, rights, policy)
         guard settings.facts != session else { return nil }
         var client: Client = self

@@ -141,6 +141,12 @@ extension SessionSettings {
                     .statement, .undefinedObject, "unrecognized configuration parameter \"\(name.prefix(200))\"",
                     hint: "SHOW ALL lists the parameters. The name of one of your own has a point, as in app.tenant.")
             }
+            // Policies that were written for PostgREST also trust the settings `request.jwt.claim.…`.
+            guard !name.lowercased().hasPrefix("request.jwt.") else {
+                throw SessionError(
+                    .statement, .cantChangeRuntimeParam, "parameter \"\(name.prefix(200))\" cannot be changed",
+                    hint: "The node takes the claims from the token of the log-in. Use a setting such as app.tenant.")
+            }
             changed.texts[name.lowercased()] = text
             changed.facts.settings[name.lowercased()] = text
             return changed

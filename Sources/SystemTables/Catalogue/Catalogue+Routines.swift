@@ -39,6 +39,20 @@ extension Catalogue {
         return routines
     }
 
+    /// Its `proacl`, as far as the client may see its grants. nil if it has none. Everybody who may send SQL can call it.
+    func accessList(ofFunction function: Relation) -> [String]? {
+        let grant = Grant(.execute, on: function.id.rawValue)
+        let owner: String = function.owner ?? Access.admin
+        let seesAll: Bool = context.allows(.own(function.id))
+        let grantees: [String] = policy.access.roleNames.filter { name in
+            name != owner && name != Access.everybody && (seesAll || context.rights?.roles.contains(name) == true)
+                && policy.access[role: name]?.grants.contains { $0.given(by: nil) == grant } == true
+        }
+        guard !grantees.isEmpty else { return nil }
+        let grantor: String = SQLText.typed(title(ofRole: function.owner))
+        return (["", grantor] + grantees.map { SQLText.typed($0) }).map { "\($0)=X/\(grantor)" }
+    }
+
     func routine(_ oid: Int) -> CatalogueRoutine? { CatalogueRoutine[oid: oid] ?? ownRoutines.first { $0.oid == oid } }
 
     /// Its row of `information_schema.routines`.

@@ -42,7 +42,7 @@ extension SystemTable {
             provariadic oid=0, prosupport regproc=0, prokind char, prosecdef bool=f, proleakproof bool=f, proisstrict bool,
             proretset bool, provolatile char, proparallel char=s, pronargs int2, pronargdefaults int2, prorettype oid,
             proargtypes oidvector, proallargtypes oid[]=, proargmodes char[]=, proargnames text[], proargdefaults text=,
-            protrftypes oid[]=, prosrc text, probin text=, prosqlbody text=, proconfig text[]=, proacl text[]=
+            protrftypes oid[]=, prosrc text, probin text=, prosqlbody text=, proconfig text[]=, proacl text[]
             """, rows: routines),
         catalogued(
             "pg_cast", oid: 2605,
@@ -209,6 +209,7 @@ extension SystemTable {
                 Catalogue.languages[routine.language], routine.kind, routine.isStrict, routine.returnsSet,
                 routine.volatility,
                 arguments.count, parameters.count { $0.standard != nil }, result, arguments, names, source,
+                routine.function.flatMap(seen.accessList(ofFunction:)),
             ]
         }
     }

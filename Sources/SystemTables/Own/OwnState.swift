@@ -117,6 +117,7 @@ enum OwnState {
             .count("view_memory_limit") { $0.role.limits[.viewMemory] },
             .count("view_disk_limit") { $0.role.limits[.viewDisk] },
             .count("cpu_limit") { $0.role.limits[.cpu] },
+            .flag("nosql") { $0.role.sendsNoSQL == true },
         ]
     ) { ($0.rights?.policy ?? $0.coordinator.lastPolicy)?.roles(shownTo: $0.rights) ?? [] }
 

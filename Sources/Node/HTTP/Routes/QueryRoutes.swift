@@ -7,7 +7,7 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// `/sql` and `/views`.
+/// `/sql`, `/queries` and `/views`.
 struct QueryRoutes {
     let sessions: Sessions
     let coordinator: Coordinator
@@ -16,9 +16,13 @@ struct QueryRoutes {
     /// The most seconds that a client may ask for, both to wait for an epoch and for a whole answer.
     static let waitSecondsMax = 300
     private static let querySecondsMax = 3600
+    static let namedPath: String = "/queries/{name}"
+    /// The most bytes of the arguments of a named query.
+    static let argumentBytesMax: Int = 64 << 10
 
     func add(to router: Router<NodeRequestContext>) {
         router.post("/sql") { request, context in try await sql(request, context) }
+        router.post("/queries/{name}") { request, context in try await namedQuery(request, context) }
         router.get("/views") { _, context in await views(context.rights) }
         router.get("/views/{view}") { request, context in try await view(request, context) }
     }
@@ -56,6 +60,19 @@ struct QueryRoutes {
                     "the text ended inside a transaction, so the transaction was rolled back",
                     hint: "Each request is its own session. Send BEGIN, the statements and COMMIT as one text.")
             }
+        }
+    }
+
+    private func namedQuery(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
+        let parameters: QueryParameters = request.parameters
+        try parameters.check(single: ["timeout", "query_timeout"], repeated: ["after"])
+        let body: [UInt8] = try await bodies.read(request, context, max: Self.argumentBytesMax)
+        let query = try NamedQuery(
+            try context.name("name"), body.isEmpty ? nil : try ClientJSON(body, of: "the body"),
+            in: await coordinator.catalogForQueries().state, for: context.rights)
+        return try await answer(request, parameters, context, firstSettings(of: request, context)) { session, answer in
+            var results = try await session.statements(query.text, query.arguments)
+            while let result = try await results.next() { answer.add(result) }
         }
     }
 

@@ -26,7 +26,7 @@ extension QueryBinder {
         let counts = (
             offset: try count(syntax.offset, "OFFSET", binder), limit: try count(syntax.limit, "LIMIT", binder)
         )
-        let isPresented = isTop && mode == .adHoc && viewDepth == 0
+        let isPresented = isTop && mode == .adHoc && readsAsClient
         if syntax.hasTies, query.orderBy.isEmpty {
             throw Failure(.syntaxError, "WITH TIES cannot be specified without ORDER BY clause", at: nil)
         }

@@ -142,7 +142,9 @@ enum ViewBinder {
         plan: QueryPlan, relations: [RelationID], Lowering
     ) {
         let binder = QueryBinder(catalog: catalog, mode: .adHoc)
-        return try plan(try binder.printed(try binder.bind(syntax, isTop: true)), of: binder)
+        let call: BoundQuery? = try binder.wholeCall(syntax)
+        let query: BoundQuery = if let call { call } else { try binder.bind(syntax, isTop: true) }
+        return try plan(try binder.printed(query), of: binder)
     }
 
     /// Plans a query that this binder has bound.
