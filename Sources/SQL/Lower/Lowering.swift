@@ -188,6 +188,7 @@ final class Lowering {
 
     private func leaf(_ leaf: Plan.Leaf) throws(Failure) -> Lowered {
         if leaf.name.isEmpty, let node = leaf.node, let known = standIns[node] { return known }
+        if let copy: ViewCopy = leaf.copy { return try rows(of: copy, for: leaf) }
         let id: OperatorID
         switch mode {
         case .adHoc: id = node(.scan(relation: leaf.id), [], leaf.types, "Scan \(leaf.name)")

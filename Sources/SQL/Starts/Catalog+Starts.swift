@@ -21,13 +21,16 @@ extension Catalog {
         var own: Catalog = self
         var starts: [ViewStart] = []
         var isNew = false
+        func refusal(_ reason: String) -> SQLError {
+            Self.refusal(of: name, reason, terms, lacksRecords: state.since(plain) ?? .min > old?.since ?? .min)
+        }
         if !terms.kept.isEmpty || terms.beginsNow && old?.kind == .materializedView {
             do throws(Failure) {
                 (starts, own.startOrder, isNew) = try DeepStack.run { () throws(Failure) in
                     try plannedStarts(of: plain.relation, after: old, terms)
                 }
             } catch {
-                guard terms.mayForget, !terms.beginsNow else { throw Self.refusal(of: name, error.message, terms) }
+                guard terms.mayForget, !terms.beginsNow else { throw refusal(error.message) }
             }
         }
         if !starts.isEmpty { own.replans = false }
@@ -39,6 +42,12 @@ extension Catalog {
             new.relation.plugins =
                 Set((new.relation.plugins ?? []) + new.graph.nodes.flatMap(\.kind.expressions).plugins).sorted()
                 .nilIfEmpty
+            // The view itself now reads what the views read that it has copied.
+            for copied in relations(among: Set(own.startOrder?.parts.flatMap(\.copiedViews) ?? [])) {
+                new.relation.dependencies = Set(new.relation.dependencies + copied.dependencies).sorted()
+                new.relation.exclusions =
+                    Set((new.relation.exclusions ?? []) + (copied.exclusions ?? [])).sorted().nilIfEmpty
+            }
             return new
         }
         // The views that read a view with a new start have the same input up to that start.
@@ -53,9 +62,7 @@ extension Catalog {
         }
         if !isNew, !inherited, let new: Deployment = try rebuilt() { return new }
         guard let old, isNew || inherited || terms.takesState else {
-            guard terms.mayForget else {
-                throw Self.refusal(of: name, "an earlier version reads a column that is gone", terms)
-            }
+            guard terms.mayForget else { throw refusal("an earlier version reads a column that is gone") }
             return plain
         }
         var alone: Catalog = own
@@ -73,7 +80,7 @@ extension Catalog {
                 return new
             }
             if terms.mayForget, !isNew { return plain }
-            throw Self.refusal(of: name, error.message, terms)
+            throw refusal(error.message)
         }
     }
 
@@ -102,6 +109,13 @@ extension Catalog {
         for start in kept + [added].compactMap(\.self) { try versions.append(start) }
         guard !versions.starts.isEmpty else { return ([], nil, false) }
         let parts: [Plan] = try versions.merged(isLastNew: added != nil)
+        // The dead letters of a copy would quote the rows that the copied view reads.
+        for copied in relations(among: Set(parts.flatMap(\.copiedViews)))
+        where state.inputs(of: copied).contains(where: { refusal?(.read, $0) != nil }) {
+            throw .noStart(
+                "it must compute the rows of \"\(name(of: copied.id))\" again to tell which are later, and you may not read all that this view reads"
+            )
+        }
         let hasIndexes: Bool = state.nodes(upTo: Set([old?.node].compactMap(\.self))).contains { $0.kind == .paths }
         return (versions.starts, StartOrder(parts: parts, joinsPlainly: !hasIndexes), added != nil)
     }
@@ -135,7 +149,9 @@ extension Catalog {
         return relations(among: seen).compactMap(\.schema)
     }
 
-    private static func refusal(of name: String, _ reason: String, _ terms: StartTerms) -> SQLError {
+    /// - Parameter lacksRecords: whether the view would lose history if its rows were computed again.
+    private static func refusal(of name: String, _ reason: String, _ terms: StartTerms, lacksRecords: Bool) -> SQLError
+    {
         let id: String = StartPoint.id(forView: name)
         guard terms.beginsNow else {
             return SQLError(
@@ -145,10 +161,13 @@ extension Catalog {
                     "Accept history:\(name) to compute all its rows by its present definition, from the records that are left."
             )
         }
+        let again: String =
+            lacksRecords
+            ? "accept history:\(name) in the place of \(id), which computes its rows from the records that are left"
+            : "leave out \(id), which computes all its rows again and loses no history"
         return SQLError(
             code: .featureNotSupported, message: "\"\(name)\" cannot change from now on, because \(reason)",
-            hint:
-                "Without \(id), its rows are computed again. Or create the new query as another view, beside this one.")
+            hint: "To keep its rows, create the new query as another view beside it. Or \(again).")
     }
 
     /// What `from-now` would do for one view. The catalog must have both versions.
@@ -222,6 +241,6 @@ extension Catalog {
     }
 }
 
-extension [String] {
-    fileprivate var nilIfEmpty: [String]? { isEmpty ? nil : self }
+extension Array {
+    fileprivate var nilIfEmpty: [Element]? { isEmpty ? nil : self }
 }

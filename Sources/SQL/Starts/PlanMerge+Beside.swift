@@ -68,12 +68,12 @@ extension PlanMerge {
         return rows
     }
 
-    /// The table each of whose records gives rows of the plan, whatever its other records are. nil if there is no such table.
+    /// The table or view each of whose rows gives rows of the plan, whatever its other rows are. nil if there is none.
     ///
     /// - Parameter throughGroups: whether the rows may also be grouped.
     func mainTable(of plan: Plan, throughGroups: Bool) -> RelationID? {
         switch plan {
-        case .leaf(let leaf): catalog[leaf.id]?.schema == nil ? nil : leaf.id
+        case .leaf(let leaf): hasRecords(leaf) ? leaf.id : nil
         case .filter(let input, _), .project(let input, _), .shared(let input, _), .analytic(let input, .expand),
             .analytic(let input, .temporal):
             mainTable(of: input, throughGroups: throughGroups)
@@ -88,7 +88,7 @@ extension PlanMerge {
 
 extension Plan {
     /// Each column as an expression that says how it comes from the relations' columns. It is only compared.
-    fileprivate func origins() throws(Failure) -> [Expression] {
+    func origins() throws(Failure) -> [Expression] {
         var below: [Expression] = []
         for input in inputs { below += try input.origins() }
         switch self {

@@ -49,7 +49,9 @@ extension PlanMerge {
         guard let input: Rows = try rows(of: aggregates.map(\.input), below) else { return nil }
         var keyRows: Rows = input
         keyRows.columns = zip(aggregates, input.columns).map { own, columns in own.groupBy.map { columns[$0] } }
-        let keys = try StoredColumns([keyRows], Self.hints(hints) { $1 < width ? [$1] : [] })
+        let keys = try StoredColumns([keyRows], Self.hints(hints) { $1 < width ? [$1] : [] }) {
+            continuing.contains(versions.lowerBound + $0)
+        }
         guard keys.places.allSatisfy({ Set($0) == Set(0..<width) }) else { return nil }
 
         let written: [[Call]] = zip(aggregates, input.columns).map { own, columns in
@@ -78,8 +80,8 @@ extension PlanMerge {
         var since: [Expression] = [.boolean(true)]
         for flag in input.since.dropFirst() { since.append(merged.hasRow(where: flag)) }
         let plan: Plan = merged.plan
-        let columns: [[Expression]] = zip(keys.places, places).map { keys, calls in
-            keys.map { plan.columns[$0] } + calls.map { results[$0] }
+        let columns: [[Expression]] = zip(keys.rows(over: plan).columns, places).map { keys, calls in
+            keys + calls.map { results[$0] }
         }
         return Rows(plan: plan, columns: columns, since: since, births: births, restricted: restricted)
     }

@@ -83,9 +83,11 @@ extension PlanMerge {
         return join.kind == .inner && !hasEvents(left) && (hasEvents(right) || isLeftUnique) ? 0 : nil
     }
 
-    /// Whether the plan reads a table without a key.
+    /// Whether the plan reads a table without a key, or a view that only gains rows and has no key.
     private func hasEvents(_ plan: Plan) -> Bool {
-        plan.leaves.contains { catalog[$0.id]?.schema?.primaryKey.isEmpty == true }
+        plan.leaves.contains { leaf in
+            catalog[leaf.id]?.schema?.primaryKey.isEmpty ?? (leaf.isAppendOnly && leaf.key.isEmpty && hasRecords(leaf))
+        }
     }
 
     private func side(_ port: Int, of plans: [Plan], _ hints: Hints) throws(Failure) -> Side? {
@@ -171,7 +173,7 @@ extension PlanMerge {
 
 extension Plan {
     /// The keys of both sides. nil if the operation is no join.
-    fileprivate var joinKeys: [[Int]]? {
+    var joinKeys: [[Int]]? {
         switch self {
         case .join(_, _, let join): [join.leftKeys, join.rightKeys]
         case .asOf(_, _, let join): [join.leftKeys, join.rightKeys]

@@ -33,7 +33,7 @@ struct PlanMerge {
         func choice(_ value: Expression, since version: Int, before earlier: Expression) throws(Failure) -> Expression {
             guard since[version] != .boolean(false) else {
                 throw .noStart(
-                    "the change applies to rows of a materialized view, which do not tell when their records came. Change that view from now on instead"
+                    "the change applies to constant rows, or to those of an INTERSECT ALL or EXCEPT ALL, which do not tell when their records came"
                 )
             }
             if value == .boolean(true), earlier == .boolean(false) { return since[version] }
@@ -77,6 +77,8 @@ struct PlanMerge {
     var versions: Range<Int>
     /// What the last version does differently from the one before it.
     let findings: Findings
+    /// The versions that are known to go on with the groups of the version before. They do so even if a key gets a wider type.
+    var continuing: Set<Int> = []
 
     final class Findings {
         var changesConditions: Bool = false
@@ -99,14 +101,18 @@ struct PlanMerge {
 
     /// nil if the plans have different operators with state.
     ///
-    /// - Parameter mayStandBeside: whether the rows of versions whose topmost operators differ may be put side by side.
+    /// - Parameter mayStandBeside: whether versions whose topmost operators differ may have their rows put side by side, or may
+    ///   get one join.
     func rows(of plans: [Plan], _ hints: Hints, mayStandBeside: Bool = true) throws(Failure) -> Rows? {
         try DeepStack.checkWanted()
         var stages: [Stage] = []
         for plan in plans { stages.append(try Stage(plan)) }
         let below: Hints = Self.hints(hints) { version, column in stages[version].values[column].columnsInOrder }
         guard var rows: Rows = try core(stages.map(\.core), below) else {
-            return mayStandBeside ? try rowsBeside(plans, hints) : nil
+            guard mayStandBeside else { return nil }
+            if let beside: Rows = try rowsBeside(plans, hints) { return beside }
+            guard let alike: [Plan] = try withOneJoin(stages) else { return nil }
+            return try self.rows(of: alike, hints, mayStandBeside: false)
         }
         let conditions: [[Expression]] = zip(stages, rows.columns).map { stage, columns in
             stage.conditions.map { $0.over(columns) }
@@ -167,7 +173,13 @@ struct PlanMerge {
     }
 
     private func records(of leaf: Plan.Leaf) throws(Failure) -> Rows {
-        guard let table: TableSchema = catalog[leaf.id]?.schema else { return timeless(.leaf(leaf)) }
+        guard hasRecords(leaf) else { return timeless(.leaf(leaf)) }
+        guard let table: TableSchema = catalog[leaf.id]?.schema else {
+            let marked: Plan = .leaf(leaf.addingMarks(starts.count))
+            var rows: Rows = try self.rows(ofLeaf: marked) { marked.columns[leaf.types.count + $0 - 1] }
+            rows.columns = rows.columns.map { Array($0.prefix(leaf.types.count)) }
+            return rows
+        }
         // A table with another key may begin with copies of its rows, and these would count as later records.
         if catalog[leaf.id]?.sequence == 0, let lineage: Lineage = table.lineage,
             let former: TableSchema = catalog[lineage.predecessor]?.schema,
@@ -176,13 +188,23 @@ struct PlanMerge {
             throw .noStart(
                 "\"\(leaf.name)\" gets another primary key, so its rows no longer tell when they were written")
         }
-        func isSince(_ version: Int) throws(Failure) -> Expression {
+        return try rows(ofLeaf: .leaf(leaf)) { version throws(Failure) in
             guard let start: StartOffsets = starts[version - 1].first(where: { $0.topic == table.topic }) else {
                 throw .noStart("\"\(leaf.name)\" has other records than the versions before have read")
             }
             return start.isLater(in: table)
         }
-        var rows: Rows = timeless(.leaf(leaf))
+    }
+
+    /// Whether a leaf's rows come of records: it is a table, or a view over tables.
+    func hasRecords(_ leaf: Plan.Leaf) -> Bool {
+        guard let relation: Relation = catalog[leaf.id] else { return false }
+        return relation.schema != nil || relation.kind == .materializedView && !catalog.tables(under: relation).isEmpty
+    }
+
+    /// - Parameter isSince: gives the test whether a row belongs to the version with this number, or to a later one.
+    private func rows(ofLeaf leaf: Plan, isSince: (Int) throws(Failure) -> Expression) throws(Failure) -> Rows {
+        var rows: Rows = timeless(leaf)
         for version in versions.dropFirst() { rows.since[version - versions.lowerBound] = try isSince(version) }
         var bounds: [Expression] = []
         if versions.lowerBound > 0 { bounds.append(try isSince(versions.lowerBound)) }
@@ -209,7 +231,13 @@ struct PlanMerge {
             column < widths[version] ? [column] : plans[version].columnsReadForResult(column - widths[version])
         }
         guard let input: Rows = try rows(of: plans.map { $0.inputs[0] }, below) else { return nil }
-        let stored = try StoredColumns([input], below)
+        // A number by which the rows are ranked may have got a wider type, also if the view does not show it.
+        let widened: Hints = plans.indices.map { version in
+            zip(plans[max(version - 1, 0)].rankingColumns, plans[version].rankingColumns)
+                .filter { input.columns[max(version - 1, 0)][$0].type != input.columns[version][$1].type }
+                .map { Hint(old: [$0], new: [$1]) }
+        }
+        let stored = try StoredColumns([input], zip(widened, below).map { $0 + $1 }) { _ in true }
         let merged: [Plan?] = zip(plans, stored.places).map { plan, places in plan.moved(to: stored.plans[0], places) }
         guard let plan: Plan = merged[0], merged.allSatisfy({ $0 == plan }) else { return nil }
         var rows: Rows = stored.rows(over: plan)
@@ -228,6 +256,17 @@ extension Plan {
                 orderBy: orderBy.map { $0.mappingColumn { places[$0] } }, limit: limit, emitsRowNumber: emitsRowNumber)
         case .analytic(_, let analytic): .analytic(input, analytic.mappingColumns { places[$0] })
         default: nil
+        }
+    }
+
+    /// The columns by which a ranking or a window function partitions and orders its rows.
+    fileprivate var rankingColumns: [Int] {
+        switch self {
+        case .topN(_, let partitionBy, let orderBy, _, _): partitionBy + orderBy.map(\.column)
+        case .analytic(_, .top(let top)): top.partitionBy + top.orderBy.map(\.column)
+        case .analytic(_, .over(let over)): over.partitionBy + over.orderBy.map(\.column)
+        case .analytic(_, .session(let session)): session.partitionBy
+        default: []
         }
     }
 

@@ -9,12 +9,18 @@ struct StoredColumns {
     private(set) var plans: [Plan] = []
     /// For each version, where its columns are stored.
     private(set) var places: [[Int]] = []
+    /// For each version, the types of its columns.
+    private let types: [[DataType]]
     private var births: [Int: Int] = [:]
     private var since: [Expression] = []
 
-    /// - Parameter inputs: more than one for the parts of a union.
-    init(_ inputs: [PlanMerge.Rows], _ hints: PlanMerge.Hints) throws(Failure) {
+    /// - Parameters:
+    ///   - inputs: more than one for the parts of a union.
+    ///   - mayWiden: whether a number of this version is stored with the narrower number whose place it takes.
+    init(_ inputs: [PlanMerge.Rows], _ hints: PlanMerge.Hints, mayWiden: (Int) -> Bool = { _ in false }) throws(Failure)
+    {
         let versions: Range<Int> = inputs[0].columns.indices
+        types = inputs[0].columns.map { $0.map(\.type) }
         // For each stored column: by version, the column of that version which it stands for.
         var members: [[Int: Int]] = []
         for version in versions {
@@ -29,7 +35,9 @@ struct StoredColumns {
             }
             // A changed time would move its row to another window, and to another point at which state is dropped.
             for (old, new) in hints[version].flatMap({ $0.pairs(isEqual: isEqual) })
-            where own[new] == nil && !own.contains(places[version - 1][old]) && former[old].type == columns[new].type
+            where own[new] == nil && !own.contains(places[version - 1][old])
+                && (former[old].type == columns[new].type
+                    || mayWiden(version) && former[old].widened(to: columns[new].type) != nil)
                 && !TimeSum.types.contains(columns[new].type)
             {
                 own[new] = places[version - 1][old]
@@ -46,7 +54,9 @@ struct StoredColumns {
             for (place, member) in members.enumerated() {
                 let known: [Expression?] = versions.map { version in member[version].map { input.columns[version][$0] }
                 }
-                values.append(try input.choice(known.completed))
+                let widest: DataType? = known.compactMap(\.self).last?.type
+                let stored: [Expression?] = known.map { value in widest.flatMap { value?.widened(to: $0) } }
+                values.append(try input.choice(stored.completed))
                 births[place] = max(
                     births[place] ?? 0, member.keys.min() ?? 0, known.compactMap(\.self).map(input.birth).max() ?? 0)
             }
@@ -60,8 +70,12 @@ struct StoredColumns {
 
     /// The rows of an operator whose first columns are the stored ones.
     func rows(over plan: Plan) -> PlanMerge.Rows {
-        let columns: [Expression] = plan.columns
-        return PlanMerge.Rows(plan: plan, columns: places.map { $0.map { columns[$0] } }, since: since, births: births)
+        let stored: [Expression] = plan.columns
+        // The rows of a version fit the types that this version has had.
+        let columns: [[Expression]] = zip(places, types).map { places, types in
+            zip(places, types).map { stored[$0].type == $1 ? stored[$0] : stored[$0].cast(to: $1) ?? stored[$0] }
+        }
+        return PlanMerge.Rows(plan: plan, columns: columns, since: since, births: births)
     }
 }
 

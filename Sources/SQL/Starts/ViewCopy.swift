@@ -1,7 +1,113 @@
 internal import Dataflow
 
 /// The logic of a materialized view, for a view above it that has changed from now on.
+///
+/// A row of a materialized view has no offset, so it does not tell to which version of the view above it belongs. The view above
+/// therefore computes these rows a second time, with one *mark* for each of its starts. A mark is a column that says whether the
+/// row has a record from that start on. The copy begins with the state of the view that it copies.
 struct ViewCopy: Hashable {
-    /// The view has the rows of all these plans. Their last columns say, for each start, whether a row has a later record.
+    /// The view has the rows of all these plans. Their last columns are the marks.
     var parts: [Plan]
+}
+
+extension Plan.Leaf {
+    /// The same rows with marks that nothing computes yet. These have an empty name, which no column of a view can have.
+    func addingMarks(_ count: Int) -> Plan.Leaf {
+        var marked: Plan.Leaf = self
+        marked.names += Array(repeating: "", count: count)
+        marked.types += Array(repeating: .boolean, count: count)
+        marked.isNullable += Array(repeating: true, count: count)
+        return marked
+    }
+
+    fileprivate func keepingColumns(_ count: Int) -> Plan.Leaf {
+        var plain: Plan.Leaf = self
+        plain.names = Array(names.prefix(count))
+        plain.types = Array(types.prefix(count))
+        plain.isNullable = Array(isNullable.prefix(count))
+        return plain
+    }
+}
+
+extension Plan {
+    /// The materialized views that the plan computes a second time, also within those copies.
+    var copiedViews: Set<RelationID> {
+        leaves.reduce(into: []) { found, leaf in
+            guard let copy: ViewCopy = leaf.copy else { return }
+            found.insert(leaf.id)
+            for part in copy.parts { found.formUnion(part.copiedViews) }
+        }
+    }
+}
+
+extension PlanMerge {
+    /// The plan that computes `values` from merged rows. It copies only the views whose marks it reads.
+    func finishedPlan(of values: [Expression], over rows: Rows) throws(Failure) -> Plan {
+        let pruned: Plan = ProjectMerge.apply(ColumnPruning.apply(.project(rows.plan, values)))
+        // Pruning takes the time by which a session's group expires, so that rule runs again.
+        let plan: Plan = SessionGroups.apply(try computingMarks(in: pruned, needed: Set(values.indices)))
+        _ = try PlanCheck.types(of: plan, after: "merging versions")
+        return plan
+    }
+
+    private func computingMarks(in plan: Plan, needed: Set<Int>) throws(Failure) -> Plan {
+        try DeepStack.checkWanted()
+        switch plan {
+        case .leaf(var leaf):
+            guard let width: Int = leaf.names.firstIndex(of: ""), let view: Relation = catalog[leaf.id] else {
+                return plan
+            }
+            guard needed.contains(where: { $0 >= width }) else { return .leaf(leaf.keepingColumns(width)) }
+            do throws(Failure) { leaf.copy = try copy(of: view, as: leaf) } catch {
+                throw .noStart("the rows of \"\(leaf.name)\" do not tell when their records came: \(error.message)")
+            }
+            for index in leaf.names.indices.dropFirst(width) { leaf.names[index] = "is_later_\(index - width + 1)" }
+            return .leaf(leaf)
+        case .filter(let input, let condition):
+            return .filter(try computingMarks(in: input, needed: needed.union(condition.columnsUsed)), condition)
+        case .project(let input, let values):
+            return .project(try computingMarks(in: input, needed: Set(values.flatMap(\.columnsUsed))), values)
+        default:
+            var inputs: [Plan] = []
+            for input in plan.inputs { inputs.append(try computingMarks(in: input, needed: Set(input.types.indices))) }
+            return plan.with(inputs: inputs)
+        }
+    }
+
+    /// Merging a plan with itself changes no row, and finds the version of each.
+    private func copy(of view: Relation, as leaf: Plan.Leaf) throws(Failure) -> ViewCopy {
+        let whole = PlanMerge(starts: starts, catalog: catalog, versions: 0..<starts.count + 1, findings: Findings())
+        var parts: [Plan] = []
+        let given: [Plan] = if let copy: ViewCopy = leaf.copy { copy.parts } else { try catalog.mergedPlans(of: view) }
+        for part in given {
+            let plans: [Plan] = whole.versions.map { _ in part }
+            guard let rows: Rows = try whole.rows(of: plans, plans.map { _ in [] }),
+                !rows.since.contains(.boolean(false))
+            else { throw .noStart("it has a step that loses track of its records, as INTERSECT ALL and EXCEPT ALL do") }
+            let values: [Expression] = rows.columns[0] + rows.since.dropFirst()
+            guard values.map(\.type) == leaf.types else {
+                throw .noStart("an earlier release has given its columns other types")
+            }
+            parts.append(try whole.finishedPlan(of: values, over: rows))
+        }
+        return ViewCopy(parts: parts)
+    }
+}
+
+extension Lowering {
+    /// The operators that give a leaf's rows with their marks. They obey the options of the copied view, such as its `keep`.
+    func rows(of copy: ViewCopy, for leaf: Plan.Leaf) throws(Failure) -> Lowered {
+        guard let view: Relation = catalog[leaf.id],
+            let create: CreateViewSyntax = try StatementParser.stored(view.statement).view
+        else { throw PlanCheck.defect("a copy of what is no view", after: "merging versions") }
+        var options = try ViewOptions(create)
+        let rows: Lowered = try view.style.apply { () throws(Failure) in
+            try StartOrder(parts: copy.parts, joinsPlainly: false).rows(&options, self)
+        }
+        // The steps above know no more than they would of the view itself, so they get the operators that they have had.
+        return Lowered(
+            id: rows.id, types: leaf.types, names: leaf.names, isNullable: leaf.isNullable,
+            isAppendOnly: leaf.isAppendOnly && rows.isAppendOnly, eventTimes: rows.storedEventTimes,
+            keys: leaf.key.isEmpty ? [] : [leaf.key])
+    }
 }

@@ -54,7 +54,10 @@ extension ViewStart.Logic {
         case .analytic(_, .over(let over)): return .over(over)
         case .analytic(_, .temporal(let temporal)): return .temporal(temporal)
         case .analytic(_, .top(let top)): return .topN(top)
-        case .analytic(_, .recursion): throw .noStart("it is recursive")
+        case .analytic(_, .recursion):
+            throw .noStart(
+                "it has a WITH RECURSIVE, where a row may follow from any number of earlier and later records, and so belongs to no single version"
+            )
         case .cross, .rowNumber, .filter, .project, .shared:
             throw PlanCheck.defect("a step without an operator", after: "all rules")
         }

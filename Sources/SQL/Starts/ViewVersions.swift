@@ -54,12 +54,18 @@ struct ViewVersions {
                     ? nil : names[version - 1].firstIndex(of: name).map { PlanMerge.Hint(old: [$0], new: [new]) }
             }
         }
-        let merge = PlanMerge(
+        var merge = PlanMerge(
             starts: starts.map(\.offsets), catalog: catalog, versions: plans.indices, findings: PlanMerge.Findings())
+        merge.continuing = Set(
+            starts.indices.dropLast(isLastNew ? 1 : 0).filter { !starts[$0].isBeside }.map { $0 + 1 })
         let runs: [PlanMerge.Run] = try merge.runs(of: plans, hints, mayStandBeside: true) ?? []
         let tables = Set(plans.map { merge.mainTable(of: $0, throughGroups: true) })
         guard runs.count == 1 || !runs.isEmpty && tables.count == 1 && !tables.contains(nil) else {
-            throw .noStart("its versions differ in a join, a ranking, a window function or a union")
+            let next: Int = runs.count > 1 ? runs[runs.count - 1].versions.lowerBound : plans.count - 1
+            throw .noStart(
+                try plans[next].obstacle(toMergingWith: plans[max(next - 1, 0)])
+                    ?? "one of its joins matches other rows, so an earlier row and a later one have no rule for matching"
+            )
         }
         if isLastNew { starts[starts.count - 1].isBeside = runs[runs.count - 1].versions.count == 1 }
         guard starts.indices.filter({ starts[$0].isBeside }) == runs.dropLast().map({ $0.versions.upperBound - 1 })
@@ -74,10 +80,9 @@ struct ViewVersions {
                 report = StartReport(findings: merge.findings)
                 values = try columns(of: version, in: run, after: values, names, &report)
             }
-            // Pruning takes the time by which a session's group expires, so the last rule runs again.
-            parts.append(SessionGroups.apply(ProjectMerge.apply(ColumnPruning.apply(.project(run.rows.plan, values)))))
-            _ = try PlanCheck.types(of: parts[parts.count - 1], after: "merging versions")
+            parts.append(try merge.finishedPlan(of: values, over: run.rows))
         }
+        report.copied = catalog.names(of: Set(parts.flatMap(\.copiedViews)).sorted())
         if isLastNew { starts[starts.count - 1].notes = report.notes(isBeside: starts[starts.count - 1].isBeside) }
         return parts
     }
@@ -105,6 +110,14 @@ struct ViewVersions {
                 continue
             }
             let own: Expression = run.rows.columns[step][index]
+            // A key that has got a wider type is one column for both versions, so the view keeps its key.
+            if let old: Int = origin, own.columnIndex != nil, plans[version].hasAggregate, earlier[old].type != type,
+                earlier[old] == own.cast(to: earlier[old].type), [.integer, .bigint].contains(type),
+                earlier[old].widened(to: type) != nil
+            {
+                values.append(own)
+                continue
+            }
             if own.columnsUsed.contains(where: { run.rows.births[$0] == step }), plans[version].hasAggregate {
                 report.restarted.append(name)
             }
@@ -121,6 +134,8 @@ private struct StartReport {
     var added: [String] = []
     var retyped: [String] = []
     var restarted: [String] = []
+    /// Names of views. See ``ViewCopy``.
+    var copied: [String] = []
 
     func notes(isBeside: Bool) -> [String] {
         func list(_ names: [String]) -> String { names.map { "\"\($0)\"" }.joined(separator: ", ") }
@@ -128,6 +143,11 @@ private struct StartReport {
         if !added.isEmpty { notes.append("Earlier rows have NULL in \(list(added)).") }
         if !retyped.isEmpty {
             notes.append("Earlier rows lose their values of \(list(retyped)), because these do not fit the new type.")
+        }
+        if !copied.isEmpty {
+            notes.append(
+                "A row of \(list(copied)) counts as later once it has a later record. To tell that, the view keeps a copy of the state behind these rows."
+            )
         }
         if isBeside {
             notes.append(
@@ -172,10 +192,15 @@ extension Catalog {
 
     /// The same with the logic of the view's earlier versions, if it has starts.
     func planWithStarts(of view: Relation) throws(Failure) -> Plan {
-        guard let starts: [ViewStart] = view.starts else { return try optimisedPlan(of: view, joinedLike: view.id) }
-        var versions = try ViewVersions(of: view, joinedLike: view.id, self)
-        for start in starts { try versions.append(start) }
-        let parts: [Plan] = try versions.merged()
+        guard view.starts != nil else { return try optimisedPlan(of: view, joinedLike: view.id) }
+        let parts: [Plan] = try mergedPlans(of: view)
         return parts.count == 1 ? parts[0] : .unionAll(parts)
+    }
+
+    /// The plans whose rows a view has, in the form that a merge takes.
+    func mergedPlans(of view: Relation) throws(Failure) -> [Plan] {
+        var versions = try ViewVersions(of: view, joinedLike: view.id, self)
+        for start in view.starts ?? [] { try versions.append(start) }
+        return try versions.merged()
     }
 }

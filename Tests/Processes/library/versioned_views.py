@@ -43,7 +43,8 @@ class Version:
     beside: bool = False
     # What a step after the filter makes of all rows, such as a ranking.
     then: Callable[[list[Record]], list[Record]] = field(default=lambda rows: rows)
-    table: str = "orders"
+    # The name of a table, or a function that gives the rows of another input, each with its version.
+    table: str | Callable[["Shop"], list[Record]] = "orders"
 
 
 def extended(record: Record, **values: Any) -> Record:
@@ -55,16 +56,29 @@ def since(group: list[Record], version: int) -> list[Record]:
 
 
 def expected(versions: list[Version], shop: "Shop") -> Counter:
+    return Counter(row for row, _ in versioned_rows(versions, shop))
+
+
+def rows_of(name: str) -> Callable[["Shop"], list[Record]]:
+    """The rows of a view as the input of another. Each has the version of its newest record."""
+    def records(shop: Shop) -> list[Record]:
+        versions = shop.views[name][:shop.version + 1]
+        return [Record(**dict(zip(versions[-1].columns, row, strict=True)), version=version) for row, version in versioned_rows(versions, shop)]
+    return records
+
+
+def versioned_rows(versions: list[Version], shop: "Shop") -> list[tuple[tuple, int]]:
     def own(record: Record) -> Version:
         return versions[min(record.version, len(versions) - 1)]
 
-    records = shop.orders if versions[0].table == "orders" else list(shop.customers.values())
+    table = versions[0].table
+    records = table(shop) if callable(table) else shop.orders if table == "orders" else list(shop.customers.values())
     rows = versions[-1].then([row for record in records for row in own(record).rows(record, shop) if own(row).where(row)])
     groups: dict[Any, list[Record]] = defaultdict(list)
     for number, row in enumerate(rows):
         run = sum(version.beside for version in versions[:row.version + 1])
         groups[run, own(row).key(row) if own(row).key else number].append(row)
-    found: Counter = Counter()
+    found = []
     for group in groups.values():
         newest = max(group, key=lambda row: row.version)
         version = own(newest)
@@ -72,7 +86,7 @@ def expected(versions: list[Version], shop: "Shop") -> Counter:
         if version.having(subject) and (not version.closes or version.closes(group) + LATENESS <= shop.watermark):
             later = versions[min(newest.version, len(versions) - 1):]
             kept = {name: value for name, value in version.columns.items() if all(name in other.columns for other in later)}
-            found[tuple(kept[name](subject) if name in kept else None for name in versions[-1].columns)] += 1
+            found.append((tuple(kept[name](subject) if name in kept else None for name in versions[-1].columns), newest.version))
     return found
 
 

@@ -5,7 +5,7 @@ from decimal import Decimal
 from operator import attrgetter
 
 import pytest
-from library.versioned_views import BEGIN, PARTITIONED, TIMED, Record, Shop, Version, extended, since
+from library.versioned_views import BEGIN, PARTITIONED, TIMED, Record, Shop, Version, extended, rows_of, since
 
 from testbed.support import Bare
 
@@ -233,7 +233,90 @@ OTHERS = {
                 {"id": ID, "amount": lambda o: max(o.amount, 0)}, lambda o: not 0 <= o.amount <= 40),
     ],
 }
-KINDS = {"plain": (PLAIN, PARTITIONED), "windows": (WINDOWS, TIMED), "others": (OTHERS, TIMED)}
+TOTAL, COUNT = attrgetter("total"), attrgetter("n")
+BY_REGION = {"region": first("region"), "total": total}
+LAYERS = {
+    "totals": [Version("SELECT customer, sum(amount) AS total, count(*) AS n FROM orders GROUP BY 1", {"customer": first("customer"), "total": total, "n": len}, key=CUSTOMER)],
+    "large": [
+        Version("SELECT customer, total FROM totals WHERE total > 250", {"customer": CUSTOMER, "total": TOTAL}, lambda t: t.total > 250, table=rows_of("totals")),
+        Version("SELECT customer, total * 2 AS total, n FROM totals WHERE total > 50", {"customer": CUSTOMER, "total": lambda t: 2 * t.total, "n": COUNT}, lambda t: t.total > 50),
+        Version("SELECT customer, total, n FROM totals WHERE n % 3 > 0", {"customer": CUSTOMER, "total": TOTAL, "n": COUNT}, lambda t: t.n % 3),
+    ],
+    # The view below it has starts too.
+    "third": [
+        Version("SELECT sum(total) AS total FROM large", {"total": lambda g: sum(map(TOTAL, g))}, key=lambda _: 0, table=rows_of("large")),
+        Version("SELECT sum(total) AS total, count(*) AS n FROM large", {"total": lambda g: sum(map(TOTAL, g)), "n": lambda g: len(since(g, 1))}, key=lambda _: 0),
+    ],
+    "clean": [Version("SELECT customer, region, amount FROM orders WHERE amount > 0", {"customer": CUSTOMER, "region": REGION, "amount": AMOUNT}, positive)],
+    "regions": [
+        Version("SELECT region, sum(amount) AS total FROM clean GROUP BY 1", BY_REGION, key=REGION, table=rows_of("clean")),
+        Version("SELECT region, sum(amount) AS total FROM clean WHERE amount > 50 GROUP BY 1", BY_REGION, lambda o: o.amount > 50, REGION),
+        Version("SELECT region, customer, sum(amount) AS total FROM clean GROUP BY 1, 2", {"region": first("region"), "customer": first("customer"), "total": total},
+                key=lambda o: (o.region, o.customer), beside=True),
+    ],
+    # Its rows never change, but they become later ones.
+    "buyers": [Version("SELECT DISTINCT customer FROM orders", {"customer": first("customer")}, key=CUSTOMER)],
+    "labels": [
+        Version("SELECT customer, 'old' AS label FROM buyers", {"customer": CUSTOMER, "label": lambda _: "old"}, table=rows_of("buyers")),
+        Version("SELECT customer, 'new' AS label FROM buyers", {"customer": CUSTOMER, "label": lambda _: "new"}),
+    ],
+    "hours": [tumbling("count(*) AS n", {"n": len}, closes=True)],
+    "priced": [
+        Version("SELECT window_start, n * 2 AS price FROM hours", {"window_start": attrgetter("window_start"), "price": lambda h: 2 * h.n}, table=rows_of("hours")),
+        Version("SELECT window_start, n * 3 AS price FROM hours", {"window_start": attrgetter("window_start"), "price": lambda h: 3 * h.n}),
+    ],
+}
+
+
+def customers_with_orders(*least: int):
+    """Each order passes the bound of its own version. A customer without such an order has a row by itself."""
+    def rows(shop: Shop) -> list[Record]:
+        orders = [order for order in shop.orders if order.amount > least[order.version]]
+        return [row for customer in shop.customers.values()
+                for row in [extended(order, name=customer.name) for order in orders if order.customer == customer.id] or [extended(customer, amount=None)]]
+    return rows
+
+
+def orders_with_next(shop: Shop) -> list[Record]:
+    """The next order counts only if it passes the condition of its own version."""
+    following = {order.id - 1: order for order in shop.orders if order.version == 0 or order.fee > 4}
+    return [extended(order, next=other.fee, version=other.version) if (other := following.get(order.id)) else extended(order, next=None) for order in shop.orders]
+
+
+def has_order(row: Record) -> bool:
+    return row.amount is not None
+
+
+NAME_AND_AMOUNT = {"name": NAME, "amount": AMOUNT}
+OWNERS = "SELECT c.name, o.amount FROM customers c LEFT JOIN orders o ON o.customer = c.id"
+LOOKED_UP = "SELECT c.name, o.amount FROM orders o LEFT JOIN customers c ON o.customer = c.id"
+NEIGHBOURS = "SELECT a.id, b.fee FROM orders a LEFT JOIN orders b ON b.id - 1 = a.id"
+# A WHERE over the optional side makes the planner choose an inner join.
+OUTER = {
+    "owners": [
+        Version(OWNERS, NAME_AND_AMOUNT, table=customers_with_orders(-99, 90, -99)),
+        Version(f"{OWNERS} WHERE o.amount > 90", NAME_AND_AMOUNT, has_order),
+        Version(OWNERS, NAME_AND_AMOUNT),
+    ],
+    "stricter": [
+        Version(f"{OWNERS} WHERE o.amount > 0", NAME_AND_AMOUNT, has_order, table=customers_with_orders(0, 50, 50)),
+        Version(f"{OWNERS} WHERE o.amount > 50", NAME_AND_AMOUNT, has_order),
+    ],
+    "known": [
+        Version(LOOKED_UP, NAME_AND_AMOUNT, rows=with_any_customer),
+        Version(f"{LOOKED_UP} WHERE c.tier > 0", NAME_AND_AMOUNT, TIER, rows=with_any_customer),
+        Version(f"{LOOKED_UP} WHERE c.id IS NULL", NAME_AND_AMOUNT, lambda o: o.name is None, rows=with_any_customer),
+    ],
+    "all_again": [
+        Version(f"{LOOKED_UP} WHERE c.tier > 0", NAME_AND_AMOUNT, TIER, rows=with_any_customer),
+        Version(LOOKED_UP, NAME_AND_AMOUNT, rows=with_any_customer),
+    ],
+    "neighbours": [
+        Version(NEIGHBOURS, {"id": ID, "fee": attrgetter("next")}, table=orders_with_next),
+        Version(f"{NEIGHBOURS} WHERE b.fee > 4", {"id": ID, "fee": attrgetter("next")}, lambda o: o.next is not None),
+    ],
+}
+KINDS = {"plain": (PLAIN, PARTITIONED), "windows": (WINDOWS, TIMED), "others": (OTHERS, TIMED), "layers": (LAYERS, TIMED), "outer": (OUTER, PARTITIONED)}
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -11,12 +11,14 @@ import psycopg
 import pytest
 from library.outputs import OFTEN, folded, in_files
 from library.versioned_views import TIMED, Shop, expected
-from mirrors import alert
+from mirrors import alert, blocked, step
 from test_from_now import PLAIN, WINDOWS
 from test_sharing import forget, rows
+from users import User
 
 from testbed.admin import metric
 from testbed.databases import capture, database
+from testbed.node import Refused
 from testbed.postgres_client import connect
 from testbed.support import Bare, Cluster, until
 
@@ -27,14 +29,20 @@ def some(*names: str) -> dict:
     return {name: (PLAIN | WINDOWS)[name] for name in names}
 
 
+def offers(text: str) -> list[str]:
+    """The ids that a message names, in their order."""
+    return re.findall(r"(?:from-now|history):\w+", text)
+
+
 def test_the_offer_comes_first_and_names_what_is_not_carried_over(bare: Bare) -> None:
     shop = Shop(bare, some("revenue"))
     shop.trim()
     with pytest.raises(psycopg.Error) as refusal:
         shop.db.execute(f"CREATE OR REPLACE {shop.definition('revenue', 1)}")
-    said = f"{refusal.value.diag.message_primary} {refusal.value.diag.message_detail} {refusal.value.diag.message_hint}"
-    assert 0 <= said.find("from-now:revenue") < said.rfind("history:revenue")
-    assert 'NULL in "n"' in said
+    planned = step(bare, "plan", shop.file(1).strip("$"))[1]
+    for said in (refusal.value.diag.message_primary, refusal.value.diag.message_hint, blocked(planned)["history:revenue"]):
+        assert offers(said) == ["from-now:revenue", "history:revenue"]
+    assert 'NULL in "n"' in refusal.value.diag.message_primary
     shop.check()
     shop.change()
     shop.write_and_check()
@@ -116,6 +124,23 @@ def test_the_starts_follow_renames_replans_and_wider_columns(bare: Bare) -> None
     shop.write_and_check()
 
 
+@pytest.mark.parametrize(("query", "wanted"), [
+    ("SELECT a * {} AS x FROM t ORDER BY 1 DESC LIMIT 3", [(30,), (200,), (10 * 2**40,)]),
+    ("SELECT k * {} AS x FROM t ORDER BY a DESC LIMIT 3", [(2,), (30,), (40,)]),
+    ("SELECT a, sum(k * {}) AS x FROM t GROUP BY a", [(5, 1), (20, 30), (30, 2), (2**40, 40)]),
+], ids=["ranking", "hidden order", "key"])
+def test_a_start_stays_when_a_ranked_or_grouped_column_gets_wider(db: psycopg.Connection, query: str, wanted: list[tuple]) -> None:
+    for statement in (
+        f"CREATE TABLE t (k int, a int); CREATE MATERIALIZED VIEW v AS {query.format(1)}; INSERT INTO t VALUES (1, 5), (2, 30)",
+        "SET accept = 'from-now:v'", f"CREATE OR REPLACE MATERIALIZED VIEW v AS {query.format(10)}", "RESET accept",
+        "INSERT INTO t VALUES (3, 20)", "ALTER TABLE t ALTER a TYPE bigint", f"INSERT INTO t VALUES (4, {2**40})",
+    ):
+        db.execute(statement)
+    assert rows(db, "v") == wanted
+    if "GROUP BY" in query:
+        db.execute("CREATE UNIQUE INDEX ON v (a)")
+
+
 def test_an_earlier_version_keeps_its_columns_until_its_history_is_given_up(db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (a int, is_test boolean); CREATE MATERIALIZED VIEW v AS SELECT sum(a) AS a FROM t WHERE NOT is_test")
     db.execute("INSERT INTO t VALUES (1, false), (10, true)")
@@ -188,22 +213,88 @@ def test_state_on_disk_is_carried_over(bare: Bare) -> None:
     shop.write_and_check()
 
 
+CHAIN = "WITH RECURSIVE chain (n) AS (SELECT id FROM customers UNION SELECT o.fee FROM orders o JOIN chain ON o.id = n)"
+
+
 @pytest.mark.parametrize(("old", "new", "reason"), [
-    ("SELECT total FROM revenue", "SELECT total FROM revenue WHERE total > 0", "rows of a materialized view"),
+    (f"{CHAIN} SELECT n FROM chain", f"{CHAIN} SELECT n FROM chain WHERE n > 0", "it has a WITH RECURSIVE, where"),
+    ("SELECT id, lag(fee) OVER (ORDER BY id) FROM orders", "SELECT id, lag(fee) OVER (PARTITION BY region ORDER BY id) FROM orders", "of a window function change"),
+    ("SELECT id FROM orders UNION ALL SELECT id FROM customers", "SELECT id FROM orders UNION SELECT id FROM customers", "DISTINCT in the place of a UNION of 2 parts"),
     ("SELECT o.id FROM orders o JOIN customers c ON c.id = o.customer", "SELECT id FROM orders", 'reads "customers"'),
-    ("SELECT id FROM orders ORDER BY amount LIMIT 3", "SELECT id FROM orders ORDER BY amount LIMIT 5", "a ranking"),
+    ("SELECT id FROM orders ORDER BY amount LIMIT 3", "SELECT id FROM orders ORDER BY amount LIMIT 5", "the LIMIT of its ranking changes from 3 to 5"),
     ("SELECT o.id FROM orders o JOIN customers FOR SYSTEM_TIME AS OF o._append_time AS c ON c.id = o.customer",
      "SELECT o.id, c.name FROM orders o JOIN customers FOR SYSTEM_TIME AS OF o._append_time AS c ON c.id = o.customer", "has not kept"),
-], ids=["view", "table", "limit", "lookup"])
+], ids=["recursion", "window", "union", "table", "limit", "lookup"])
 def test_what_cannot_hold_from_now_on_is_refused(bare: Bare, old: str, new: str, reason: str) -> None:
     shop = Shop(bare, some("revenue"))
     shop.db.execute(f"CREATE MATERIALIZED VIEW v AS {old}")
     shop.trim()
     before = shop.rows("v")
     shop.db.execute("SET accept = 'from-now:v'")
-    with pytest.raises(psycopg.Error, match=f"cannot change from now on, because .*{reason}"):
+    with pytest.raises(psycopg.Error, match=f"cannot change from now on, because .*{reason}") as refusal:
         shop.db.execute(f"CREATE OR REPLACE MATERIALIZED VIEW v AS {new}")
+    assert re.match(r"To keep its rows, create the new query as another view beside it\. Or (accept history:v|leave out from-now:v)", refusal.value.diag.message_hint)
     assert shop.rows("v") == before
+
+
+LAYERED = """CREATE TABLE t (k int, a int) WITH (partitions = 1); CREATE MATERIALIZED VIEW sums AS SELECT k, sum(a) AS total FROM t GROUP BY k;
+    CREATE MATERIALIZED VIEW v AS SELECT k, total FROM sums; INSERT INTO t VALUES (1, 1), (2, 2)"""
+NEGATED = "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k, 0 - total AS total FROM sums"
+
+
+def test_a_view_over_a_view_follows_the_changes_below_its_start(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute(LAYERED)
+    forget(bare, t=2)
+    for statement in (
+        "SET accept = 'from-now:v'", NEGATED, "RESET accept", "INSERT INTO t VALUES (2, 10)",
+        "CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT k, sum(a) + 100 AS total FROM t GROUP BY k",
+        "ALTER TABLE t RENAME a TO b", "ALTER MATERIALIZED VIEW sums RENAME TO totals", "ALTER TABLE t ADD note text", "INSERT INTO t VALUES (3, 3)",
+    ):
+        db.execute(statement)
+    assert rows(db, "v") == [(1, 101), (2, -112), (3, -103)]
+    with pytest.raises(psycopg.Error, match="deleted"):
+        db.execute("REPLAY v")
+    db.execute("SET accept = 'from-now:totals'")
+    db.execute("CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT k, sum(b) + 100 AS total FROM t WHERE b > 0 GROUP BY k")
+    db.execute("INSERT INTO t VALUES (1, -5), (3, 4)")
+    bare.kill()
+    assert rows(connect(bare.start()), "v") == [(1, 101), (2, -112), (3, -107)]
+
+
+def test_a_view_is_copied_only_if_the_change_applies_to_its_rows(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute(f"{LAYERED}; CREATE TABLE e (k int); CREATE MATERIALIZED VIEW w AS SELECT total FROM e JOIN sums USING (k)")
+    db.execute("SET accept = 'from-now:v,from-now:w'")
+    db.execute(NEGATED)
+    db.execute("CREATE OR REPLACE MATERIALIZED VIEW w AS SELECT total FROM e JOIN sums USING (k) WHERE total > 1")
+    notes = dict(db.execute("SELECT name, coalesce(notes::text, '') FROM dataprism.view_versions WHERE version = 2").fetchall())
+    assert ["keeps a copy" in notes[name] for name in ("v", "w")] == [True, False]
+
+
+def test_a_start_over_a_view_shows_nothing_that_its_owner_may_not_read(bare: Bare) -> None:
+    bare.start().sql("CREATE USER ada")
+    admin = User.keeper(bare)
+    for statement in (*LAYERED.split(";")[:2], "GRANT CREATE ON SCHEMA public TO ada", "GRANT SELECT ON sums TO ada"):
+        admin.sql(statement)
+    ada = admin.token("FOR ada")
+    ada.sql("CREATE MATERIALIZED VIEW v AS SELECT k, total FROM sums")
+    change = f"APPLY RELEASE $${NEGATED.replace('OR REPLACE ', '')}$$ WITH (accept = 'from-now:v')"
+    for statements in (("ALTER TABLE t ENABLE ROW LEVEL SECURITY", "CREATE POLICY low ON t USING (a < 5)", "GRANT SELECT ON t TO ada"),
+                       ("ALTER TABLE t DISABLE ROW LEVEL SECURITY",)):
+        with pytest.raises(Refused, match="you may not read all"):
+            ada.sql(change)
+        for statement in statements:
+            admin.sql(statement)
+    ada.sql(change)
+
+
+def test_a_chain_of_views_gets_its_offer(bare: Bare, db: psycopg.Connection) -> None:
+    """To ask each view for the offers of all views below it would take 2**40 steps."""
+    chain = [f"CREATE MATERIALIZED VIEW v{level + 1} AS SELECT k, total FROM v{level}" for level in range(40)]
+    db.execute(";".join(["CREATE TABLE t (k int, a int) WITH (partitions = 1)", "CREATE MATERIALIZED VIEW v0 AS SELECT k, sum(a) AS total FROM t GROUP BY k", *chain]))
+    db.execute("INSERT INTO t VALUES (1, 1)")
+    forget(bare, t=1)
+    effects = blocked(step(bare, "plan", "CREATE MATERIALIZED VIEW v0 AS SELECT k, sum(a) AS total FROM t WHERE a > 0 GROUP BY k")[1])
+    assert {name: offers(text) for name, text in effects.items()} == {f"history:v{level}": ["from-now:v0", f"history:v{level}"] for level in range(41)}
 
 
 def test_a_group_with_a_failed_row_is_not_shown_as_if_it_had_none(bare: Bare) -> None:
@@ -253,7 +344,8 @@ def test_the_alert_of_a_source_offers_a_start_first(bare: Bare) -> None:
         forget(bare, events=db.execute("SELECT max(_offset) + 1 FROM events").fetchone()[0])
         shop("ALTER TABLE events ALTER amount TYPE bigint")
         said = until("the alert", lambda: alert(bare, "events"))
-        assert said.index("ACCEPT 'from-now:v") < said.rindex("history:v")
+        assert (offers(said)[0], offers(said)[-1]) == ("from-now:v", "history:v")
+        assert "history:" not in re.search(r"ACCEPT '[^']*'", said)[0]
         db.execute(re.search(r"ALTER SOURCE events ACCEPT '[^']*'", said)[0])
         shop(f"INSERT INTO events VALUES (1, {2**40})")
         until("the later row", lambda: rows(db, "v") == [(1, 5 + 2**40), (2, 7)])
