@@ -87,13 +87,27 @@ extension CatalogChanges {
         func withGroups(_ given: Set<String>) -> Set<String> {
             given.union(groups.filter { $0.contains(where: given.contains) }.joined())
         }
-        let held: Set<String> = withGroups(Set(topics))
+        var held: Set<String> = withGroups(Set(topics))
         guard state.topics(of: state.nodes.lookedUpTables).contains(where: { held.contains($0.plan.name) }) else {
             return held
         }
         // An event would miss the rows that wait in the table that it looks up, and a lookup is never corrected.
         let events: [TableSchema] = state.nodes.filter(\.kind.isLookup).flatMap { state.tables(under: $0.owner) }
-        return withGroups(held.union(events.map(\.topic)))
+        held = withGroups(held.union(events.map(\.topic)))
+        // Only the clients of the given topics wait. A transaction may write to one of the others, and to any further table.
+        let written: Set<String> = topicsOfClients
+        return written.isDisjoint(with: held.subtracting(topics)) ? held : held.union(written)
+    }
+
+    /// The topics to which statements and pushes can write.
+    private var topicsOfClients: Set<String> {
+        Set(
+            state.catalog.ordered.compactMap { relation in
+                guard case .table(let table) = relation.kind,
+                    context.connectors.description(of: table.connector)?.source?.isPushed == true
+                else { return nil }
+                return table.topic
+            })
     }
 
     /// Returns the limit of the hold, once an epoch covers it.

@@ -1,9 +1,9 @@
 """No row or view goes without consent, also if its record comes during a switch, or if a new view fails after its statement."""
 
 import json
-import re
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import psycopg
@@ -11,7 +11,8 @@ import pytest
 from test_sharing import rows
 
 from testbed import kafka
-from testbed.databases import capture, copied, database, same, writing
+from testbed.clock import Clock
+from testbed.databases import capture, copied, database
 from testbed.node import Refused
 from testbed.postgres_client import connect
 from testbed.support import Bare, Cluster, until
@@ -39,6 +40,20 @@ def file_feed(node: Bare, path: Path, name: str = "t") -> Feed:
     return Feed(node, f"CREATE SOURCE {name} (id int, amount {{}}) WITH (connector = 'file', path = '{path}', format = 'json', follow = true)", send)
 
 
+def appended(node: Bare, topic: str) -> int:
+    """The number of records in the log, whether epochs have read them or not."""
+    return int(node.sql(f"SELECT sum(end_offset) AS records FROM dataprism.partitions WHERE topic = '{topic}'")[0]["records"] or 0)
+
+
+def is_locked(node: Bare, table: str) -> bool:
+    with connect(node) as db:
+        try:
+            db.execute(f"BEGIN; LOCK TABLE {table} NOWAIT; ROLLBACK")
+        except psycopg.errors.LockNotAvailable:
+            return True
+    return False
+
+
 @pytest.fixture
 def topics_of_log(bare: Bare, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Topics]:
     """The topics of the Kafka log with which `bare` runs. KAFKA_BROKERS names real brokers to try."""
@@ -64,9 +79,9 @@ def feed(request: pytest.FixtureRequest, bare: Bare, cluster: Cluster, folder: P
 @pytest.mark.seconds(10)
 @pytest.mark.parametrize("way", ["switch", "rollback"])
 def test_a_record_of_others_that_comes_after_the_count_needs_consent_too(feed: Feed, way: str) -> None:
-    """The lock of another table keeps the switch waiting after it has counted."""
+    """The lock of another table keeps the switch waiting after it has counted. It then has the lock of `earlier` already."""
     def release(kind: str) -> str:
-        return f"RELEASE $${feed.text(kind)}; CREATE TABLE locked (id {kind})$$"
+        return f"RELEASE $${feed.text(kind)}; CREATE TABLE earlier (id {kind}); CREATE TABLE locked (id {kind})$$"
 
     db = connect(feed.node)
     db.prepare_threshold = None
@@ -75,7 +90,7 @@ def test_a_record_of_others_that_comes_after_the_count_needs_consent_too(feed: F
     db.execute("BEGIN; LOCK TABLE locked")
     with ThreadPoolExecutor() as pool:
         switching = pool.submit(connect(feed.node).execute, f"{way} RELEASE")
-        assert not wait([switching], timeout=2).done
+        until("the switch's first lock", lambda: is_locked(feed.node, "earlier"))
         feed.send({"id": 1, "amount": TOO_MUCH})
         until("the row", lambda: feed.node.sql("TABLE t"))
         db.execute("COMMIT")
@@ -88,64 +103,121 @@ def test_a_record_of_others_that_comes_after_the_count_needs_consent_too(feed: F
     until("the rows that fit", lambda: rows(db, "t") == [(2, 2), (3, 3)])
 
 
-@pytest.mark.seconds(20)
-@pytest.mark.parametrize("form", ["{}", "BEGIN; {}; COMMIT"], ids=["alone", "transaction"])
-def test_no_row_that_a_source_has_shown_is_lost_under_steady_input(bare: Bare, db: psycopg.Connection, folder: Path, form: str) -> None:
-    """The records stop fitting later in each round, so that in some rounds this happens during the switch."""
-    for fitting in (1, 2, 4, 8, 16, 32):
-        name = f"t{fitting}"
-        source = file_feed(bare, folder / name, name)
-        db.execute(f"{source.text('bigint')}; CREATE MATERIALIZED VIEW ids_{name} AS SELECT id FROM {name}")
-        shown, sent = set(), 0
+class Stall:
+    """Keeps the switch of a transaction from taking effect: one of its new views must read a topic whose broker is paused."""
+
+    def __init__(self, node: Bare, folder: Path, topics: Topics) -> None:
+        self.node, self.brokers = node, topics.brokers
+        node.environment = {**node.environment, "LD_LIBRARY_PATH": kafka.install()}
+        self.db = connect(node.start())
+        topics.create("outside")
+        topics.send("outside", [(None, {"id": 1})])
+        self.db.execute(f"CREATE SOURCE outside (id int) WITH ({topics.options('outside')}, storage = 'virtual')")
+        until("the topic's row", lambda: node.sql("TABLE outside"))
+        self.ticks, self.count = file_feed(node, folder / "ticks.json", "ticks"), 0
+        self.db.execute(self.ticks.text("int"))
+
+    def behind(self, table: str) -> None:
+        """Makes the view that stalls when `amount` of this table gets another type."""
+        self.db.execute(f"CREATE MATERIALIZED VIEW stalled AS SELECT amount FROM {table} JOIN outside ON outside.id = amount")
+
+    @contextmanager
+    def during(self, statement: str) -> Iterator[ThreadPoolExecutor]:
+        self.brokers.pause()
         with ThreadPoolExecutor() as pool:
-            switching = pool.submit(connect(bare).execute, form.format(f"ALTER TABLE {name} ALTER amount TYPE int"))
-            while not switching.done():
-                source.send({"id": sent, "amount": 1 if sent < fitting else TOO_MUCH})
-                sent += 1
-                shown.update(rows(db, f"ids_{name}"))
-        assert switching.exception() is None or re.search("rows:t|out of range", str(switching.exception()))
-        source.send({"id": -1, "amount": 1})
-        until("the last row", lambda name=name: (-1,) in rows(db, f"ids_{name}"))
-        assert shown <= set(rows(db, f"ids_{name}"))
+            try:
+                switching = pool.submit(connect(self.node).execute, f"BEGIN; {statement}; COMMIT")
+                until("the change in the control log", lambda: self.node.sql("SHOW RELEASES"))
+                yield pool
+                assert not switching.done()
+            finally:
+                self.brokers.resume()
+            switching.result()
+
+    def pass_epochs(self) -> None:
+        """Returns when all is shown that was appended before and that does not wait."""
+        for _ in range(2):
+            self.count += 1
+            self.ticks.send({"id": self.count})
+            until("an epoch", lambda: len(self.node.sql("TABLE ticks")) == self.count)
 
 
-@pytest.mark.seconds(15)
-def test_a_transaction_of_a_database_stays_whole_while_one_of_its_tables_switches(bare: Bare) -> None:
+@pytest.fixture
+def stall(bare: Bare, folder: Path) -> Iterator[Stall]:
+    brokers = kafka.brokers(str(folder / "broker"))
+    yield Stall(bare, folder, Topics(brokers))
+    brokers.stop()
+
+
+def counts(node: Bare, *tables: str) -> list[int]:
+    """As one epoch shows them."""
+    return list(node.sql("SELECT " + ", ".join(f"(SELECT count(*) FROM {table}) AS {table}" for table in tables))[0].values())
+
+
+def test_a_source_shows_no_row_that_its_next_version_refuses(bare: Bare, stall: Stall, folder: Path) -> None:
+    source = file_feed(bare, folder / "in.json")
+    stall.db.execute(source.text("bigint"))
+    stall.behind("t")
+    with stall.during("ALTER TABLE t ALTER amount TYPE int"):
+        source.send({"id": 1, "amount": TOO_MUCH})
+        source.send({"id": 2, "amount": 2})
+        until("the records", lambda: appended(bare, "t") == 2)
+        stall.pass_epochs()
+        assert counts(bare, "t") == [0]
+    until("the row that fits", lambda: rows(stall.db, "t") == [(2, 2)])
+    assert len(bare.sql("TABLE t.dead")) == 1
+
+
+@pytest.mark.seconds(10)
+def test_a_transaction_of_a_database_stays_whole_while_one_of_its_tables_switches(bare: Bare, stall: Stall) -> None:
     with database("postgres") as shop:
-        shop.name_in(bare.start())
+        shop.name_in(bare)
         for name in ("checking", "savings"):
-            shop(f"CREATE TABLE {name} (id int PRIMARY KEY, amount int)", f"INSERT INTO {name} VALUES (1, 0)")
+            shop(f"CREATE TABLE {name} (id int PRIMARY KEY, amount int)")
             capture(bare, name, "(id int PRIMARY KEY, amount int)")
         copied(bare, "checking", "savings")
-        bare.sql("CREATE MATERIALIZED VIEW total AS SELECT c.amount + s.amount AS money FROM checking c JOIN savings s USING (id)")
-        transfer = "BEGIN; UPDATE checking SET amount = amount - 1; UPDATE savings SET amount = amount + 1; COMMIT"
-        with writing(shop, lambda session, _: session(transfer)), ThreadPoolExecutor() as pool:
-            for kind in ("bigint", "numeric", "int"):
-                switching = pool.submit(connect(bare).execute, f"BEGIN; ALTER TABLE checking ALTER amount TYPE {kind}; COMMIT")
-                while not switching.done():
-                    assert [float(row["money"]) for row in bare.sql("TABLE total")] == [0]
-                switching.result()
-        same(bare, shop, "TABLE checking")
+        stall.behind("checking")
+        with stall.during("ALTER TABLE checking ALTER amount TYPE bigint"):
+            before = appended(bare, "savings")
+            shop("BEGIN; INSERT INTO checking VALUES (1, -1); INSERT INTO savings VALUES (1, 1); COMMIT")
+            until("the records", lambda: appended(bare, "savings") > before)
+            stall.pass_epochs()
+            assert counts(bare, "checking", "savings") == [0, 0]
+        until("the transaction", lambda: counts(bare, "checking", "savings") == [1, 1])
 
 
-@pytest.mark.seconds(15)
-def test_events_wait_with_the_table_that_they_look_up(bare: Bare) -> None:
+def test_events_wait_with_the_table_that_they_look_up_and_their_transactions_stay_whole(bare: Bare, stall: Stall, folder: Path) -> None:
     """An event that was read while the table's changes waited would keep an outdated row, and a replay would give it another."""
-    with database("postgres") as shop:
-        shop.name_in(bare.start())
-        shop("CREATE TABLE prices (id int PRIMARY KEY, amount int, stock int)", "INSERT INTO prices VALUES (1, 0, 0)")
-        capture(bare, "prices", "(id int PRIMARY KEY, amount int, stock int)")
-        copied(bare, "prices")
-        bare.sql("CREATE TABLE orders (id int); CREATE MATERIALIZED VIEW bills AS "
-                 "SELECT p.amount FROM orders o JOIN prices FOR SYSTEM_TIME AS OF o._append_time p ON p.id = o.id")
-        with writing(shop, lambda session, _: session("UPDATE prices SET amount = amount + 1")), ThreadPoolExecutor() as pool:
-            for change in ("RENAME stock TO supply", "RENAME supply TO stock") * 3:
-                switching = pool.submit(connect(bare).execute, f"ALTER TABLE prices {change}")
-                pushed = bare.append("orders", [{"id": 1}])
-                while not switching.done():
-                    pushed = bare.append("orders", [{"id": 1}])
-                switching.result()
-        assert [row["result"] for row in bare.sql("VERIFY bills", after=pushed["token"])] == ["equal"]
+    prices = file_feed(bare, folder / "prices.json", "prices")
+    stall.db.execute(prices.text("int").replace("id int", "id int PRIMARY KEY, price int"))
+    stall.db.execute("CREATE TABLE orders (id int); CREATE TABLE ledger (id int); CREATE MATERIALIZED VIEW bills AS "
+                     "SELECT p.price FROM orders o JOIN prices FOR SYSTEM_TIME AS OF o._append_time p ON p.id = o.id")
+    prices.send({"id": 1, "price": 10})
+    until("the first price", lambda: counts(bare, "prices") == [1])
+    stall.behind("prices")
+    with stall.during("ALTER TABLE prices ALTER amount TYPE bigint") as pool:
+        prices.send({"id": 1, "price": 20})
+        until("the second price", lambda: appended(bare, "prices") == 2)
+        writing = pool.submit(connect(bare).execute, "BEGIN; INSERT INTO orders VALUES (1); INSERT INTO ledger VALUES (1); COMMIT")
+        until("the transaction's records", lambda: appended(bare, "orders") == 1)
+        stall.pass_epochs()
+        assert counts(bare, "orders", "ledger", "bills") == [0, 0, 0]
+    writing.result()
+    until("all rows", lambda: counts(bare, "orders", "ledger", "bills") == [1, 1, 1])
+    assert rows(stall.db, "bills") == [(20,)]
+    assert [row["result"] for row in bare.sql("VERIFY bills")] == ["equal"]
+
+
+def test_writers_wait_until_a_new_rule_for_times_has_taken_effect(bare: Bare, stall: Stall) -> None:
+    """Epochs read no further in the table meanwhile, so they would show only a part of a transaction."""
+    stall.db.execute("CREATE TABLE t (amount int, at timestamp) WITH (event_time = 'at', lateness = '1 hour'); CREATE TABLE ledger (id int)")
+    stall.behind("t")
+    write = "BEGIN; INSERT INTO t VALUES (1, '2026-01-01'); INSERT INTO ledger VALUES (1); COMMIT"
+    with stall.during("ALTER TABLE t SET (lateness = '1 minute'); ALTER TABLE t ALTER amount TYPE bigint"):
+        stall.pass_epochs()
+        assert is_locked(bare, "t")
+    stall.db.execute(write)
+    assert counts(bare, "t", "ledger") == [1, 1]
 
 
 def test_a_view_that_cannot_read_its_topic_leaves_nothing(bare: Bare, topics_of_log: Topics) -> None:
@@ -157,6 +229,7 @@ def test_a_view_that_cannot_read_its_topic_leaves_nothing(bare: Bare, topics_of_
 
 
 TOO_LARGE = "CREATE MATERIALIZED VIEW v WITH (memory = '{}'{}) AS SELECT DISTINCT id, repeat('x', 1000) AS filler FROM t"
+IN_PLACE = "ALTER TABLE t SET (retention = '9 days')"
 DROP = "DROP MATERIALIZED VIEW v CASCADE"
 # What a transaction does before it creates the view, the view's options, and what a rollback must accept.
 TRANSACTIONS = {
@@ -164,6 +237,7 @@ TRANSACTIONS = {
     "table made again": ("DROP TABLE t CASCADE; CREATE TABLE t (id int)", "", "drop:t"),
     "two tables": (f"{DROP}; ALTER TABLE t ADD note text; ALTER TABLE extra ADD note text", "", "drop:t.note,drop:extra.note"),
     "one table twice": (f"{DROP}; ALTER TABLE t ADD note text; ALTER TABLE t ADD more text", "", "drop:t.note,drop:t.more"),
+    "table, then options": (f"{DROP}; ALTER TABLE t ADD note text; {IN_PLACE}", "", "drop:t.note"),
     "background": (DROP, ", background = true", ""),
 }
 
@@ -174,14 +248,22 @@ def prepare(db: psycopg.Connection) -> None:
 
 
 @pytest.mark.parametrize("kind", TRANSACTIONS)
-def test_a_dropped_view_comes_back_with_its_tables_if_its_successor_fails_late(bare: Bare, db: psycopg.Connection, kind: str) -> None:
+def test_a_dropped_view_comes_back_with_its_tables_if_its_successor_fails_late(bare: Bare, folder: Path, kind: str) -> None:
+    """The old versions stay for as long as the new view does not run, so also beyond the minute of a statement."""
     statements, options, accepted = TRANSACTIONS[kind]
+    clock = Clock(folder)
+    bare.environment = {**bare.environment, **clock.environment}
+    db = connect(bare.start())
     prepare(db)
     db.execute("CREATE MATERIALIZED VIEW stays AS SELECT count(*) FROM (SELECT id FROM t UNION ALL SELECT id FROM extra) ids")
     db.execute(f"BEGIN; {statements}; {TOO_LARGE.format('500KB', options)}; INSERT INTO t SELECT generate_series(1, 9000); COMMIT")
     until("the failure", lambda: "its own limit is" in bare.request("GET", "/status")[2].decode(), 30)
+    clock.shift(600)
     bare.kill()
     db = connect(bare.start())
+    if kind == "table, then options":
+        with pytest.raises(psycopg.Error, match='column "note" of "t" is dropped'):
+            db.execute("ROLLBACK RELEASE")
     db.execute("ROLLBACK RELEASE" + (f" WITH (accept = '{accepted}')" if accepted else ""))
     assert (rows(db, "v"), rows(db, "reader"), rows(db, "extra"), rows(db, "stays")) == ([(6,)], [(6,)], [(7,)], [(9002,)])
     db.execute("INSERT INTO extra VALUES (9)")
