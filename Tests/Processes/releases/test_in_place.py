@@ -36,7 +36,10 @@ class Shop:
         self.sent += count
         token = self.node.append("e", [{"n": 1, "at": "2020-01-01"}] * count)["token"]
         assert self.node.sql("TABLE total", after=token) == [{"n": self.sent}]
-        until("the sink", lambda: any(f'"n":{self.sent}}}' in path.read_text() for path in self.folder.glob("out/**/[!.]*.ndjson")))
+        until("the sink", lambda: self.has_written("out"))
+
+    def has_written(self, sink: str) -> bool:
+        return any(f'"n":{self.sent}}}' in path.read_text() for path in self.folder.glob(f"{sink}/**/[!.]*.ndjson"))
 
     def ids(self) -> list[dict]:
         return self.node.sql("SELECT oid FROM pg_class WHERE relname IN ('t', 'e', 'total') AND relnamespace = 'public'::regnamespace ORDER BY relname")
@@ -157,11 +160,17 @@ def test_tables_of_one_topic_change_their_retention_together(bare: Bare) -> None
 
 def test_a_sink_goes_on_with_its_new_interval(bare: Bare, folder: Path) -> None:
     shop = Shop(bare, folder, sink=", interval = '20 milliseconds'")
+    (folder / "witness").mkdir()
+    bare.sql(f"CREATE SINK witness FROM total WITH (connector = 'file', path = '{folder}/witness', interval = '200 milliseconds')")
     bare.sql("ALTER SINK out SET (interval = '1 day')")
-    bare.append("e", [{"n": 1, "at": "2020-01-01"}])
-    shop.sent += 1
+    # A sink that begins may write one batch at once. Each later batch of the witness takes ten of the former intervals.
+    for _ in range(3):
+        bare.append("e", [{"n": 1, "at": "2020-01-01"}])
+        shop.sent += 1
+        until("the witness", lambda: shop.has_written("witness"))
+    assert not shop.has_written("out")
     shop.release("apply", sink=", interval = '30 milliseconds'")
-    shop.check_kept()
+    until("the row that has waited", lambda: shop.has_written("out"))
     shop.check_kept()
 
 
