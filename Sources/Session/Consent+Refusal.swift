@@ -22,7 +22,7 @@ extension Consent {
 
 extension SessionSettings {
     /// The ids of the harmful effects that the session's statements may have, as `SET accept` names them.
-    var acceptedEffects: [String] { Self.effects(in: texts["accept"] ?? "") ?? [] }
+    package var acceptedEffects: [String] { Self.effects(in: texts["accept"] ?? "") ?? [] }
 
     /// Reads a list such as `rows:orders, drop:orders.email`. Returns nil if an item is not the id of an effect.
     package static func effects(in list: String) -> [String]? {

@@ -2,6 +2,7 @@ internal import Coordination
 internal import Dataflow
 package import SQL
 package import Session
+internal import Synchronization
 
 /// The options of a release's steps, as statements, routes and commands give them.
 package struct ReleaseOptions: Sendable {
@@ -118,11 +119,14 @@ private struct ReleaseCall: Sendable {
     /// The step asks for the rights on what it touches, and writes its changes to the audit log.
     func action<Item>(
         _ name: String, isReadOnly: Bool = false, _ fields: [Field<Item>],
-        _ step: @escaping @Sendable (Releaser) async throws -> (items: [Item], notes: [String])
+        _ step: @escaping @Sendable (Releaser, ReleaseOptions) async throws -> (items: [Item], notes: [String])
     ) -> BoundStatement {
+        let setting = AcceptSetting()
         var action: Action = Action(name: name, needs: [.logIn], isReadOnly: isReadOnly) { [text] context in
             do {
-                let (items, notes): ([Item], [String]) = try await step(context.releaser.agreeing(to: options))
+                var own: ReleaseOptions = options
+                own.accepted += setting.ids.withLock { $0 }
+                let (items, notes): ([Item], [String]) = try await step(context.releaser.agreeing(to: own), own)
                 let rows: Rows = Rows(
                     fields.map(\.column), items.map { item in fields.map { $0.value(item) ?? .null } })
                 return StatementResult(
@@ -137,16 +141,27 @@ private struct ReleaseCall: Sendable {
             }
         }
         (action.auditsItself, action.columns) = (true, fields.map(\.column))
+        action.onSession = { session in
+            let ids: [String] = session.settings.acceptedEffects
+            setting.ids.withLock { $0 = ids }
+        }
         return .action(action)
     }
 
-    func step(_ name: String, _ step: @escaping @Sendable (Releaser) async throws -> ReleaseOutcome) -> BoundStatement {
+    /// Hands the session's `SET accept` to the action.
+    private final class AcceptSetting: Sendable {
+        let ids: Mutex<[String]> = Mutex([])
+    }
+
+    func step(_ name: String, _ step: @escaping @Sendable (Releaser, ReleaseOptions) async throws -> ReleaseOutcome)
+        -> BoundStatement
+    {
         let fields: [Field<ReleaseOutcome>] = [
             .count("release") { $0.release?.number }, .text("result") { $0.result },
             .texts("changes") { $0.release?.changes ?? [] },
         ]
-        return action(name, fields) { releaser in
-            let outcome: ReleaseOutcome = try await step(releaser)
+        return action(name, fields) { releaser, options in
+            let outcome: ReleaseOutcome = try await step(releaser, options)
             guard !outcome.isBlocked || outcome.diff == nil else {
                 throw SessionError(
                     .execution, .checkViolation, outcome.message,
@@ -175,8 +190,8 @@ struct PlanRelease: RowStatement {
             .number("records_tried") { $0.trial?.read }, .number("records_refused") { $0.trial?.refused },
             .text("missing_before") { $0.missingBefore },
         ]
-        return call.action("PLAN RELEASE", isReadOnly: true, fields) { releaser in
-            let forecast: ReleaseForecast = try await releaser.plan(try call.options.draft(call.text, for: releaser))
+        return call.action("PLAN RELEASE", isReadOnly: true, fields) { releaser, options in
+            let forecast: ReleaseForecast = try await releaser.plan(try options.draft(call.text, for: releaser))
             return (
                 forecast.relations,
                 forecast.others + forecast.notes
@@ -196,10 +211,9 @@ struct StageRelease: RowStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("STAGE RELEASE") { releaser in
+        call.step("STAGE RELEASE") { releaser, options in
             try await releaser.stage(
-                try call.options.draft(call.text, for: releaser), replacing: call.options.replace,
-                waits: call.options.wait)
+                try options.draft(call.text, for: releaser), replacing: options.replace, waits: options.wait)
         }
     }
 }
@@ -214,10 +228,9 @@ struct ApplyRelease: RowStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("APPLY RELEASE") { releaser in
+        call.step("APPLY RELEASE") { releaser, options in
             try await releaser.apply(
-                try call.options.draft(call.text, for: releaser), replacing: call.options.replace,
-                asksGate: call.options.gate)
+                try options.draft(call.text, for: releaser), replacing: options.replace, asksGate: options.gate)
         }
     }
 }
@@ -242,8 +255,8 @@ struct DiffRelease: RowStatement {
             .text("relation") { $0.relation }, .text("finding") { $0.finding }, .number("rows") { $0.count },
             .text("detail") { $0.detail },
         ]
-        return call.action("DIFF RELEASE", fields) { releaser in
-            let diff: ReleaseDiff = try await releaser.diff(call.number, samples: call.options.samples)
+        return call.action("DIFF RELEASE", fields) { releaser, options in
+            let diff: ReleaseDiff = try await releaser.diff(call.number, samples: options.samples)
             let rules: [Line] = diff.rules.map {
                 Line(finding: $0.holds ? "rule holds" : "rule is broken", detail: "\($0.rule): \($0.finding)")
             }
@@ -284,7 +297,7 @@ struct SwitchRelease: RowStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("SWITCH RELEASE") { try await $0.switchOver(call.number) }
+        call.step("SWITCH RELEASE") { releaser, _ in try await releaser.switchOver(call.number) }
     }
 }
 
@@ -297,7 +310,7 @@ struct RollbackRelease: RowStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("ROLLBACK RELEASE") { try await $0.rollBack(call.number) }
+        call.step("ROLLBACK RELEASE") { releaser, _ in try await releaser.rollBack(call.number) }
     }
 }
 
@@ -308,7 +321,7 @@ struct DiscardRelease: RowStatement {
     init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: false) }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("DISCARD RELEASE") { try await $0.discard(call.number) }
+        call.step("DISCARD RELEASE") { releaser, _ in try await releaser.discard(call.number) }
     }
 }
 
@@ -319,7 +332,7 @@ struct FinishRelease: RowStatement {
     init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: false) }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.step("FINISH RELEASE") { try await $0.finish(call.number) }
+        call.step("FINISH RELEASE") { releaser, _ in try await releaser.finish(call.number) }
     }
 }
 
@@ -330,7 +343,7 @@ struct ShowReleases: OwnStatement {
     init(_ parser: inout StatementParser) throws(Failure) { call = try ReleaseCall(&parser, takesText: false) }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        call.action("SHOW RELEASES", isReadOnly: true, ReleaseLine.fields) { releaser in
+        call.action("SHOW RELEASES", isReadOnly: true, ReleaseLine.fields) { releaser, _ in
             (try await releaser.list().filter { call.number == nil || $0.number == call.number }, [])
         }
     }
