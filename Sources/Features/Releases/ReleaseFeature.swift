@@ -33,7 +33,11 @@ package struct ReleaseFeature: DraftFeature {
     {
         let releaser = Releaser(platform)
         let effects: [ReleaseEffect] = try await releaser.effects(onPlanned: TableChange.all(of: operations, catalog))
-        return try await releaser.countingLosses(effects, ofTransaction: operations, catalog)
+        var dropped: Set<RelationID> = []
+        for case .drop(let ids) in operations { dropped.formUnion(ids) }
+        // A release among the operations has asked for the rivals that it ends.
+        let ended: [ReleaseEffect] = catalog.endedUndos(byDropping: dropped.filter { !catalog.standsBy($0) })
+        return try await releaser.countingLosses(effects, ofTransaction: operations, catalog) + ended
     }
 
     package func tryViews(of operations: [CatalogOperation], after version: Int64, _ platform: Platform)

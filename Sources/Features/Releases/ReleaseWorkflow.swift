@@ -56,7 +56,8 @@ package struct ReleaseWorkflow: Workflow {
             let newer: Int = catalog.releases.all.count { $0.keptUntil != nil && $0.number > release.number }
             let isOver: Bool =
                 until <= facts.now || release.isOfTransaction && release.source == Release.sourceOfDroppedViews
-            if isOver || newer >= Catalog.keptReleasesMax { return facts.isInEffect ? .end : nil }
+            let isCrowdedOut: Bool = newer >= Catalog.keptReleasesMax && catalog.undoableLosses(of: release).isEmpty
+            if isOver || isCrowdedOut { return facts.isInEffect ? .end : nil }
         }
         if loss(of: release, in: catalog) != nil { return release.isOpen || facts.isInEffect ? .end : nil }
         if release.isOutdated { return isDue(toRebuild: release, in: catalog) ? .rebuild : nil }
@@ -81,14 +82,9 @@ package struct ReleaseWorkflow: Workflow {
         return "\"\(gone.name)\" was " + (next.map { "changed again by release \($0.number)" } ?? "dropped meanwhile")
     }
 
-    /// The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
+    /// The release of an amendment must drop its old versions first.
     static func isDue(toRebuild release: Release, in catalog: Catalog) -> Bool {
-        release.isOutdated
-            && !catalog.releases.erasures.contains { $0.head.note == nil }
-            && !catalog.releases.jobs.contains {
-                ($0.isRunning || $0.release?.isKept == true && $0.release?.yields == true)
-                    && $0.overlaps(.release(release), catalog)
-            }
+        catalog.isSoonRebuilt(release) && !catalog.releases.kept.contains { $0.yields && $0.overlaps(release, catalog) }
     }
 
     package static var record: (JobRecord) -> Release? { \.release }

@@ -49,26 +49,27 @@ extension Releaser {
 }
 
 extension Release {
-    /// A single statement's old versions are kept only briefly. If it accepts a loss, they stay as long as those of a file.
-    mutating func keepLonger(ifLossIsAcceptedBy draft: ReleaseDraft) {
+    /// A single statement's old versions are kept only briefly. If it accepts a loss or holds from now on, its old rows may be
+    /// impossible to compute again. The old versions then stay as long as those of a file.
+    mutating func keepLonger(ifAskedBy draft: ReleaseDraft) {
         guard isOfStatement, keep > 0 else { return }
-        let names: [String] = members.map(\.name)
         let isAccepted: Bool = draft.accepted.contains { id in
-            ReleaseEffect.namesLoss(id) && names.contains { id.subject == $0 || id.subject.hasPrefix($0 + ".") }
+            ReleaseEffect.needsLongUndo(id) && members.contains { $0.isSubject(of: id) }
         }
         if isAccepted { keep = max(keep, Releaser.standardKeep) }
     }
 }
 
 extension Catalog {
-    /// Tells of the accepted losses that can no longer be undone once this release has switched.
+    /// Tells of the accepted losses that no rollback can undo once this release has switched. The log still has their records.
+    /// The other losses are effects: see ``endedUndos(by:)``.
     func undoNotes(of release: Release) -> [String] {
         guard !release.keepsRivals else { return [] }
         return rivals(of: release).filter { $0.state == .switched && $0.keep > 0 }.compactMap { other in
             let losses: [String] = (other.terms?.accepted ?? []).filter(ReleaseEffect.namesLoss)
-            guard !losses.isEmpty else { return nil }
+            guard !losses.isEmpty, undoableLosses(of: other).isEmpty else { return nil }
             return
-                "this ends the old versions of release \(other.number), so its loss (\(losses.joined(separator: ", "))) can no longer be undone"
+                "this ends the old versions of release \(other.number), so its loss (\(losses.joined(separator: ", "))) can no longer be rolled back"
         }
     }
 }
@@ -78,6 +79,9 @@ extension ReleaseEffect {
     static func namesLoss(_ id: String) -> Bool {
         ["history:", "rows:", "drop:", "values:", "retention:"].contains(where: id.hasPrefix)
     }
+
+    /// Whether a change that accepts this id keeps its old versions for the usual time, however it was made.
+    static func needsLongUndo(_ id: String) -> Bool { namesLoss(id) || id.hasPrefix("from-now:") }
 
     var isLoss: Bool { verdict != .harmless && Self.namesLoss(id) }
 }

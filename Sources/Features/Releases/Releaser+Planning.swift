@@ -127,6 +127,7 @@ extension Releaser {
         if let running: JobRecord = plan.after.running(beside: plan.release) { throw SessionError.busy(with: running) }
         // The change drops the other versions of its rivals, so the new ones must not share their operators.
         let way: [CatalogOperation] = catalog.makingWay(for: plan.release)
+        let endedUndos: [ReleaseEffect] = catalog.endedUndos(by: plan.release)
         if !way.isEmpty {
             var rest: Catalog = catalog
             for operation in way { rest.apply(operation) }
@@ -135,9 +136,9 @@ extension Releaser {
         let change: (operations: [CatalogOperation], exchange: ReleaseExchange)
         do throws(SQLError) { change = try plan.atOnce() } catch { throw SessionError(error) }
         // COMMIT counts the rows that would be lost, because later statements may still mend them.
-        try await requireConsent(
-            to: plan.release.onlyRebuilds ? Self.lostHistory(of: plan, draft) : try await step(change.exchange).effects,
-            of: plan.release, planned: plan.after)
+        let effects: [ReleaseEffect] =
+            plan.release.onlyRebuilds ? Self.lostHistory(of: plan, draft) : try await step(change.exchange).effects
+        try await requireConsent(to: effects + endedUndos, of: plan.release, planned: plan.after)
         return way + change.operations
     }
 }

@@ -81,21 +81,27 @@ extension Releaser {
         }
     }
 
-    /// Copies the rows again if the versions of a release have come to differ, so that its gate judges only its logic.
-    func renewKeyCopies(of number: Int) async throws(SessionError) {
-        _ = try await retrying { catalog, version async throws(SessionError) -> Bool? in
+    /// Copies the rows again if the versions of a release differ only because they have other keys. `compare` then runs while the
+    /// writers of those tables wait, so that a diff and a gate judge only the release's logic.
+    func withPresentKeyCopies<Value>(of number: Int, _ compare: () async throws(SessionError) -> Value)
+        async throws(SessionError) -> Value
+    {
+        try await retrying { catalog, version async throws(SessionError) -> Value? in
             let release: Release = try Self.release(number, in: catalog)
-            var different: [TableChange] = []
-            for change in await keyChanges(among: TableChange.all(of: release, in: catalog)) {
-                try await services.catchUp(beforeAmending: change.servingSchema)
-                if try await haveOtherRows(change) { different.append(change) }
-            }
-            guard !different.isEmpty, release.state != .switched else { return true }
-            try await locking(different.map(\.serving), checking: []) { _ async throws(SessionError) in
+            let changes: [TableChange] = await keyChanges(among: TableChange.all(of: release, in: catalog))
+            guard !changes.isEmpty, release.state != .switched else { return try await compare() }
+            var result: Value?
+            try await locking(changes.map(\.serving), checking: []) { _ async throws(SessionError) in
+                var different: [TableChange] = []
+                for change in changes {
+                    try await services.catchUp(beforeAmending: change.servingSchema)
+                    if try await haveOtherRows(change) { different.append(change) }
+                }
                 for change in different { try await checkKey(of: change) }
-                try await rebuild(release, fromCopiesOf: different, after: version)
+                if !different.isEmpty { try await rebuild(release, fromCopiesOf: different, after: version) }
+                result = try await compare()
             }
-            return true
+            return result
         }
     }
 

@@ -60,9 +60,9 @@ extension Releaser {
             if isAutomatic {
                 // The other effects of a single statement are judged at its switch.
                 let returning: [ReleaseEffect] = try await returningRows(of: plan.release, plan.after)
-                try await requireConsent(
-                    to: (step?.effects ?? Self.lostHistory(of: plan, draft)) + returning, of: plan.release,
-                    planned: plan.after)
+                let known: [ReleaseEffect] =
+                    step?.effects ?? Self.lostHistory(of: plan, draft) + catalog.endedUndos(by: plan.release)
+                try await requireConsent(to: known + returning, of: plan.release, planned: plan.after)
             } else if plan.versions.contains(where: { $0.new.looksUpDeletedVersions(in: plan.after) }) {
                 // It cannot be staged, so no switch would come to offer the other ways.
                 try await requireConsent(to: Self.lostHistory(of: plan, draft), of: plan.release, planned: plan.after)

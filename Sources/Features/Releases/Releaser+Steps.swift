@@ -204,10 +204,12 @@ extension Releaser {
     {
         let meant: Release = try await kept(number, lack: "there are no two versions to compare") { _ in true }.0
         try await wait(for: meant.number, withFormer: true)
-        let catalog: Catalog = await platform.catalog().0
-        let release: Release = catalog.releases[meant.number] ?? meant
-        let comparison: ReleaseComparison = ReleaseComparison(release, catalog, platform)
-        var diff: ReleaseDiff = try await comparison.run(samples: samples, onlyRuled: known != nil)
+        var diff: ReleaseDiff = try await withPresentKeyCopies(of: meant.number) { () async throws(SessionError) in
+            let catalog: Catalog = await platform.catalog().0
+            return try await ReleaseComparison(catalog.releases[meant.number] ?? meant, catalog, platform)
+                .run(samples: samples, onlyRuled: known != nil)
+        }
+        let release: Release = await platform.catalog().0.releases[meant.number] ?? meant
         if isForced { diff.rules = [] }
         diff.effects = known
         do throws(SessionError) { if known == nil { diff.effects = try await effects(of: release) } } catch {
@@ -231,12 +233,8 @@ extension Releaser {
 
     /// If it is forced, the gate's rules do not count.
     package func switchOver(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
-        var release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
+        let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
         try await wait(for: release.number, withCopies: !isForced)
-        if !isForced, !release.rules.isEmpty {
-            try await renewKeyCopies(of: release.number)
-            release = try Self.release(release.number, in: await platform.catalog().0)
-        }
         let counted: Frontier = try await ends(of: release)
         let effects: [ReleaseEffect] = try await effects(of: release)
         let passes: Bool =
@@ -264,15 +262,40 @@ extension Releaser {
         let (release, catalog): (Release, Catalog) = try await kept(number, lack: "there is nothing to roll back") {
             $0.state == .switched
         }
-        try await wait(for: release.number, withCopies: false, withFormer: true)
-        let counted: Frontier = try await ends(of: release)
-        let effects: [ReleaseEffect] = release.keep > 0 ? try await effects(of: release) : []
-        try consent(to: release, isRollback: true).check(effects)
-        _ = try await exchange(release.number, toNew: false, counted: counted)
+        func attempt() async throws(SessionError) -> [ReleaseEffect] {
+            try await wait(for: release.number, withCopies: false, withFormer: true)
+            let counted: Frontier = try await ends(of: Self.release(release.number, in: await platform.catalog().0))
+            let effects: [ReleaseEffect] = release.keep > 0 ? try await self.effects(of: release) : []
+            try consent(to: release, isRollback: true).check(effects)
+            _ = try await exchange(release.number, toNew: false, counted: counted)
+            return effects
+        }
+        var effects: [ReleaseEffect]
+        do throws(SessionError) { effects = try await attempt() } catch {
+            guard error.isFinal, try await reopenWindows(of: release.number) else { throw error }
+            effects = try await attempt()
+        }
         var outcome: ReleaseOutcome = try await outcome(
             release.number, notes: await sinkNotes(of: release) + Self.notes(onReturningColumnsOf: release, catalog))
         outcome.effects = effects
         return outcome
+    }
+
+    /// The version from before another event time refuses the later rows whose windows it has closed. If there are such rows,
+    /// this has that version built again from the log, so that it takes them. Returns false if it has not begun that.
+    private func reopenWindows(of number: Int) async throws(SessionError) -> Bool {
+        try await retrying { catalog, version async throws(SessionError) -> Bool? in
+            guard let release: Release = catalog.releases[number], release.state == .switched, release.isKept,
+                catalog.obstacle(toRebuilding: release) == nil
+            else { return false }
+            let ids: [String] = TableChange.all(of: release, in: catalog)
+                .filter { $0.nextSchema.timeRules?.last?.closedColumn != nil }.map { "rows:\($0.name)" }
+            guard !ids.isEmpty,
+                try await effects(onRowsOf: release).contains(where: { $0.verdict == .blocked && ids.contains($0.id) })
+            else { return false }
+            try await drop(catalog.settingAside(release), after: version)
+            return true
+        }
     }
 
     /// The columns that a rollback brings back have no values in the records that were written without them.

@@ -91,7 +91,12 @@ extension Releaser {
         var act: Release.Act = try await platform.caller.act()
         if platform.caller.client.identity == .node { act.user = release.staged.user }
         var release: Release = release
-        if toNew { release.spend(acceptedOnce) }
+        if toNew {
+            release.spend(acceptedOnce)
+            // Later changes must know of the losses that were accepted only now.
+            let known: [String] = release.terms?.accepted ?? []
+            release.terms?.accepted += accepted.filter { ReleaseEffect.namesLoss($0) && !known.contains($0) }
+        }
         do throws(SQLError) {
             return try await SQLCompiler.inBackground(bytes: 0) { [act, release] () throws(SQLError) in
                 var exchange = ReleaseExchange(release, catalog, services.connectors.descriptions)

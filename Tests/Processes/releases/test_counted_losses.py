@@ -166,14 +166,78 @@ def test_the_loss_of_a_source_can_be_undone_after_accept(bare: Bare, clock: Cloc
     until("the alert again", lambda: alert(bare, "t"))
 
 
-def test_a_change_says_that_it_ends_the_undo_of_a_loss(bare: Bare) -> None:
-    bare.start().sql(f"{TABLE.format('int')} CREATE {VIEW.format('')}; INSERT INTO t VALUES (1, 1)")
+def test_a_change_from_now_on_can_be_undone_for_an_hour(bare: Bare, clock: Clock) -> None:
+    db = connect(bare.start())
+    db.execute(f"{TABLE.format('int')} CREATE {VIEW.format('')}; INSERT INTO t VALUES (1, 1)")
     forget(bare, t=1)
-    db, notices = connect(bare), []
-    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-    for statement in ("SET accept = 'history:sums'", f"CREATE OR REPLACE {VIEW.format('WHERE id > 0')}", "RESET accept", "ALTER TABLE t ADD note text"):
+    for statement in ("SET accept = 'from-now:sums'", f"CREATE OR REPLACE {VIEW.format('WHERE id < 0')}", "INSERT INTO t VALUES (1, 10)"):
         db.execute(statement)
-    assert "(history:sums) can no longer be undone" in str(notices)
+    assert rows(db, "sums") == [(1, 1)]
+    outlast_a_statement(bare, clock)
+    bare.sql("ROLLBACK RELEASE 1")
+    assert rows(connect(bare), "sums") == [(1, 11)]
+
+
+# A statement that takes from `sums` or from `k` what deleted records have left, and its consent.
+LOSSES = {
+    "history": (f"CREATE OR REPLACE {VIEW.format('WHERE id > 0')}", "history:sums"),
+    "column": ("ALTER TABLE k DROP secret", "drop:k.secret"),
+}
+
+
+def lose(bare: Bare, loss: str) -> psycopg.Connection:
+    db = connect(bare.start())
+    db.execute(f"{TABLE.format('int')} CREATE {VIEW.format('')}; CREATE TABLE k (id int PRIMARY KEY, secret text) WITH (partitions = 1)")
+    db.execute("INSERT INTO t VALUES (1, 1); INSERT INTO k VALUES (1, 'kept')")
+    forget(bare, t=1, k=1)
+    statement, consent = LOSSES[loss]
+    for own in (f"SET accept = '{consent}'", statement, "RESET accept"):
+        db.execute(own)
+    return db
+
+
+@pytest.mark.parametrize(("loss", "change"), [
+    ("history", "ALTER TABLE t ADD note text"),
+    ("history", "BEGIN; ALTER TABLE t ADD note text; COMMIT"),
+    ("history", f"APPLY RELEASE $$CREATE {VIEW.format('WHERE id > 1')}$$"),
+    ("column", "ALTER TABLE k ADD note text"),
+], ids=["statement", "transaction", "file", "column"])
+@pytest.mark.parametrize("choice", ["undo", "go on"])
+def test_a_change_needs_consent_to_end_the_undo_of_a_loss(bare: Bare, loss: str, change: str, choice: str) -> None:
+    db = lose(bare, loss)
+    with pytest.raises(psycopg.Error, match=r'release 1 can no longer be rolled back, so what it has taken from "(sums|k)" is gone') as refusal:
+        db.execute(change)
+    assert "'release:1'" in refusal.value.diag.message_hint
+    db.execute("ROLLBACK")
+    if choice == "undo":
+        db.execute("ROLLBACK RELEASE 1")
+        assert (rows(db, "sums"), rows(db, "k")) == ([(1, 1)], [(1, "kept")])
+    else:
+        db.execute("SET accept = 'release:1'")
+        db.execute(change)
+        with pytest.raises(psycopg.Error, match="no longer kept"):
+            db.execute("ROLLBACK RELEASE 1")
+
+
+def test_a_drop_needs_consent_to_end_the_undo_of_another_views_loss(bare: Bare, db: psycopg.Connection) -> None:
+    def text(least: int) -> str:
+        return f"{TABLE.format('int')} CREATE {VIEW.format(f'WHERE id > {least}')}; CREATE VIEW other AS SELECT {least} AS least"
+
+    db.execute(f"APPLY RELEASE $${text(0)}$$")
+    db.execute("INSERT INTO t VALUES (2, 1)")
+    forget(bare, t=1)
+    db.execute(f"APPLY RELEASE $${text(1)}$$ WITH (accept = 'history:sums')")
+    with pytest.raises(psycopg.Error, match="release 2 can no longer be rolled back"):
+        db.execute("DROP VIEW other")
+    db.execute("DROP MATERIALIZED VIEW sums")
+
+
+def test_a_loss_that_the_log_can_make_up_for_blocks_no_change(bare: Bare, db: psycopg.Connection) -> None:
+    notices: list[str] = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    for statement in (TABLE.format("int"), "SET accept = 'drop:t.amount'", "ALTER TABLE t DROP amount", "RESET accept", "ALTER TABLE t ADD note text"):
+        db.execute(statement)
+    assert "(drop:t.amount) can no longer be rolled back" in str(notices)
 
 
 @pytest.mark.parametrize("form", ["{}", "BEGIN; {}; COMMIT"], ids=["alone", "transaction"])

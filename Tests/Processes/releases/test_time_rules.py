@@ -300,16 +300,27 @@ def test_a_rollback_to_the_former_event_time_keeps_verdicts_and_closed_windows(b
     stream.check_replay()
 
 
-def test_a_rollback_asks_before_it_refuses_a_row_whose_window_is_closed(bare: Bare) -> None:
+def test_a_rollback_keeps_a_later_row_whose_window_was_closed(bare: Bare) -> None:
     stream = begin(bare.start(), "a", 20)
     release(bare, "apply", pipeline("b", 10))
     stream.model.use("b", 10)
     stream.send(a=0, b=stream.now + 500)
-    assert "would lose 1 of them" in json.dumps(step(bare, "rollback", status=409))
-    release(bare, "apply", pipeline("a", 20))
+    step(bare, "rollback")
     stream.model.use("a", 20)
+    stream.check()
     stream.push(10)
     stream.check_replay()
+
+
+def test_a_rollback_asks_for_such_a_row_if_the_records_of_the_window_are_gone(bare: Bare) -> None:
+    stream = begin(bare.start(), "a", 20)
+    release(bare, "apply", pipeline("b", 10))
+    stream.model.use("b", 10)
+    forget(bare, t=40)
+    stream.send(a=0, b=stream.now + 500)
+    assert "would lose 1 of them" in json.dumps(step(bare, "rollback", status=409))
+    step(bare, "rollback", accept="rows:t")
+    assert stream.ids("kept") == [record["id"] for record in stream.model.accepted[:-1]]
 
 
 def test_a_backup_keeps_the_verdicts(bare: Bare, folder: Path) -> None:

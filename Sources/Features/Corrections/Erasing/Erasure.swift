@@ -155,6 +155,8 @@ struct Erasure: Sendable {
             }
             if let note: String = try await Self.wait(for: number, services) {
                 answer.append([.text("unfinished"), .null, .text("release \(number) goes on by itself: \(note)")])
+            } else {
+                try await awaitOtherVersions(droppedSince: catalog)
             }
             copies += await otherCopies(catalog, embedded: await services.canOverwrite)
         }
@@ -169,6 +171,26 @@ struct Erasure: Sendable {
             try await news.wait()
         }
         return nil
+    }
+
+    /// An erasure drops the staged and the previous versions that have read its records. This waits until they have their rows
+    /// again, so that the client's next statement finds them.
+    private func awaitOtherVersions(droppedSince before: Catalog) async throws(SessionError) {
+        let news: News = services.news(of: .catalog)
+        func isBeingBuilt(_ id: RelationID) async -> Bool {
+            // A version that will get no rows is the concern of its release.
+            do throws(CoordinationError) { return try await services.isBeingBuilt(id) } catch { return false }
+        }
+        while true {
+            let catalog: Catalog = await services.catalog().0
+            let releases: [Release] = catalog.releases.kept.filter { before.releases[$0.number] != nil }
+            var isWaiting: Bool = releases.contains(where: catalog.isSoonRebuilt)
+            for id in releases.flatMap(\.ids) where !isWaiting && before[id] == nil && catalog.standsBy(id) {
+                if catalog[id]?.isInlined == false { isWaiting = await isBeingBuilt(id) }
+            }
+            guard isWaiting else { return }
+            try await news.wait(within: .seconds(1))
+        }
     }
 
     /// Adds the former versions of updated rows. Nothing says which record a row has replaced, so all go that its

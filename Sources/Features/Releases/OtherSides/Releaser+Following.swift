@@ -178,8 +178,7 @@ extension Releaser {
             !findings.contains { $0.id == id }
         }
         draft.terms = terms
-        // A start from now on cannot be computed again either.
-        if accepted?.contains(where: { ReleaseEffect.namesLoss($0) || $0.hasPrefix("from-now:") }) == true {
+        if accepted?.contains(where: ReleaseEffect.needsLongUndo) == true {
             draft.keep = Self.standardKeep
         }
         return draft

@@ -15,7 +15,9 @@ extension Release {
                 effect.text = (["\"\(name)\" cannot be computed again.", offer] + notes + ["With \(id), \(loss)"])
                     .joined(separator: " ")
                 effect.alternatives = ids
-            case .impossible(let reason): effect.text += ". It cannot change from now on, because \(reason)"
+            case .impossible(let reason):
+                effect.text +=
+                    ". It cannot change from now on, because \(reason). To keep its rows, leave it as it is, and make the change in a new relation beside it"
             case nil: break
             }
             return effect
@@ -68,6 +70,7 @@ extension ReleaseExchange {
                     toNew ? .blocked : .harmless))
         }
         if toNew { effects += release.lostHistory(in: catalog) }
+        effects += before.endedUndos(by: before.releases[release.number] ?? release)
         for key in release.withdrawnPlugins ?? [] {
             guard let own = PluginSignature(key: key) else { continue }
             effects.append(

@@ -100,7 +100,7 @@ package struct ReleasePlan: Sendable {
             additions += found
         }
         for rule in draft.rules { try check(rule, limit) }
-        release.keepLonger(ifLossIsAcceptedBy: draft)
+        release.keepLonger(ifAskedBy: draft)
     }
 
     /// Whether it changes no relation, and adds nothing.
@@ -386,18 +386,6 @@ package struct ReleasePlan: Sendable {
 }
 
 extension Release {
-    /// The old versions that have rows of deleted records which the new ones lack. `catalog` must have both.
-    package func losses(in catalog: Catalog) -> [String] {
-        members.filter { member in
-            guard let old: Relation = member.old?.id.flatMap({ catalog[$0] }), old.hasShards else { return false }
-            let new: Relation? = member.new?.id.flatMap { catalog[$0] }
-            // A view over other views has all their rows, even if it reads their tables to find the rows that have failed.
-            if let new, new.schema == nil, catalog.state.since(new) ?? .min <= old.since ?? .min { return false }
-            let since: Int64? = if let new { new.since } else { old.cut?.time ?? catalog.state.since(old) }
-            return since ?? .min > old.since ?? .min
-        }.map(\.name)
-    }
-
     /// Without the statements that no switch needs.
     package var stored: Release {
         var record: Release = self

@@ -1,0 +1,78 @@
+package import Dataflow
+
+/// The old versions of a release are the only way to undo its loss, if they were made of records that are deleted.
+extension Catalog {
+    /// The names of the relations whose loss a rollback of this release would undo, and nothing else could.
+    package func undoableLosses(of release: Release) -> [String] {
+        guard release.state == .switched, release.isKept, release.keep > 0 else { return [] }
+        let withoutHistory: [String] = release.losses(in: self)
+        let accepted: [String] = (release.terms?.accepted ?? []).filter { id in
+            ["rows:", "drop:", "values:"].contains(where: id.hasPrefix)
+        }
+        return release.members.filter { member in
+            guard let old: Relation = member.old?.id.flatMap({ self[$0] }), member.change != .renamed else {
+                return false
+            }
+            // All rows of a table without a key are in the log.
+            let hasRowsWithoutRecords: Bool = old.cut != nil && !old.key.isEmpty
+            return withoutHistory.contains(member.name)
+                || hasRowsWithoutRecords && accepted.contains(where: member.isSubject)
+        }.map(\.name)
+    }
+
+    /// The effects on the other releases that could no longer undo their losses, once this one is switched or rolled back.
+    package func endedUndos(by release: Release) -> [ReleaseEffect] {
+        // An amendment or a replay has its own consent to what it does to views of deleted records.
+        guard !release.onlyRebuilds else { return [] }
+        return rivals(of: release).compactMap { endOfUndo(of: $0, losing: undoableLosses(of: $0)) }
+    }
+
+    /// The same for a change that drops relations. A release ends when one of the relations that it has changed is dropped.
+    package func endedUndos(byDropping ids: Set<RelationID>) -> [ReleaseEffect] {
+        releases.kept.compactMap { release in
+            let dropped: [Release.Member] = release.members.filter { $0.new?.id.map(ids.contains) == true }
+            guard dropped.contains(where: { $0.change != .follows }) else { return nil }
+            let names: [String] = dropped.map(\.name)
+            return endOfUndo(of: release, losing: undoableLosses(of: release).filter { !names.contains($0) })
+        }
+    }
+
+    private func endOfUndo(of release: Release, losing names: [String]) -> ReleaseEffect? {
+        guard !names.isEmpty else { return nil }
+        let number: Int = release.number
+        let list: String = names.map { "\"\($0)\"" }.joined(separator: ", ")
+        return ReleaseEffect(
+            "release:\(number)",
+            "release \(number) can no longer be rolled back, so what it has taken from \(list) is gone for good. "
+                + "ROLLBACK RELEASE \(number) brings that back now, and FINISH RELEASE \(number) gives it up", .blocked)
+    }
+
+    /// Whether the other version of a release is missing only until its workflow takes the next steps.
+    package func isSoonRebuilt(_ release: Release) -> Bool {
+        // The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
+        release.isKept && release.isOutdated && !releases.erasures.contains { $0.head.note == nil }
+            && !releases.jobs.contains { $0.isRunning && $0.overlaps(.release(release), self) }
+    }
+}
+
+extension Release {
+    /// The old versions that have rows of deleted records which the new ones lack. `catalog` must have both.
+    package func losses(in catalog: Catalog) -> [String] {
+        members.filter { member in
+            guard let old: Relation = member.old?.id.flatMap({ catalog[$0] }), old.hasShards else { return false }
+            let new: Relation? = member.new?.id.flatMap { catalog[$0] }
+            // A view over other views has all their rows, even if it reads their tables to find the rows that have failed.
+            if let new, new.schema == nil, catalog.state.since(new) ?? .min <= old.since ?? .min { return false }
+            let since: Int64? = if let new { new.since } else { old.cut?.time ?? catalog.state.since(old) }
+            return since ?? .min > old.since ?? .min
+        }.map(\.name)
+    }
+}
+
+extension Release.Member {
+    /// Whether the id of an effect, such as `drop:orders.email`, names this relation or one of its columns.
+    package func isSubject(of id: String) -> Bool {
+        let subject: Substring = id.drop { $0 != ":" }.dropFirst()
+        return subject == name || subject.hasPrefix(name + ".")
+    }
+}
