@@ -48,7 +48,7 @@ extension SQLSession {
 
     private func mayUse(_ ticket: LookUpTicket, generation planned: Int) -> Bool {
         readsNewest && transaction?.work.isEmpty != false && generation(of: Catalog(ticket.catalog)) == planned
-            && ticket.covers(settings.after) && ticket.covers(seen)
+            && !settings.awaitsWrites && ticket.covers(settings.after) && ticket.covers(seen)
     }
 
     private func note(_ ticket: LookUpTicket, _ began: ContinuousClock.Instant) {

@@ -43,6 +43,7 @@ extension SQLSession {
         checking check: (use: RowsUse, catalog: Catalog)? = nil
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
+        if settings.awaitsWrites, pin == nil, !isRerun { try await awaitWrites(under: relations) }
         let (plan, loan): (QueryPlan, FunctionLoan?) = try await filled(plan)
         defer { withExtendedLifetime(loan) {} }
         let place: RoleUse.Share? = isLookUp || isRerun ? nil : use.share(.queries, rights)

@@ -167,8 +167,16 @@ enum GoldenCalls {
             content: SnapshotContent(reports: []), keepers: [try Golden.node("b", 4)])
         var hurry = plain("hurry", []) { try await $0.hurry() }
         hurry.arguments = []
+        let goal = SourceGoal(positions: [.lsn(5)], includesEnd: true)
+        let question = SourceRequest(
+            source: "s", task: 1, version: 3, taskCount: 2, topics: ["t"],
+            question: .frontier(covering: goal, milliseconds: 9))
         return [
             hurry,
+            try asking(
+                "position", [argument(question, isStruct: true)], SourceAnswer.mark(SourceMark(offsets: [5])),
+                isStruct: false
+            ) { try await $0.position(question) },
             plain("keepState", [argument(handover, isStruct: true)]) { try await $0.keepState(number, handover) },
             try asking(
                 "canTakeOver", [generation, argument(Set(["b"])), argument("f" as String?)], true, isStruct: false

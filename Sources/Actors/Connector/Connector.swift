@@ -3,7 +3,7 @@ package import Log
 /// Runs one task of a source, independently of all others. It restarts the task after a failure, with growing delays,
 /// and reports its status.
 package actor Connector {
-    private let log: any EventLog
+    let log: any EventLog
     private let work: @Sendable (SourceHost) async throws(ConnectorError) -> Void
     private let meter: SourceMeter = SourceMeter()
     private let pace: EpochPace
@@ -46,6 +46,8 @@ package actor Connector {
         }
         current = ConnectorStatus(connector: name, state: .starting)
     }
+
+    nonisolated var progress: SourceProgress { meter.progress }
 
     package var status: ConnectorStatus { status(of: nil) }
 
@@ -96,12 +98,14 @@ package actor Connector {
             do throws(ConnectorError) {
                 current.state = .running
                 try await work(host)
+                await progress.close()
                 // A source may also return because it was cancelled.
                 guard !Task.isCancelled else { return }
                 current.state = .finished
                 await note(nil)
                 return
             } catch {
+                await progress.close()
                 if Task.isCancelled { return }
                 let isFinal: Bool = error.isFinal && !(error.isFenced && isPlaced)
                 meter.fail()

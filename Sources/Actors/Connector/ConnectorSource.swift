@@ -88,6 +88,7 @@ package actor ConnectorWriter {
     /// See ``SourceTask/show(_:of:isFailure:)``.
     package nonisolated let show: @Sendable (String?) -> Void
     package nonisolated let pace: EpochPace
+    package nonisolated let progress: SourceProgress
     /// The task, if it keeps its own copy of the position (``DividedSource``).
     private let task: SourceTask?
 
@@ -104,8 +105,10 @@ package actor ConnectorWriter {
         log: any EventLog, topic: String, partitionCount: Int, appended: @escaping @Sendable (Int, Int) -> Void,
         noted: @escaping @Sendable (String) -> Void = { _ in },
         reported: @escaping @Sendable (SourceLag) -> Void = { _ in },
-        show: @escaping @Sendable (String?) -> Void = { _ in }, pace: EpochPace = EpochPace()
+        show: @escaping @Sendable (String?) -> Void = { _ in }, pace: EpochPace = EpochPace(),
+        progress: SourceProgress = SourceProgress()
     ) async throws(ConnectorError) {
+        self.progress = progress
         self.show = show
         self.pace = pace
         self.topic = topic
@@ -133,6 +136,7 @@ package actor ConnectorWriter {
         noted = { meter.note($0) }
         show = { task.show($0, of: table) }
         pace = task.host.pace
+        progress = meter.progress
         positions = TopicPartition(log.ownTopic(Self.positionTopic(topic)), 0)
         do throws(LogError) {
             try await log.createTopic(positions.topic, TopicConfiguration(partitions: 1))
@@ -201,7 +205,8 @@ package actor ConnectorWriter {
         state.append(key: identity, value: position)
         appends.append(PartitionAppend(partition: positions, records: state, neededFrom: .max))
         do throws(LogError) {
-            _ = try await writer.append(appends, idempotency: nil)
+            progress.willAppend()
+            progress.didAppend(appends, try await writer.append(appends, idempotency: nil))
         } catch {
             throw ConnectorError(error)
         }

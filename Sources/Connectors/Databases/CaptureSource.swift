@@ -113,6 +113,10 @@ private final class Capture {
     func run() async throws(ConnectorError) {
         let tables: CapturedTables = try await open()
         defer { for table in tables.all { table.copy = nil } }
+        task.openProgress { [access = source.access, server = stream.position.server] in
+            DatabaseEnds(access, server: server)
+        }
+        var reported: SourceProgress.Report?
         let synced: Synced = Synced()
         var list: TableList = TableList(try await task.positions())
         var (recorded, lookAt): (StreamPosition?, ContinuousClock.Instant) = (nil, .now)
@@ -146,13 +150,19 @@ private final class Capture {
                 show(table)
             }
             let position: StreamPosition = stream.position
+            let report: SourceProgress.Report = tables.report(at: position)
             if !batch.isEmpty || isLookDue && position != recorded {
                 batch.set(CaptureSource.streamName, to: try StoredJSON.bytes(position))
-                try await task.submit(batch) { synced.offset.store(position.offset, ordering: .releasing) }
+                try await task.submit(batch, reaching: report) {
+                    synced.offset.store(position.offset, ordering: .releasing)
+                }
                 recorded = position
                 // The server may have ended the stream meanwhile, and the next try must not meet the same batch.
                 if .now > began + Self.lookInterval { try await task.flush() }
+            } else if report != reported {
+                task.reach(report)
             }
+            reported = report
             let isCopying: Bool = try await readChunks(of: tables)
             try stream.confirm(synced.offset.load(ordering: .acquiring))
             try lookForLostKeys(tables)
@@ -268,6 +278,7 @@ private final class Capture {
         if table.changes?.allSatisfy({ $0.kind == .dropped || $0.kind == .added }) == false {
             failure = failure ?? frozen
         }
+        table.isFailing = failure != nil
         let notes: [String] =
             [frozen].compactMap(\.self) + table.warnings
             + (table.state?.copy.map {

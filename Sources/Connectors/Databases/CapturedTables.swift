@@ -69,6 +69,8 @@ final class CapturedTable {
     var isChanged: Bool = false
     /// Why it gets no records.
     fileprivate(set) var trouble: String?
+    /// Whether its status shows a failure, such as columns that keep their last values.
+    var isFailing: Bool = false
     /// How it may differ although it gets records.
     fileprivate(set) var warnings: [String] = []
     /// How the database's columns differ from ours, and what the log last got of that.

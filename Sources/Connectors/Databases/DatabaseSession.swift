@@ -56,6 +56,8 @@ protocol DatabaseSession: AnyObject {
     func beginSnapshot(of table: RemoteTable, isExact: Bool) async throws(ConnectorError) -> DatabaseSnapshot
     /// Ends that transaction. Returns an offset that the stream will reach, behind all that the snapshot has seen.
     func endSnapshot() throws(ConnectorError) -> UInt64
+    /// Where the server's log ends, for a reader who must see all that is committed.
+    func sourceEnd() throws(ConnectorError) -> SourceEnd
     /// The stream uses this session for its questions, and one of its own for the log.
     func stream(named name: String, slot: String, _ options: OptionValues) -> any ChangeStream
 

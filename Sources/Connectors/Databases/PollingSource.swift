@@ -52,6 +52,7 @@ struct PollingSource: SplitSource {
         guard position.server == server else { throw ConnectorError(CapturedTables.otherServer(fed.schema.remoteName)) }
         if position.passed == nil, position.ends == nil { position.ends = try await task.ends(of: fed) }
         var (known, version): (Set<Int>, Int) = ([], 0)
+        task.openProgress { PollEnds() }
         while true {
             fed.schema = task.schemas(after: &version)[fed.schema.topic] ?? fed.schema
             try await pass(fed, session, task, &position, &known)
@@ -108,6 +109,10 @@ struct PollingSource: SplitSource {
         _ fed: FedTable, _ session: any DatabaseSession, _ task: SourceTask, _ position: inout Position,
         _ known: inout Set<Int>
     ) async throws(ConnectorError) {
+        let began = SourceMark(offsets: [PollEnds.now])
+        func report(_ obstacle: SourceObstacle.Kind?) {
+            task.reach(SourceProgress.Report(began, obstacles: obstacle.map { [fed.schema.topic: $0] } ?? [:]))
+        }
         guard var table: RemoteTable = try session.describe(fed.schema.remoteName),
             let column: RemoteColumn = table[cursor]
         else { throw ConnectorError("the database has no table \(fed.schema.remoteName) with a column \"\(cursor)\"") }
@@ -116,6 +121,7 @@ struct PollingSource: SplitSource {
         var binding: TableBinding = try await follow(table, fed, task, &position)
         binding.wasUnique = binding.wasUnique ?? position.wasUnique
         if let trouble: String = position.changes?.trouble(of: table.fullName) {
+            report(.failing)
             return task.show(trouble, of: fed, isFailure: true)
         }
         if let obstacle: String = binding.obstacle(for: fed.schema, captures: false) { throw ConnectorError(obstacle) }
@@ -175,6 +181,9 @@ struct PollingSource: SplitSource {
         if position.after?.count != order.count {
             (position.after, position.highest) = (nil, ["", "NULL"].contains(highest) ? position.passed : highest)
         }
+        // A pass that goes on after a restart does not read its first rows again.
+        let isWhole: Bool = position.after == nil
+        if position.ends != nil { report(.copying) }
         var (seen, count): (Set<Int>, Int) = ([], fed.context.options.text("chunk_rows").flatMap { Int($0) } ?? 1)
         repeat {
             let end: [String]? = try session.bound(
@@ -208,6 +217,7 @@ struct PollingSource: SplitSource {
             try await task.submit(batch)
         } while position.after != nil
         known = seen
+        if isWhole { report(trouble == nil && position.misfit == nil ? nil : .failing) }
     }
 
     /// An expression for the least value of a pass.

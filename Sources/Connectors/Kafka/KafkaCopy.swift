@@ -70,8 +70,14 @@ final class KafkaCopy {
         var written: KafkaPosition = position
         let group = KafkaGroup(of: schema)
         var hadRecords: Bool = false
+        var reported: SourceMark?
+        var splitCount: Int = 0
         defer { writer.pace.note(backlog: false, of: schema.topic) }
         while !Task.isCancelled {
+            // A reader may wait for a record of a new partition.
+            if exchange(&splitCount, with: writer.progress.knownSplitCount) < splitCount, splitCount > firstEnds.count {
+                nextLook = .now
+            }
             let began: ContinuousClock.Instant = .now
             let looks: Bool = began >= nextLook
             let batches: [Batch] = looks ? try await look(&tombstones) : try await read()
@@ -91,6 +97,10 @@ final class KafkaCopy {
                     .now - began > .seconds(1) ? bytesMax / 2 : hasBacklog ? bytesMax + bytesMax / 4 : bytesMax
                 bytesMax = min(max(wanted, Self.appendBytes.lowerBound), Self.appendBytes.upperBound)
             }
+            if case let mark = self.mark, hasRecords || mark != reported {
+                writer.progress.reach(SourceProgress.Report(mark))
+                reported = mark
+            }
             if let lag: SourceLag = await gauge.look(at: cursors, asker) { writer.report(lag) }
             if let group {
                 group.report(
@@ -107,6 +117,13 @@ final class KafkaCopy {
                 await consumer.waitForArrival(atMost: Self.wait)
             }
         }
+    }
+
+    /// How far the log has the partitions of this task.
+    private var mark: SourceMark {
+        SourceMark(
+            offsets: position.places.enumerated().map { isOwn($0) ? UInt64(max($1.next, 0)) : SourceMark.ofAnotherTask }
+        )
     }
 
     // MARK: Records

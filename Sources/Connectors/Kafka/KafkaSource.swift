@@ -70,6 +70,9 @@ struct KafkaSource: DividedSource {
             throw ConnectorError(kafka: error)
         }
 
+        writer.progress.open(topics: [writer.topic: writer.partitionCount]) {
+            KafkaEndFinder(access, topic: schema.kafkaTopic)
+        }
         var failure: ConnectorError?
         let copy = KafkaCopy(schema, format, consumer: consumer, asker: asker, to: writer)
         do throws(ConnectorError) { try await copy.run() } catch { failure = error }

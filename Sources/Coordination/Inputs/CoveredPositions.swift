@@ -38,6 +38,6 @@ extension Coordinator {
     package nonisolated func positions(coveredBy frontier: Frontier, under relations: [RelationID]) async
         -> CoveredPositions
     {
-        CoveredPositions()
+        await sourcePositions.positions(coveredBy: frontier, under: relations)
     }
 }

@@ -209,6 +209,16 @@ internal import Logging
         tasks.values.filter { $0.group.members.contains { $0.schema.topic == topic } }.compactMap(\.connector)
     }
 
+    /// One task of a source that has `count` of them, if this node runs it.
+    func connector(ofSource source: String, task index: Int, among count: Int) -> Result<Connector, SourceObstacle> {
+        if isOutdated { update() }
+        guard let task = tasks[Key(source: source, index: index)], task.group.taskCount == count else {
+            return .failure(SourceObstacle(.starting))
+        }
+        if let connector = task.connector { return .success(connector) }
+        return .failure(task.hold.map { SourceObstacle(.stopped, detail: $0) } ?? SourceObstacle(.paused))
+    }
+
     /// The status of this node's tasks, by table. Tasks have their numbers if their source has several.
     func status() async -> [RelationID: [ConnectorStatus]] {
         var found: [RelationID: [ConnectorStatus]] = [:]

@@ -63,6 +63,11 @@ package distributed actor MemberPort {
         await table.method("member.understands", of: Self.self) { _ = try await $0.understands("") }
         await table.method("member.write", of: Self.self) { _ = try await $0.write(.isOpen(holder: 0)) }
         await table.method("member.sink", of: Self.self) { _ = try await $0.sink(0, .example) }
+        await table.method("member.position", of: Self.self) {
+            _ = try await $0.position(
+                SourceRequest(
+                    source: "", task: 0, version: 0, taskCount: 1, topics: [], question: .mark(coveredBy: Frontier())))
+        }
         table.error("coordination", CoordinationError.self)
         return table
     }
@@ -125,6 +130,11 @@ package distributed actor MemberPort {
     package distributed func write(_ request: WriteRequest) async throws -> WriteAnswer {
         guard let caller: NodeID = ClusterActorSystem.caller else { return .no }
         return try await turns.answer(request, from: caller)
+    }
+
+    /// Passes a reader's question to this node's task of a source.
+    package distributed func position(_ request: SourceRequest) async -> SourceAnswer {
+        await positions.answer(request)
     }
 
     package distributed func load() async -> NodeLoad { await generations.meter.own() }

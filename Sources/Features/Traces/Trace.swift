@@ -55,6 +55,7 @@ extension Trace {
                 "this version of \"\(plan.relation.name)\" is not committed, or was just replaced",
                 hint: "Trace it again after COMMIT.")
         }
+        try await session.awaitWrites(under: plan.scanned)
         let place: RoleUse.Share? = session.use.share(.queries, session.rights)
         let isFull: Bool = Self.traces.add(1, ordering: .relaxed).newValue > Self.tracesMax
         defer {

@@ -13,6 +13,7 @@ extension SessionSettings {
         "session_authorization": "Set the parameter role instead.",
         "transaction_isolation": "Set default_transaction_isolation instead.",
         "transaction_read_only": "Set default_transaction_read_only instead.",
+        "wait_for": "A position stands for one write. Set wait_for_sources instead.",
     ]
 
     /// The name under which a role stores a setting.

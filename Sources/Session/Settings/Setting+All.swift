@@ -3,7 +3,7 @@ internal import Dataflow
 internal import SQL
 
 extension Setting {
-    package static let all: [Setting] = (effective + styles + transactions + facts + accepted).sorted {
+    package static let all: [Setting] = (effective + waits + styles + transactions + facts + accepted).sorted {
         $0.name.lowercased() < $1.name.lowercased()
     }
 

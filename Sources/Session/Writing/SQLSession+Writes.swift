@@ -36,6 +36,7 @@ extension SQLSession {
             catalog[$0] != nil && !isPrivate($0, in: open)
         }
         guard readsNewest, Set(read).count < read.count else { return statement }
+        try await awaitWrites(under: read)
         do throws(CoordinationError) {
             statement.pin = try await platform.coordinator.pin(
                 for: read, after: settings.after.merging(seen), needsClock: false,

@@ -37,6 +37,7 @@ final class SourceMeter: Sendable {
     private let state: Mutex<Figures> = Mutex(Figures())
     /// Rings when a try works after one that has failed.
     let recovered: Doorbell = Doorbell()
+    let progress = SourceProgress()
     /// How many of a table's newest notes are kept.
     private static let notesMax: Int = 20
 
@@ -46,11 +47,11 @@ final class SourceMeter: Sendable {
 
     func fail() { state.withLock { ($0.hasBegun, $0.failingSince) = (false, $0.failingSince ?? .now) } }
 
-    func count(_ counts: [String: Count]) { progress { $0.counts.merge(counts, uniquingKeysWith: +) } }
+    func count(_ counts: [String: Count]) { advance { $0.counts.merge(counts, uniquingKeysWith: +) } }
 
-    func report(_ lag: SourceLag) { progress { $0.lag = lag } }
+    func report(_ lag: SourceLag) { advance { $0.lag = lag } }
 
-    private func progress(_ change: (inout Figures) -> Void) {
+    private func advance(_ change: (inout Figures) -> Void) {
         let hasRecovered: Bool = state.withLock { figures in
             change(&figures)
             return figures.hasBegun && figures.failingSince.take() != nil

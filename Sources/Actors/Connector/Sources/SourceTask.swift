@@ -35,6 +35,8 @@ package final class SourceTask: Sendable {
         var size: Int = 0
         var synced: [@Sendable () -> Void] = []
         var waiters: [CheckedContinuation<ConnectorError?, Never>] = []
+        /// What readers are told once these records are in the log.
+        var report: SourceProgress.Report?
 
         var mayWait: Bool { waiters.isEmpty && size < SourceTask.gatheredBytesMax }
     }
@@ -50,6 +52,9 @@ package final class SourceTask: Sendable {
         var appendedAt: Int64 = 0
         /// Whether the source lets its records wait before it submits them.
         var gathersItself: Bool = false
+        /// Whether an append is under way, and what readers are told after it.
+        var isWriting: Bool = false
+        var reportAfterWrite: SourceProgress.Report?
     }
 
     /// A larger append costs more for its bytes than for its sync.
@@ -122,11 +127,10 @@ package final class SourceTask: Sendable {
 
     /// Where each of a table's partitions ends, after all appends that have returned.
     package func ends(of table: FedTable) async throws(ConnectorError) -> [Int64] {
-        let partitions: [TopicPartition] = (0..<table.partitionCount).map { TopicPartition(table.schema.topic, $0) }
+        let topic: String = table.schema.topic
         do throws(LogError) {
-            for partition in partitions { try await host.log.confirmEnd(of: partition) }
-            let bounds: [TopicPartition: PartitionBounds] = try await host.log.bounds(partitions)
-            return partitions.map { bounds[$0]?.end ?? 0 }
+            let ends = try await host.log.confirmedEnds(of: topic, partitionCount: table.partitionCount)
+            return (0..<table.partitionCount).map { ends[TopicPartition(topic, $0)] ?? 0 }
         } catch {
             throw ConnectorError(error)
         }
@@ -161,6 +165,27 @@ package final class SourceTask: Sendable {
     /// Adds a note to the status of one table of the group.
     package func note(_ text: String, of table: FedTable) { host.meter.note(text, of: table.schema.topic) }
 
+    // MARK: Readers that wait
+
+    /// Lets readers wait for positions of the other side. See ``PositionedConnector``.
+    package func openProgress(finder: @escaping @Sendable () -> any EndFinder) {
+        let topics = Dictionary(tables.map { ($0.schema.topic, $0.partitionCount) }) { $1 }
+        host.meter.progress.open(topics: topics, finder: finder)
+    }
+
+    /// Tells readers how far the task has read, as soon as the log has all batches that were submitted. It appends nothing.
+    package func reach(_ report: SourceProgress.Report) {
+        state.withLock { state in
+            if state.pending.size > 0 {
+                state.pending.report = report
+            } else if state.isWriting {
+                state.reportAfterWrite = report
+            } else if state.failure == nil {
+                host.meter.progress.reach(report)
+            }
+        }
+    }
+
     // MARK: Appending
 
     /// Returns when the batch and all earlier ones are safely in the log. Only then may the other side be told.
@@ -175,8 +200,15 @@ package final class SourceTask: Sendable {
     /// - Parameter synced: called when the batch is safely in the log, in order, on another thread. It must not block.
     /// - Throws: the failure of an earlier batch. No batch after that one is appended.
     package func submit(_ batch: TaskBatch, synced: (@Sendable () -> Void)? = nil) async throws(ConnectorError) {
+        try await submit(batch, reaching: nil, synced: synced)
+    }
+
+    /// The same together with ``reach(_:)``, so that an epoch with the batch's records also has their position.
+    package func submit(_ batch: TaskBatch, reaching report: SourceProgress.Report?, synced: (@Sendable () -> Void)?)
+        async throws(ConnectorError)
+    {
         if state.withLock({ $0.pending.size }) >= Self.pendingBytesMax { try await flush() }
-        try enqueue(batch, synced: synced)
+        try enqueue(batch, report: report, synced: synced)
     }
 
     /// Waits until all batches are safely in the log.
@@ -194,7 +226,9 @@ package final class SourceTask: Sendable {
         if let failure { throw failure }
     }
 
-    private func enqueue(_ batch: TaskBatch, synced: (@Sendable () -> Void)?) throws(ConnectorError) {
+    private func enqueue(_ batch: TaskBatch, report: SourceProgress.Report? = nil, synced: (@Sendable () -> Void)?)
+        throws(ConnectorError)
+    {
         var (appends, counts): ([PartitionAppend], [String: SourceMeter.Count]) = ([], [:])
         for part in batch.parts {
             guard let table: FedTable = tables.first(where: { $0.schema.topic == part.topic }) else {
@@ -211,6 +245,7 @@ package final class SourceTask: Sendable {
             state.pending.positions.merge(batch.positions) { $1 }
             state.pending.counts.merge(counts, uniquingKeysWith: +)
             state.pending.size += batch.bytes + PositionLog.recordCost
+            if let report { state.pending.report = report }
             if let synced { state.pending.synced.append(synced) }
             return nil
         }
@@ -276,13 +311,21 @@ package final class SourceTask: Sendable {
                     return state.withLock { $0.pending.mayWait ? $0.pending.size : .max }
                 }
             }
-            let pending: Pending = state.withLock { exchange(&$0.pending, with: Pending()) }
+            let pending: Pending = state.withLock { state in
+                state.isWriting = true
+                state.reportAfterWrite = state.pending.report
+                return exchange(&state.pending, with: Pending())
+            }
             var waiters: [CheckedContinuation<ConnectorError?, Never>] = pending.waiters
             do throws(ConnectorError) {
                 guard !Task.isCancelled else { throw .cancelled }
                 if !pending.appends.isEmpty { state.withLock { $0.appendedAt = MonotonicClock.nanoseconds } }
                 unread += try await write(pending)
-                state.withLock { if !$0.pending.appends.isEmpty { $0.batching.noteOverlap() } }
+                state.withLock { state in
+                    if !state.pending.appends.isEmpty { state.batching.noteOverlap() }
+                    state.isWriting = false
+                    if let report = state.reportAfterWrite.take() { host.meter.progress.reach(report) }
+                }
                 for synced in pending.synced { synced() }
                 for waiter in exchange(&waiters, with: []) { waiter.resume(returning: nil) }
                 guard unread > PositionLog.summaryBytes else { continue }
@@ -342,7 +385,9 @@ package final class SourceTask: Sendable {
         if positions.count > 0 { appends.append(PartitionAppend(partition: stored.partition, records: positions)) }
         guard !appends.isEmpty else { return 0 }
         do throws(LogError) {
+            host.meter.progress.willAppend()
             let result: AppendResult = try await writer.append(appends, idempotency: nil)
+            host.meter.progress.didAppend(appends, result)
             if positions.count > 0 { state.withLock { $0.last = result.lastOffset(of: positions) } }
         } catch {
             throw ConnectorError(error)

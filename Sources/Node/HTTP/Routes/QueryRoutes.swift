@@ -29,13 +29,14 @@ struct QueryRoutes {
 
     private func sql(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let parameters = request.parameters
-        try parameters.check(single: ["timeout", "query_timeout", "as_of"], repeated: ["after", "arg"])
+        try parameters.check(
+            single: ["timeout", "query_timeout", "as_of", "wait_for_sources"], repeated: ["after", "wait_for", "arg"])
         let body = try await bodies.read(request, context, max: SQLSession.textBytesMax)
         guard let text = String(validating: body, as: UTF8.self) else {
             throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
         }
         let first: SessionSettings = firstSettings(of: request, context)
-        if first.readsAsStandard(coordinator.lastPolicy?.catalog),
+        if first.readsAsStandard(coordinator.lastPolicy?.catalog), !first.awaitsWrites,
             let lookUp = LookUpText.read(Array(text.utf8), arguments: parameters.getAll("arg")),
             let response = try await answer(lookUp, request, parameters, context)
         {
@@ -65,7 +66,7 @@ struct QueryRoutes {
 
     private func namedQuery(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let parameters: QueryParameters = request.parameters
-        try parameters.check(single: ["timeout", "query_timeout"], repeated: ["after"])
+        try parameters.check(single: ["timeout", "query_timeout", "wait_for_sources"], repeated: ["after", "wait_for"])
         let body: [UInt8] = try await bodies.read(request, context, max: Self.argumentBytesMax)
         let query = try NamedQuery(
             try context.name("name"), body.isEmpty ? nil : try ClientJSON(body, of: "the body"),
@@ -89,7 +90,12 @@ struct QueryRoutes {
         let name = try context.name("view")
         let parameters = request.parameters
         let keys = parameters.getAll("key")
-        if !keys.isEmpty, parameters.all.allSatisfy({ $0.name == "key" || $0.name == "after" }),
+        // This route takes full names and prints in UTC, so of a role's settings only the time limits and waits matter.
+        let stored: [StoredSetting] =
+            coordinator.lastPolicy?.storedSettings(for: context.client, now: WallClock.microseconds) ?? []
+        var first = SessionSettings()
+        first.take(stored.filter { $0.name.hasSuffix("_timeout") || $0.name == "wait_for_sources" })
+        if !keys.isEmpty, !first.awaitsWrites, parameters.all.allSatisfy({ $0.name == "key" || $0.name == "after" }),
             let response = try await answer(
                 LookUp(view: name, values: keys.map { LookUp.Value($0) }), request, parameters, context)
         {
@@ -105,7 +111,8 @@ struct QueryRoutes {
                 [.readSome(relation.id, column: nil)], context.rights, in: catalog, for: "query")
         }
         try parameters.check(
-            single: ["where", "order", "limit", "timeout", "query_timeout", "as_of"], repeated: ["after", "key"])
+            single: ["where", "order", "limit", "timeout", "query_timeout", "as_of", "wait_for_sources"],
+            repeated: ["after", "wait_for", "key"])
         var query = RowQuery(relation: name)
         query.values = try Self.key(keys, of: name, relation)
         query.condition = parameters.get("where")
@@ -114,11 +121,6 @@ struct QueryRoutes {
         let key = relation.map { relation in relation.key.map { relation.columns[$0].type } } ?? []
         let isLookUp =
             !query.values.isEmpty && query.condition == nil && !key.contains(where: \.hasSeveralEncodings)
-        // This route takes full names and prints in UTC, so of a role's settings only the time limits matter.
-        let stored: [StoredSetting] =
-            coordinator.lastPolicy?.storedSettings(for: context.client, now: WallClock.microseconds) ?? []
-        var first = SessionSettings()
-        first.take(stored.filter { $0.name.hasSuffix("_timeout") })
         return try await answer(request, parameters, context, first, isLookUp: isLookUp) { [query] session, answer in
             answer.add(try await session.execute(query).result)
         }
@@ -167,7 +169,7 @@ struct QueryRoutes {
         -> Response?
     {
         let settings = try Self.settings(parameters)
-        guard settings.deadline == nil, settings.asOf == nil,
+        guard settings.deadline == nil, settings.asOf == nil, !settings.awaitsWrites,
             let result = await sessions.find(lookUp, after: settings.after, rights: context.rights)
         else {
             return nil
@@ -192,13 +194,13 @@ struct QueryRoutes {
             return answer
         }
         // A look-up is over before its client could leave.
-        let isWatched = !isLookUp || !settings.after.isEmpty || settings.asOf != nil
+        let isWatched = !isLookUp || !settings.after.isEmpty || settings.asOf != nil || settings.awaitsWrites
         var answer = isWatched ? try await context.whileConnected(run) : try await run()
         await answer.makeToken(for: request, coordinator, timeout: settings.waitLimit)
         return answer.response(until: settings.deadline, context.channel)
     }
 
-    /// Reads the parameters `after`, `as_of`, `timeout` and `query_timeout`.
+    /// Reads the parameters `after`, `wait_for`, `wait_for_sources`, `as_of`, `timeout` and `query_timeout`.
     static func settings(_ parameters: QueryParameters, over first: SessionSettings = SessionSettings())
         throws(Failure) -> SessionSettings
     {
@@ -207,10 +209,13 @@ struct QueryRoutes {
             guard let frontier = Frontier(clientToken: token) else {
                 throw Failure(
                     .badRequest("after"), "after=\(token.prefix(60)) is not a token",
-                    hint: "Pass the token exactly as the node returned it.")
+                    hint:
+                        "Pass the token exactly as the node returned it. A position, such as an LSN, goes into wait_for."
+                )
             }
             settings.after = settings.after.merging(frontier)
         }
+        try readWaits(parameters, into: &settings)
         if let text: String = parameters.get("as_of") {
             // A plus sign in an address stands for a blank, so that of a zone often comes as one.
             let words: [Substring] = text.split(separator: " ")
@@ -226,6 +231,16 @@ struct QueryRoutes {
             settings.deadline = .now + limit
         }
         return settings
+    }
+
+    /// Reads the parameters `wait_for` and `wait_for_sources`.
+    static func readWaits(_ parameters: QueryParameters, into settings: inout SessionSettings) throws(Failure) {
+        for text in parameters.getAll("wait_for") {
+            do throws(SessionError) { try settings.wait(for: text) } catch { throw Failure(error) }
+        }
+        if parameters.get("wait_for_sources") != nil {
+            settings.waitsForSources = try parameters.isOn("wait_for_sources")
+        }
     }
 
     private func views(_ rights: Rights?) async -> Response {

@@ -117,7 +117,8 @@ class Client:
     def query(self, sql: Statement, parameters: Parameters = None, *, after: Iterable[str] | None = None) -> list[Row]:
         """The rows of a statement that only reads, as dicts. Parameters are written `%s` or `%(name)s`.
 
-        after: the tokens of pushes that it must see. By default, those of this client. With `[]`, it does not wait.
+        after: the writes that it must see: tokens of pushes, or positions of a database or of Kafka, such as an LSN.
+            By default, the pushes of this client. With `[]`, it does not wait.
         """
         return self._read(sql, parameters, after).dicts()
 
@@ -172,13 +173,15 @@ class Client:
         """A new connection of psycopg in autocommit mode, for `transaction()`, `COPY` and cursors. Close it yourself."""
         return self._nodes.retry(lambda node: open_connection(self._caught_up(node)))
 
-    def subscribe(self, view: str, *, after: str | None = None, rows: bool = True) -> Subscription:
+    def subscribe(self, view: str, *, after: str | None = None, rows: bool = True, wait_for: str | None = None) -> Subscription:
         """Follows a materialized view or a table with a key. Once it has begun, it waits for failed nodes without a limit.
 
         after: the token of an update. The first update then has the net change since.
         rows: without `after`, whether the first update has the present rows.
+        wait_for: a token or a position, such as an LSN, that the first update must cover besides this client's pushes.
         """
-        subscription = Subscription(Reader(self._nodes, view, after, rows, set(self._pusher.tokens)))
+        writes = set(self._pusher.tokens) | ({wait_for} if wait_for else set())
+        subscription = Subscription(Reader(self._nodes, view, after, rows, writes))
         with self._lock:
             self._subscriptions.add(subscription)
         return subscription

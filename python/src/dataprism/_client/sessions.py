@@ -1,5 +1,6 @@
 """A connection to a node's PostgreSQL port."""
 
+import re
 import socket
 import threading
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -21,6 +22,8 @@ Parameters: TypeAlias = Sequence[Any] | Mapping[str, Any] | None
 RETRIED_SQLSTATES = ("57P01", "57P03", "53300")
 # So that a URL stays below 2 KiB.
 TOKENS_PER_REQUEST = 40
+# Each position of another system has one of these, and no token has.
+POSITION = re.compile(r"[/:@=]|^\d+-")
 
 
 def postgres_port(node: Endpoint) -> int:
@@ -72,6 +75,7 @@ class Session:
         # A copy, because libpq closes its own at any time, and another file may get that number.
         self.socket = socket.socket(fileno=socket.dup(self.connection.fileno()))
         self.covered: set[str] = set()
+        self.positions: set[str] = set()
         warnings: list[str] = []
         self.warnings = warnings
 
@@ -85,8 +89,14 @@ class Session:
         values.register(self.connection)
 
     def cover(self, tokens: set[str]) -> None:
-        await_tokens(self.node, tokens - self.covered)
+        """Later statements see the writes that these tokens and positions stand for."""
+        positions = {token for token in tokens if POSITION.search(token)}
+        await_tokens(self.node, tokens - positions - self.covered)
         self.covered = tokens
+        # Only the query itself knows which sources it must wait for.
+        if positions != self.positions:
+            self.run(sql.SQL("SET wait_for = {}").format("; ".join(sorted(positions))))
+            self.positions = positions
 
     def run(self, statement: Statement, parameters: Parameters = None, for_frame: bool = False) -> values.Result:
         """The result of the last statement."""

@@ -1,0 +1,41 @@
+package import Log
+
+/// What a reader asks a task of a source about some of its tables.
+package enum SourceQuestion: Hashable, Sendable, Codable {
+    /// Which frontier has these writes? The task may take so many milliseconds to reach them.
+    case frontier(covering: SourceGoal, milliseconds: Int64)
+    /// Which position does this frontier cover?
+    case mark(coveredBy: Frontier)
+}
+
+package enum SourceAnswer: Hashable, Sendable, Codable {
+    case frontier(Frontier)
+    case mark(SourceMark)
+    case obstacle(SourceObstacle)
+}
+
+extension Connector {
+    /// Answers a reader of the tables with these topics.
+    @concurrent package nonisolated func answer(_ question: SourceQuestion, about topics: [String]) async
+        -> SourceAnswer
+    {
+        do throws(SourceObstacle) {
+            switch question {
+            case .mark(let frontier):
+                return .mark(try await progress.mark(coveredBy: frontier, of: topics, in: log))
+            case .frontier(let goal, let milliseconds):
+                return try await SourceObstacle.until(.now + .milliseconds(milliseconds)) {
+                    [progress, log] () async throws(SourceObstacle) in
+                    .frontier(try await progress.frontier(covering: goal, of: topics, in: log))
+                }
+            }
+        } catch {
+            guard error.kind == .starting || error.kind == .failing else { return .obstacle(error) }
+            let status = await status(of: error.topic ?? topics.first)
+            guard status.isFailing else { return .obstacle(error) }
+            return .obstacle(
+                SourceObstacle(
+                    status.state == .stopped ? .stopped : .failing, topic: error.topic, detail: status.lastError))
+        }
+    }
+}

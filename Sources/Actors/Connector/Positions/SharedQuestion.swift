@@ -1,0 +1,56 @@
+internal import Synchronization
+
+/// Lets many callers share a question to another system. A caller gets only the answer to a question that began after
+/// its call. So at most one question is under way, and all who come meanwhile share the next one.
+final class SharedQuestion<Answer: Sendable>: Sendable {
+    private struct State {
+        /// How many questions have begun.
+        var begun: Int = 0
+        var isAsking: Bool = false
+        var last: (number: Int, result: Result<Answer, ConnectorError>)?
+        var waiters: [Doorbell] = []
+    }
+
+    private enum Role {
+        case taker(Result<Answer, ConnectorError>)
+        case asker(number: Int)
+        case waiter(Doorbell)
+    }
+
+    private let state = Mutex(State())
+
+    /// One of the callers runs `ask` for all. If that caller is cancelled, another one takes over.
+    func answer(by ask: () async throws(ConnectorError) -> Answer) async throws(ConnectorError) -> Answer {
+        let first = state.withLock { $0.begun + 1 }
+        while !Task.isCancelled {
+            switch role(wanting: first) {
+            case .taker(let result): return try result.get()
+            case .waiter(let bell): await bell.wait()
+            case .asker(let number):
+                let result: Result<Answer, ConnectorError>
+                do throws(ConnectorError) { result = .success(try await ask()) } catch { result = .failure(error) }
+                let waiters = state.withLock { state in
+                    state.isAsking = false
+                    if !Task.isCancelled { state.last = (number, result) }
+                    return exchange(&state.waiters, with: [])
+                }
+                for waiter in waiters { waiter.ring() }
+            }
+        }
+        throw .cancelled
+    }
+
+    private func role(wanting first: Int) -> Role {
+        state.withLock { state in
+            if let last = state.last, last.number >= first { return .taker(last.result) }
+            guard !state.isAsking else {
+                let bell = Doorbell()
+                state.waiters.append(bell)
+                return .waiter(bell)
+            }
+            state.isAsking = true
+            state.begun += 1
+            return .asker(number: state.begun)
+        }
+    }
+}

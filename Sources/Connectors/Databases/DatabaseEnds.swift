@@ -1,0 +1,110 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Synchronization
+
+extension DatabaseConnector: PositionedConnector {
+    func positioning(of table: TableSchema) -> Positioning {
+        // All databases of a server share its log.
+        let server = "\(table.options["host"] ?? ""):\(table.options["port"] ?? "\(kind.product.port)")"
+        return Positioning(
+            kind.spelling == .mySQL ? .gtids : .lsn, server: server, isPolled: table.options["cursor"] != nil)
+    }
+}
+
+/// Asks a database where its log ends. It has a session of its own, because the task's thread waits for the stream.
+final class DatabaseEnds: EndFinder {
+    private let access: DatabaseAccess
+    /// The identity of the server that the stream reads.
+    private let server: String
+    private let link: DatabaseLink
+    /// A flush waits for the server's disk, and must not hold up the questions.
+    private let flushLink = Mutex<DatabaseLink?>(nil)
+    /// Whether the link's session is known to reach that server. After an error, the link connects anew.
+    private let isChecked = Atomic(false)
+
+    init(_ access: DatabaseAccess, server: String) {
+        self.access = access
+        self.server = server
+        link = DatabaseLink(access)
+    }
+
+    func end() async throws(ConnectorError) -> SourceEnd {
+        let wasChecked = isChecked.exchange(false, ordering: .relaxed)
+        let end: SourceEnd = try await link.run { session throws(ConnectorError) in
+            if !wasChecked { try self.check(session) }
+            return try session.sourceEnd()
+        }
+        isChecked.store(true, ordering: .relaxed)
+        return end
+    }
+
+    private func check(_ session: any DatabaseSession) throws(ConnectorError) {
+        guard try session.identity() != server else { return }
+        throw access.failure("the address now leads to another server than the one that the source reads")
+    }
+
+    func flush() async throws(ConnectorError) {
+        let link = flushLink.withLock { known in
+            let link = known ?? DatabaseLink(access)
+            known = link
+            return link
+        }
+        try await link.run { session throws(ConnectorError) in _ = try (session as? PostgresSession)?.wakeStreams() }
+    }
+}
+
+/// A polled table has no place in its server's log. Its offsets are times: a poll has all that was committed when it began.
+struct PollEnds: EndFinder {
+    static var now: UInt64 { UInt64(MonotonicClock.nanoseconds) }
+
+    func end() -> SourceEnd { SourceEnd(offsets: [Self.now]) }
+}
+
+extension PostgresSession {
+    /// An asynchronous commit lies before the place of the next insert, but maybe beyond what is written. The stream
+    /// gets only what is flushed, and the server may not flush a page's header or an open transaction for a long time.
+    func sourceEnd() throws(ConnectorError) -> SourceEnd {
+        func offset(_ function: String) -> String {
+            "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE \(function)() END - '0/0'"
+        }
+        let row = try row(
+            "SELECT \(offset("pg_current_wal_insert_lsn")), \(offset("pg_current_wal_flush_lsn")), pg_is_in_recovery()",
+            count: 3)
+        guard let inserted = UInt64(row[0]), let flushed = UInt64(row[1]) else {
+            throw access.failure("the server does not say where its log ends")
+        }
+        var end = SourceEnd(offsets: [inserted])
+        end.needsFlush = flushed < inserted
+        if row[2] == "t" { end.lag = nil }
+        return end
+    }
+}
+
+extension MySQLSession {
+    /// The GTIDs are read first, so that all of them lie before the offset.
+    func sourceEnd() throws(ConnectorError) -> SourceEnd {
+        let row = try row("SELECT @@global.\(isMariaDB ? "gtid_binlog_state" : "gtid_executed"), @@read_only", count: 2)
+        var end = SourceEnd(offsets: [try endOfLog()])
+        end.gtids = GTIDSet(row[0])
+        // Only a replica is read-only as a rule. One that is not gets a moment to catch up.
+        end.lag = ["0", "OFF"].contains(row[1]) ? .seconds(1) : nil
+        return end
+    }
+}
+
+extension CapturedTables {
+    /// What readers may count on once the log has all that the stream has given up to `position`.
+    func report(at position: StreamPosition) -> SourceProgress.Report {
+        var obstacles: [String: SourceObstacle.Kind] = [:]
+        for table in all {
+            if table.trouble != nil || table.isFailing {
+                obstacles[table.fed.schema.topic] = .failing
+            } else if table.state == nil || table.state?.copy != nil {
+                obstacles[table.fed.schema.topic] = .copying
+            }
+        }
+        return SourceProgress.Report(
+            SourceMark(offsets: [position.offset], gtids: position.gtids), obstacles: obstacles)
+    }
+}
