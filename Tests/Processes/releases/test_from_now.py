@@ -4,6 +4,7 @@ from datetime import timedelta
 from decimal import Decimal
 from operator import attrgetter
 
+import psycopg
 import pytest
 from library.versioned_views import BEGIN, PARTITIONED, TIMED, Record, Shop, Version, extended, rows_of, since
 
@@ -346,3 +347,18 @@ def test_a_replay_of_the_whole_log_gives_the_same_rows(bare: Bare, kind: str) ->
         assert [row[1] for row in shop.db.execute(f"VERIFY {name}")] == ["equal"]
         shop.db.execute(f"REPLAY {name}")
     shop.write_and_check()
+
+
+def test_corrections_reach_a_start_over_a_view(db: psycopg.Connection) -> None:
+    """A group is an earlier one again when its only later record is erased."""
+    for statement in (
+        "CREATE TABLE t (k int, a int); CREATE MATERIALIZED VIEW sums AS SELECT k, sum(a) AS total FROM t GROUP BY k",
+        "CREATE MATERIALIZED VIEW v AS SELECT k, total FROM sums; INSERT INTO t VALUES (1, 1), (2, 2)",
+        "SET accept = 'from-now:v'", "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k, 0 - total AS total FROM sums", "RESET accept",
+        "INSERT INTO t VALUES (1, 4), (2, 7)",
+    ):
+        db.execute(statement)
+    assert db.execute("TABLE v ORDER BY k").fetchall() == [(1, -5), (2, -9)]
+    for statement in ("ERASE FROM t WHERE a = 7 CONFIRM", "UPDATE t SET a = 8 WHERE a = 4", "REPLAY v WHERE k = 1"):
+        db.execute(statement)
+    assert db.execute("TABLE v ORDER BY k").fetchall() == [(1, -9), (2, 2)]

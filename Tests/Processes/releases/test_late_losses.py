@@ -229,7 +229,8 @@ def test_a_view_that_cannot_read_its_topic_leaves_nothing(bare: Bare, topics_of_
 
 
 TOO_LARGE = "CREATE MATERIALIZED VIEW v WITH (memory = '{}'{}) AS SELECT DISTINCT id, repeat('x', 1000) AS filler FROM t"
-IN_PLACE = "ALTER TABLE t SET (retention = '9 days')"
+STAYS = "MATERIALIZED VIEW stays {} AS SELECT count(*) FROM (SELECT id FROM t UNION ALL SELECT id FROM extra) ids"
+IN_PLACE = "CREATE OR REPLACE " + STAYS.format("WITH (memory = '100MB')")
 DROP = "DROP MATERIALIZED VIEW v CASCADE"
 # What a transaction does before it creates the view, the view's options, and what a rollback must accept.
 TRANSACTIONS = {
@@ -237,6 +238,7 @@ TRANSACTIONS = {
     "table made again": ("DROP TABLE t CASCADE; CREATE TABLE t (id int)", "", "drop:t"),
     "two tables": (f"{DROP}; ALTER TABLE t ADD note text; ALTER TABLE extra ADD note text", "", "drop:t.note,drop:extra.note"),
     "one table twice": (f"{DROP}; ALTER TABLE t ADD note text; ALTER TABLE t ADD more text", "", "drop:t.note,drop:t.more"),
+    # One release gives `stays` a new version, and the next one changes its options in place.
     "table, then options": (f"{DROP}; ALTER TABLE t ADD note text; {IN_PLACE}", "", "drop:t.note"),
     "background": (DROP, ", background = true", ""),
 }
@@ -255,15 +257,12 @@ def test_a_dropped_view_comes_back_with_its_tables_if_its_successor_fails_late(b
     bare.environment = {**bare.environment, **clock.environment}
     db = connect(bare.start())
     prepare(db)
-    db.execute("CREATE MATERIALIZED VIEW stays AS SELECT count(*) FROM (SELECT id FROM t UNION ALL SELECT id FROM extra) ids")
+    db.execute(f"CREATE {STAYS.format('')}")
     db.execute(f"BEGIN; {statements}; {TOO_LARGE.format('500KB', options)}; INSERT INTO t SELECT generate_series(1, 9000); COMMIT")
     until("the failure", lambda: "its own limit is" in bare.request("GET", "/status")[2].decode(), 30)
     clock.shift(600)
     bare.kill()
     db = connect(bare.start())
-    if kind == "table, then options":
-        with pytest.raises(psycopg.Error, match='column "note" of "t" is dropped'):
-            db.execute("ROLLBACK RELEASE")
     db.execute("ROLLBACK RELEASE" + (f" WITH (accept = '{accepted}')" if accepted else ""))
     assert (rows(db, "v"), rows(db, "reader"), rows(db, "extra"), rows(db, "stays")) == ([(6,)], [(6,)], [(7,)], [(9002,)])
     db.execute("INSERT INTO extra VALUES (9)")
