@@ -54,14 +54,14 @@ import Testing
             Self.judge(marks.marked(Self.records(times), from: origin, in: 0), by: decoder).accepted
         }
         for origin in [a, b] { marks.begin(origin, in: 0) }
-        #expect(send([50, 60, 55], from: a) == [50, 60] && decoder.highestEventTime == nil)
-        #expect(send([10, 20], from: b) == [10, 20] && decoder.highestEventTime == 20)
+        #expect(send([50, 60, 55], from: a) == [50, 60] && decoder.origins.watermark == nil)
+        #expect(send([10, 20], from: b) == [10, 20] && decoder.origins.watermark == 20)
         marks.end(b, in: 0)
-        #expect(send([70], from: a) == [70] && decoder.highestEventTime == 70)
+        #expect(send([70], from: a) == [70] && decoder.origins.watermark == 70)
         marks.begin(c, in: 0)
-        #expect(send([69, 70, 80], from: c) == [70, 80] && decoder.highestEventTime == 70)
+        #expect(send([69, 70, 80], from: c) == [70, 80] && decoder.origins.watermark == 70)
         // The first origin is idle, and returns.
-        #expect(Self.judge(Self.floor(75), by: decoder).refused.isEmpty && decoder.highestEventTime == 75)
+        #expect(Self.judge(Self.floor(75), by: decoder).refused.isEmpty && decoder.origins.watermark == 75)
         #expect(send([74, 76], from: a) == [76])
     }
 
@@ -143,7 +143,7 @@ import Testing
                 let part = Self.judge(batch.records, from: offset, by: decoder)
                 let watermark = origins.watermark ?? -100
                 #expect(part.accepted.allSatisfy { $0 >= watermark - lateness }, "round \(round)")
-                #expect(decoder.highestEventTime ?? -100 >= watermark, "round \(round)")
+                #expect(decoder.origins.watermark ?? -100 >= watermark, "round \(round)")
                 (accepted, refused) = (accepted + part.accepted, refused + part.refused)
                 (origins, offset) = (decoder.origins, batch.end)
             }

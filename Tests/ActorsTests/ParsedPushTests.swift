@@ -59,7 +59,7 @@ import Testing
         }
         #expect(refused > 0 && live.quickCount == 0 && replay.quickCount > 0)
         #expect(live.unknownFields.count == 2 && live.unknownFields == replay.unknownFields)
-        #expect(live.highestEventTime == replay.highestEventTime)
+        #expect(live.origins.watermark == replay.origins.watermark)
     }
 
     @Test func otherPushesAreLeftToTheWorkers() {

@@ -52,7 +52,7 @@ extension PipelineHarness {
                 epoch: { try runEpoch(records) })
         }
         let point = Point(
-            epoch: epoch, offsets: offsets, times: decoders.mapValues { $0.map(\.highestEventTime) },
+            epoch: epoch, offsets: offsets, times: decoders.mapValues { $0.map(\.origins.watermark) },
             refusals: refusals, errors: errors, spread: moves?.spread ?? [], owners: workers[0].owners)
         let files = workers.map { _ in File() }
         let snapshots = workers.enumerated().map { index, worker in

@@ -218,7 +218,7 @@ final class PipelineHarness {
     func runEpoch(_ records: [TopicRecord]) throws {
         var watermarks: [RelationID: Int64] = [:]
         for (table, partitions) in decoders {
-            let times = partitions.compactMap(\.highestEventTime)
+            let times = partitions.compactMap(\.origins.watermark)
             if times.count == partitions.count { watermarks[RelationID(table)] = times.min() }
         }
         var shares = [[String: [TopicRecord]]](repeating: [:], count: workerCount)

@@ -19,8 +19,6 @@ package final class SourceDecoder {
     /// Dead letters say how far ahead a record is. For older tables they do not, so that a replay gives the same ones.
     private let explainsSkew: Bool
     package internal(set) var origins: Origins
-    /// The partition's watermark, in microseconds since 1970.
-    package var highestEventTime: Int64? { origins.watermark }
     /// nil unless the table has ``TableSchema/timeRules``.
     var history: RuleHistory?
     private let readsMarks: Bool
@@ -119,6 +117,7 @@ package final class SourceDecoder {
         givenFields.merge(unknownFieldsOfEras, uniquingKeysWith: +)
         schema.catchUp(withBorders: borders)
         eras = Self.readers(ofErasOf: schema, in: partition)
+        countedFieldsOfEras = nil
         needs = nil
     }
 
@@ -128,9 +127,14 @@ package final class SourceDecoder {
         return eras.isEmpty ? own : own.merging(unknownFieldsOfEras, uniquingKeysWith: +)
     }
     private var unknownFieldsOfEras: [String: Int64] {
-        schema.unknown(
+        if let countedFieldsOfEras { return countedFieldsOfEras }
+        let fields: [String: Int64] = schema.unknown(
             among: eras.reduce(into: [:]) { $0.merge($1.textParser?.unknownFields ?? [:], uniquingKeysWith: +) })
+        countedFieldsOfEras = fields
+        return fields
     }
+    /// Each epoch asks for these, and they change only with a record of an era. nil if one has come since.
+    private var countedFieldsOfEras: [String: Int64]?
     /// Those of the records whose values it was given.
     private var givenFields: [String: Int64] = [:]
     private static let givenFieldsMax: Int = 32
@@ -178,6 +182,7 @@ package final class SourceDecoder {
         spare?.restart(records)
         let dead: DeadLetters = spare ?? DeadLetters(schema.name, partition, records)
         let era: EraReader? = eras.first { records.firstOffset < $0.end }
+        if era != nil { countedFieldsOfEras = nil }
         let parser: any RecordParser = era?.parser ?? parser
         let values: RecordValues? = era == nil ? values : nil
         if values == nil { parser.begin(appendTime: records.appendTime) }
