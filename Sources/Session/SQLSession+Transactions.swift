@@ -15,10 +15,14 @@ extension SQLSession {
         while true {
             let version: Int64 = await platform.catalog().version
             do throws(SessionError) { return try await attempt(statement, in: open) } catch {
-                // A version of a table may go between binding and reading. COPY has used up its client's rows.
-                guard error.origin == .node(.relationUnknown), statement.words(1).first ?? "copy" != "copy",
-                    await platform.catalog().version != version
-                else { throw error }
+                // COPY has used up its client's rows.
+                guard statement.words(1).first ?? "copy" != "copy" else { throw error }
+                if Self.hasMetNewKey(error), !open.isolation.pinsEpoch {
+                    try await awaitNewKey()
+                } else if await platform.catalog().version == version || error.origin != .node(.relationUnknown) {
+                    // Otherwise a version of a table has gone between binding and reading.
+                    throw error
+                }
                 open.work = before.work
                 open.writeCount = before.writeCount
                 open.needed = before.needed
@@ -53,6 +57,7 @@ extension SQLSession {
             // CREATE TABLE AS has seen the materialized views of this transaction as inlined ones.
             if !others.isEmpty || own.isEmpty {
                 holdDefaultGrants(onNewObjectsOf: others, open.work.catalog ?? newest, in: open)
+                try open.work.rewriteFields(for: others, open.work.catalog ?? newest)
                 open.work.add(operations, of: statement, then, open.work.catalog ?? newest, version)
             }
             change(temporary: own, catalog, in: open)
@@ -114,10 +119,7 @@ extension SQLSession {
                 guard Self.hasMetNewKey(error) else { throw error }
                 if let open: Transaction = transaction { _ = try await end(open, commits: false) }
             }
-            // The statement finds the new version only once queries get that.
-            guard await platform.coordinator.news(of: .catalog).next(within: .milliseconds(100)) else {
-                throw .cancelled
-            }
+            try await awaitNewKey()
         }
     }
 

@@ -28,7 +28,12 @@ extension SQLSession {
             hint: "COMMIT first.")
     }
 
-    /// Whether a statement that is its own transaction has failed only for that reason, and can be bound again.
+    /// Waits a moment, because a statement finds the version with the new key only once queries get that.
+    func awaitNewKey() async throws(SessionError) {
+        try await platform.coordinator.news(of: .catalog).wait(within: .milliseconds(100))
+    }
+
+    /// Whether a statement has failed only for a new key. It can be bound again, unless its transaction has written before.
     static func hasMetNewKey(_ error: SessionError) -> Bool { error.detail == newKeyDetail }
 }
 

@@ -1,8 +1,10 @@
-"""A transaction's records name their fields, and reach the log at its end. No name may have come to mean another column by then."""
+"""A transaction's records name their fields, and reach the log at its end. Its own changes of columns take them along."""
+
+from collections import Counter
 
 import psycopg
 import pytest
-from test_sharing import rows
+from test_sharing import restart, rows
 
 from testbed.postgres_client import connect
 from testbed.support import Bare
@@ -10,21 +12,30 @@ from testbed.support import Bare
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, a int); INSERT INTO t VALUES (1, 2), (2, 1)"
 
 
-@pytest.mark.parametrize(("write", "changes", "wanted"), [
-    ("INSERT INTO t VALUES (3, 30)", ["RENAME a TO old_a", "ADD a int"], [(1, 2, None), (2, 1, None), (3, 30, None)]),
-    ("INSERT INTO t VALUES (3, 30)", ["RENAME a TO old_a", 'ADD "A" int'], [(1, 2, None), (2, 1, None), (3, 30, None)]),
-    ("DELETE FROM t WHERE id = 1", ["RENAME id TO x", "RENAME a TO id"], [(2, 1)]),
-], ids=["added", "in another case", "renamed"])
-def test_a_name_goes_to_another_column_only_after_the_rows_are_committed(db: psycopg.Connection, write: str, changes: list[str], wanted: list[tuple]) -> None:
-    altering = "; ".join(f"ALTER TABLE t {change}" for change in changes)
-    db.execute(TABLE)
-    with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState) as refusal:
-        db.execute(f"BEGIN; {write}; {altering}; COMMIT")
-    assert refusal.value.diag.message_hint == "COMMIT first."
-    db.execute("ROLLBACK")
-    assert rows(db, "t") == [(1, 2), (2, 1)]
-    db.execute(f"BEGIN; {write}; COMMIT; BEGIN; {altering}; COMMIT")
-    assert rows(db, "t") == wanted
+@pytest.mark.parametrize("table", ["id int PRIMARY KEY, a int)", "id int PRIMARY KEY, a int) WITH (format = 'csv')", "id int, a int)"], ids=["key", "csv", "keyless"])
+def test_a_name_goes_to_another_column_after_writes(bare: Bare, db: psycopg.Connection, postgres: str, table: str) -> None:
+    has_key = "KEY" in table
+    deleting = "DELETE FROM @ WHERE id = 1; UPDATE @ SET id = 7 WHERE id = 2; " * has_key
+    scripts = [
+        "INSERT INTO @ VALUES (3, 30); ALTER TABLE @ RENAME a TO old_a; ALTER TABLE @ ADD a int; INSERT INTO @ VALUES (4, 40, 41)",
+        'INSERT INTO @ VALUES (3, 30); ALTER TABLE @ RENAME a TO old_a; ALTER TABLE @ ADD "A" int',
+        "INSERT INTO @ VALUES (3, 30); ALTER TABLE @ DROP a; ALTER TABLE @ ADD a int DEFAULT 7",
+        deleting + "INSERT INTO @ VALUES (3, 30); ALTER TABLE @ RENAME id TO x; INSERT INTO @ VALUES (4, 40); ALTER TABLE @ RENAME a TO id; ALTER TABLE @ RENAME x TO a",
+        "INSERT INTO @ VALUES (3, 30); SAVEPOINT s; ALTER TABLE @ RENAME a TO x; ALTER TABLE @ ADD a int; ROLLBACK TO s",
+        *["INSERT INTO @ (a) VALUES (30); ALTER TABLE @ DROP a"] * (not has_key),
+    ]
+    with psycopg.connect(postgres, autocommit=True) as real:
+        for number, script in enumerate(scripts):
+            name = f"t{number}"
+            for side, columns in ((db, table), (real, table.split(" WITH")[0])):
+                side.execute(f"CREATE TABLE {name} ({columns}; INSERT INTO {name} VALUES (1, 2), (2, 1)")
+                side.execute(f"BEGIN; {script.replace('@', name)}")
+            assert Counter(db.execute(f"TABLE {name}")) == Counter(real.execute(f"TABLE {name}")), script
+            for side in (db, real):
+                side.execute("COMMIT")
+        db = restart(bare, 2)
+        for number, script in enumerate(scripts):
+            assert Counter(db.execute(f"TABLE t{number}")) == Counter(real.execute(f"TABLE t{number}")), script
 
 
 def test_names_that_keep_their_meaning_are_not_refused(db: psycopg.Connection) -> None:
