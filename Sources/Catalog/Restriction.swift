@@ -71,8 +71,8 @@ package struct Restriction: Hashable, Sendable {
 extension Relation {
     /// For each of its columns that another version has too, the name there.
     package func columnNames(in other: Relation) -> [String: String] {
-        let ownFirstNames: [String: String] = schema?.lineage?.firstNames ?? [:]
-        let otherFirstNames: [String: String] = other.schema?.lineage?.firstNames ?? [:]
+        let ownFirstNames: [String: String] = schema?.lineage?.firstNames ?? firstColumnNames ?? [:]
+        let otherFirstNames: [String: String] = other.schema?.lineage?.firstNames ?? other.firstColumnNames ?? [:]
         let heirsByFirstName = Dictionary(grouping: other.columns.map(\.name)) { otherFirstNames[$0] ?? $0 }
         var names: [String: String] = [:]
         for name in columns.map(\.name) {

@@ -6,6 +6,8 @@ package struct SinkShape: Hashable, Sendable, Codable {
     package var key: [Int]
     /// The options that named these columns, where the sink has other values now. nil if there are none.
     package var options: [String: String]?
+    /// The present names of those of its columns that were renamed since. nil if none was.
+    package var presentNames: [String: String]?
 
     /// Where the record of an event lies. The rows of an ordered sink have these columns behind their own. No statement can write their names.
     package static let places: [ColumnSchema] = TableSchema.metadataColumns.map {
@@ -18,6 +20,20 @@ package struct SinkShape: Hashable, Sendable, Codable {
     {
         guard key.isEmpty else { return key }
         return isOrdered ? [columns.count] : columns.places(of: options["key_columns"]) ?? Array(columns.indices)
+    }
+
+    /// Notes that the sink's columns have got other names.
+    ///
+    /// - Parameter names: the next name of each present column that stays.
+    package mutating func follow(renames names: [String: String]) {
+        var next: [String: String] = [:]
+        for column in columns {
+            let name: String = presentNames?[column.name] ?? column.name
+            // A dropped column is not the one that gets its name.
+            next[column.name] = names[name] ?? (names.values.contains(name) ? "\u{1}" + name : name)
+        }
+        next = next.filter { $0.key != $0.value }
+        presentNames = next.isEmpty ? nil : next
     }
 
     package init(lastInput: Int64, columns: [ColumnSchema], key: [Int]) {

@@ -51,6 +51,34 @@ extension Relation {
 }
 
 extension Catalog {
+    /// The relations and alerts whose queries name a relation. Sinks have no queries.
+    func definitions(reading input: Relation) -> [Relation] {
+        entries.filter { reader in
+            reader.kind != .sink && reader.dependencies.contains(input.id)
+                || reader.alert.map(inputs)?.contains(input.id) == true
+        }.filter { !$0.isTemporary }
+    }
+
+    /// The statements by which the readers of a relation keep their meaning when its columns change.
+    func statements(following change: RelationChange, besides dropped: Set<RelationID> = []) throws(Failure)
+        -> [ReleaseDraft.Statement]
+    {
+        let sinks: [Relation] = entries(with: .sink)
+        var statements: [ReleaseDraft.Statement] = []
+        for reader in definitions(reading: change.old) + sinks where !dropped.contains(reader.id) {
+            let text: String? =
+                reader.kind == .sink
+                ? try reader.statement(ofSinkFollowing: change, in: self)
+                : try reader.statement(following: change, in: self)
+            guard let text else { continue }
+            var statement = ReleaseDraft.Statement(text, replaces: reader.id)
+            statement.follows = true
+            statement.searchPath = reader.function?.searchPath
+            statements.append(statement)
+        }
+        return statements
+    }
+
     /// The catalog against which a release compiles a version that only follows its inputs.
     fileprivate func forNextVersion(of relation: Relation) -> Catalog {
         var catalog: Catalog = self

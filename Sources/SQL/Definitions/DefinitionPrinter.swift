@@ -27,16 +27,21 @@ struct DefinitionPrinter {
             return relation.statement.dropLast(alert.query.count) + SQLText.query(of: alert, in: catalog)
         case .table: return try table(named: name)
         case .sink: return try sink(named: name)
-        case .view, .materializedView:
-            let view: CreateViewSyntax = try viewSyntax()
-            let names: String = view.columns.map(SQLText.typed).joined(separator: ", ")
-            let options: [(String, String)] =
-                view.options.filter { $0.name != "memory" && $0.name != Promise.option }.map { ($0.name, $0.value) }
-                + (relation.memory.map { [("memory", Self.size($0))] } ?? []) + Promise.written(of: relation)
-            return
-                "CREATE \(view.isMaterialized ? "MATERIALIZED " : "")VIEW \(name)\(names.isEmpty ? "" : " (\(names))")"
-                + "\(Self.with(options)) AS \(try query())"
+        case .view, .materializedView: return try view()
         }
+    }
+
+    /// - Parameter given: the names of its first columns, in the place of those that its statement has.
+    func view(namingColumns given: [String] = []) throws(Failure) -> String {
+        let name: String = SQLText.typed(relation)
+        let view: CreateViewSyntax = try viewSyntax()
+        let names: String = (given + view.columns.dropFirst(given.count)).map(SQLText.typed).joined(separator: ", ")
+        let options: [(String, String)] =
+            view.options.filter { $0.name != "memory" && $0.name != Promise.option }.map { ($0.name, $0.value) }
+            + (relation.memory.map { [("memory", Self.size($0))] } ?? []) + Promise.written(of: relation)
+        return
+            "CREATE \(view.isMaterialized ? "MATERIALIZED " : "")VIEW \(name)\(names.isEmpty ? "" : " (\(names))")"
+            + "\(Self.with(options)) AS \(try query())"
     }
 
     /// The statements for its indexes and comments.

@@ -129,7 +129,7 @@ struct AlteredTable {
         }
         changesRows = true
         switch step {
-        case .type, .drop, .clause(_, .defaultValue, _), .clause(_, .generated, _): changesValues = true
+        case .type, .clause(_, .defaultValue, _), .clause(_, .generated, _): changesValues = true
         default: break
         }
     }
@@ -209,7 +209,9 @@ struct AlteredTable {
         guard !table.key.contains(origin) else {
             throw .unsupported("dropping a column of the primary key", at: nil, hint: "Drop the key first.")
         }
-        let users: [RelationID] = readers.filter { $0.uses(column: origin, of: table, in: binder.catalog) }.map(\.id)
+        let users: [RelationID] = binder.catalog.definitions(reading: table).filter {
+            $0.uses(column: origin, of: table, in: binder.catalog)
+        }.map(\.id)
         guard users.isEmpty || cascades else { throw dependedOn(name, by: binder.catalog.names(of: users)) }
         dropped.formUnion(DropBinder.withDependents(users, binder.catalog))
     }
@@ -220,13 +222,6 @@ struct AlteredTable {
             "cannot drop column \(column) of table \(table.localName) because other objects depend on it",
             hint: "Use DROP ... CASCADE to drop the dependent objects too.",
             detail: "These depend on it: \(users.joined(separator: ", ")).")
-    }
-
-    private var readers: [Relation] {
-        binder.catalog.entries.filter { reader in
-            reader.kind != .sink && reader.dependencies.contains(table.id)
-                || reader.alert.map(binder.catalog.inputs)?.contains(table.id) == true
-        }.filter { !$0.isTemporary }
     }
 
     /// The present names of the old columns that are left.
@@ -274,34 +269,13 @@ struct AlteredTable {
         draft.statements = [ReleaseDraft.Statement(text, replaces: id)]
         draft.statements[0].style = style
         let change = RelationChange(old: table, columns: columns.map { .init(name: $0.name, oldIndex: $0.origin) })
-        for reader in readers where !dropped.contains(reader.id) {
-            guard let text: String = try reader.statement(following: change, in: binder.catalog) else { continue }
-            var statement = ReleaseDraft.Statement(text, replaces: reader.id)
-            statement.follows = true
-            statement.searchPath = reader.function?.searchPath
-            draft.statements.append(statement)
-        }
+        draft.statements += try binder.catalog.statements(following: change, besides: dropped)
         if columns.contains(where: { $0.using != nil }) { draft.rebuilt = [id] }
         draft.dropped = dropped
         draft.notes += skipped + [binder.catalog.notice(ofCascadeTo: dropped)].compactMap(\.self)
-        if changesValues || givesNameToOtherColumn { draft.rereads = [id] }
+        if changesValues { draft.rereads = [id] }
         if !draft.checks.isEmpty { draft.notes += noticesOfOldVersions }
         return .action(draft)
-    }
-
-    /// Whether a column gets a name that another column has now, or may have had earlier in the transaction. The records that
-    /// the transaction has written name their fields, and reach the log only after all its changes.
-    private var givesNameToOtherColumn: Bool {
-        let lineage: Lineage? = table.isUncommittedVersion ? table.schema?.lineage : nil
-        return columns.contains { column in
-            let own: String? = column.origin.map { table.columns[$0].name }
-            guard column.name != own else { return false }
-            // A field finds a column whose name differs only in case.
-            return (table.columns.map(\.name) + (lineage?.retired ?? [])).contains { name in
-                name.lowercased() == column.name.lowercased() && name != own
-                    && (own == nil || lineage?.fields.aliases[name] != own)
-            }
-        }
     }
 
     /// The checks see only today's rows.

@@ -107,6 +107,11 @@ package struct ColumnAlteration: OwnStatement {
         if ifExists, binder.catalog[name] == nil {
             return .nothing(notice: "relation \"\(name.text)\" does not exist, skipping")
         }
+        if let view: Relation = binder.catalog[name], view.isView, steps.count == 1,
+            case .rename(let column, let newName) = steps[0]
+        {
+            return try binder.rename(column: column, to: newName, ofView: view)
+        }
         let table: Relation = try binder.relation(name, "table") { DefinitionKind($0.kind) == .table }
         try binder.catalog.check(.see, table.id, at: name.location)
         var next: AlteredTable = try AlteredTable(table, binder)

@@ -31,7 +31,7 @@ extension SQLCompiler {
     package static let definitions: [any OwnStatement.Type] = [
         CreateSource.self, CreateTableWithoutColumns.self, CreateSink.self, DropSource.self, DropSink.self,
         SetSinkOptions.self, AlterSink.self, LimitView.self, CreateIndex.self, CreateUniqueIndex.self, DropIndex.self,
-        RenameIndex.self,
+        RenameIndex.self, RenameViewColumn.self,
         CreateConnection.self, ReplaceConnection.self, AlterConnection.self, DropConnection.self,
         CreateSchema.self, DropSchema.self, AlterSchema.self, CommentOn.self, GateRule.self, ReplaceView.self,
         CreateExpectation.self, ReplaceExpectation.self, DropExpectation.self, CreateAlert.self, ReplaceAlert.self,

@@ -16,18 +16,29 @@ extension Deployment {
     /// Lets this sink go on where `old` stops, which the same change drops. It then writes only the difference of their
     /// inputs. ``notice`` says what else its target will see.
     ///
-    /// - Parameter before: a catalog that still has `old`.
+    /// - Parameters:
+    ///   - before: a catalog that still has `old`.
+    ///   - after: a catalog that has this sink's input, if its columns may have other names than those of the former input.
     /// - Throws: if the target could not take the difference.
-    package mutating func succeed(sink old: Relation, in before: Catalog) throws(Failure) {
+    package mutating func succeed(sink old: Relation, in before: Catalog, reading after: Catalog? = nil)
+        throws(Failure)
+    {
         guard case .sink(let former)? = before.nodes.first(where: { $0.id == old.node })?.kind,
             case .sink(let own)? = graph.nodes.last?.kind, own.connector != "blackhole"
         else { return }
         func folder(of options: [String: String]) -> [Substring]? {
             options["folder"]?.split(separator: "/").filter { $0 != "." }
         }
-        guard own.connector == former.connector, own.deadLetters == former.deadLetters,
+        let names: [String: String] = inputNames(after: old, before, after)
+        let columnOptions = SinkColumnOptions(former.options, renaming: names)
+        let followed: [String: String] = columnOptions.followed
+        // An option that keeps a name which has gone to another column means something else now.
+        guard !columnOptions.changesKeys, followed.keys.allSatisfy({ own.options[$0] != former.options[$0] }),
+            own.connector == former.connector, own.deadLetters == former.deadLetters,
             own.options["catalog"] != nil || folder(of: own.options) == folder(of: former.options),
-            Self.optionsOfTarget.allSatisfy({ own.options[$0] == former.options[$0] })
+            Self.optionsOfTarget.allSatisfy({
+                SinkColumnOptions.areSame(own.options[$0], followed[$0] ?? former.options[$0], in: $0)
+            })
         else {
             notice = "sink \"\(old.name)\" has another target: it writes all rows there, and leaves the former as it is"
             return
@@ -36,12 +47,37 @@ extension Deployment {
         relation.isAppendOnly = relation.isAppendOnly && old.isAppendOnly
         keepWidths(of: old)
         follow(old, beginsAnew: false, before)
+        follow(renames: names, formerOptions: former.options.filter { followed[$0.key] != nil })
         guard !ColumnMap(from: old.columns, to: relation.columns).isSame else { return }
         let effect: String =
             old.key.isEmpty
             ? "rows that it has written stay as they are, unless they differ in the new columns"
             : "it writes all rows again"
         notice = "sink \"\(old.name)\" gets other columns: \(effect)"
+    }
+
+    /// For each column of the former sink's input, its name in this sink's input. Empty unless these are versions of one relation.
+    private func inputNames(after old: Relation, _ before: Catalog, _ after: Catalog?) -> [String: String] {
+        guard !before.hasFormerNodes, let former: Relation = before.state.input(ofSink: old),
+            let own: Relation = after?.state.input(ofSink: relation), former.schema?.topic == own.schema?.topic
+        else { return [:] }
+        return former.columnNames(in: own)
+    }
+
+    /// Changes that wait in former columns go to the same columns under their new names. A batch that is on its way is written with
+    /// the options that it had.
+    private mutating func follow(renames names: [String: String], formerOptions: [String: String]) {
+        guard names.contains(where: { $0.key != $0.value }), case .sink(var sink)? = graph.nodes.last?.kind else {
+            return
+        }
+        sink.shapes = sink.shapes?.map { given in
+            var shape: SinkShape = given
+            shape.follow(renames: names)
+            let options: [String: String] = formerOptions.merging(given.options ?? [:]) { _, earlier in earlier }
+            shape.options = options.isEmpty ? nil : options
+            return shape
+        }
+        graph.nodes[graph.nodes.count - 1].kind = .sink(sink)
     }
 
     /// The target finds its rows by the names and values of the key.

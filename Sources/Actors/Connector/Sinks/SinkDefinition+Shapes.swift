@@ -12,7 +12,16 @@ extension SinkDefinition {
         sink.isOrdered = shape.columns.last?.name == SinkShape.places.last?.name ? true : nil
         sink.columns = shape.columns.dropLast(sink.isOrdered == true ? SinkShape.places.count : 0)
         sink.key = shape.key
+        sink.options.merge(shape.options ?? [:]) { _, former in former }
         return sink
+    }
+
+    /// The columns that it had with an input, under the names that they have now.
+    private func presentColumns(of input: Int64?) -> [ColumnSchema] {
+        let names: [String: String] = shapes.first { $0.lastInput >= input ?? id }?.presentNames ?? [:]
+        var columns: [ColumnSchema] = with(input: input).columns
+        for index in columns.indices { columns[index].name = names[columns[index].name] ?? columns[index].name }
+        return columns
     }
 
     /// Adds a column that says which columns the rows have.
@@ -46,7 +55,8 @@ extension SinkDefinition {
         let former: [Delta] = shapes.filter { $0.lastInput < last }.flatMap { shape in
             let old: SinkDefinition = with(input: shape.lastInput)
             let rows: [Delta] = Self.netted(changes[shape.lastInput] ?? [], shape.columns)
-            return zip(ColumnMap(from: old.columns, to: sink.columns).apply(rows), rows).map { mapped, given in
+            let map = ColumnMap(from: presentColumns(of: shape.lastInput), to: presentColumns(of: input))
+            return zip(map.apply(rows), rows).map { mapped, given in
                 var mapped: Delta = mapped
                 if sink.isOrdered == true { mapped.columns += given.columns.dropFirst(old.columns.count) }
                 return sink.withPlaces(mapped)

@@ -332,7 +332,7 @@ package struct ReleaseExchange: Sendable {
         new.relation.owner = old == nil ? sink.owner : old?.owner
         do throws(Failure) {
             if let old {
-                try new.succeed(sink: old, in: former)
+                try new.succeed(sink: old, in: former, reading: own)
                 if !catalog.hasFormerNodes, !release.members.contains(where: { $0.change == .rebuilt }) {
                     new.relation.inheritance = new.inheritance(fromSink: old, former)
                 }

@@ -280,7 +280,7 @@ package struct ReleasePlan: Sendable {
         var new: Deployment = try own.withStarts(try bind(own), after: old, terms, bind: bind)
         new.relation.owner = old == nil ? owner : old?.owner
         if let old, old.kind == .sink {
-            do throws(Failure) { try new.succeed(sink: old, in: before) } catch {
+            do throws(Failure) { try new.succeed(sink: old, in: before, reading: after) } catch {
                 throw SQLError(code: error.code, message: error.message, position: statement.position, hint: error.hint)
             }
             if own.keepsState { new.relation.inheritance = new.inheritance(fromSink: old, after) }

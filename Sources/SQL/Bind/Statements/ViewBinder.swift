@@ -56,6 +56,7 @@ enum ViewBinder {
             relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
             relation.plugins = binder.calledPlugins
             relation.onlyCalls = binder.onlyCalls
+            relation.inheritFirstNames(catalog)
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
         var key = result.bestKey ?? []
@@ -82,6 +83,7 @@ enum ViewBinder {
         if !planning.orders.isEmpty { relation.joinOrders = planning.orders }
         relation.plugins = binder.calledPlugins
         relation.onlyCalls = binder.onlyCalls
+        relation.inheritFirstNames(catalog)
         relation.exclusions = binder.exclusions.isEmpty ? nil : binder.exclusions.sorted()
         var deployment: Deployment = Deployment(relation: relation, graph: Graph(nodes: lowering.nodes))
         let notices: [String] =
