@@ -56,7 +56,8 @@ package struct KnownNodes: Sendable {
         }
         guard inputs.count == node.inputs.count else { return }
         var cuts: Set<Relation.Cut> = Set(inputs.flatMap(\.cuts))
-        if isShareable, cuts.contains(where: { $0.wasSeen(by: node.id) }) { return }
+        // Also without state: a later join may have borrowed the rows that have passed the node.
+        if cuts.contains(where: { $0.wasSeen(by: node.id) }) { return }
         if let cut { cuts.insert(cut) }
         let key: Key = Key(kind: node.kind, inputs: inputs.map(\.name))
         let hash: Int = Self.hash(of: key)

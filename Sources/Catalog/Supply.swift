@@ -33,6 +33,8 @@ package struct Supply: Sendable {
     private let nodes: [OperatorID: GraphNode]
     /// The views that have rows, by the node that gives them.
     private var views: [OperatorID: RelationID] = [:]
+    /// See ``CatalogState/joinInputs(lentTo:)``.
+    private var lent: [Tap] = []
     private let repeatsErrors: Bool
     private let reach: Reach
 
@@ -51,6 +53,13 @@ package struct Supply: Sendable {
             if case .view(let view) = node.kind, hasRows(node) { views[node.inputs[0]] = view.id }
         }
         var wanted: Set<OperatorID> = Set(new.flatMap(\.inputs)).subtracting(own)
+        for tap in catalog.joinInputs(lentTo: new) {
+            guard let join: GraphNode = nodes[tap.node], let port: Int = tap.port, keepsInput(port, of: join) else {
+                continue
+            }
+            if allows(tap) { lent.append(tap) } else { lost.insert(tap.node) }
+        }
+        taps = lent
         for node in catalog.nodes.reversed() where wanted.contains(node.id) { supply(node, &wanted) }
         // A table that is read anyway has its own operators in the lane.
         taps.removeAll { [tables, nodes] in nodes[$0.node].map { tables.contains($0.owner) } == true }
@@ -91,8 +100,10 @@ package struct Supply: Sendable {
         copies.append(copy)
     }
 
-    /// The nodes whose rows an index has in its first columns, the nearest first. Empty for other taps.
+    /// The nodes whose rows an index has in its first columns, the nearest first. For the input of a join that lends its rows,
+    /// it is the node before the exchange. Empty for other taps.
     private func indexed(by tap: Tap) -> [OperatorID] {
+        if lent.contains(tap) { return [catalog.origin(ofLent: tap)].compactMap(\.self) }
         guard let index: GraphNode = nodes[tap.node], case .index = index.kind else { return [] }
         var found: [OperatorID] = index.inputs
         while let node: GraphNode = nodes[found[found.count - 1]],
@@ -191,6 +202,50 @@ package struct Supply: Sendable {
             return column < width
                 ? join.kind != .full && isNeverNull(column, of: node.inputs[0])
                 : join.kind == .inner && isNeverNull(column - width, of: node.inputs[1])
+        default: return false
+        }
+    }
+}
+
+extension CatalogState {
+    /// The inputs of other relations' joins that have the rows which these operators read. A view reads the filters and projections
+    /// before another view's join only if their records are deleted, and the join alone has their rows.
+    package func joinInputs(lentTo new: [GraphNode]) -> [Supply.Tap] {
+        let own = Set(new.map(\.id))
+        var read: [OperatorID: OperatorKind] = [:]
+        for reader in new {
+            guard case .exchange = reader.kind, !own.contains(reader.inputs[0]), let input = node(reader.inputs[0]),
+                self[input.owner]?.schema == nil, isPlainPathOfCutTable(input.id)
+            else { continue }
+            read[input.id] = reader.kind
+        }
+        guard !read.isEmpty else { return [] }
+        let owners = Set(new.map(\.owner))
+        var taps: [Supply.Tap] = []
+        for join in nodes where !owners.contains(join.owner) {
+            guard case .join = join.kind else { continue }
+            for (port, input) in join.inputs.enumerated() {
+                guard let exchange: GraphNode = node(input), case .exchange = exchange.kind,
+                    read[exchange.inputs[0]] == exchange.kind
+                else { continue }
+                read[exchange.inputs[0]] = nil
+                taps.append(Supply.Tap(node: join.id, port: port, types: exchange.types))
+            }
+        }
+        return taps
+    }
+
+    /// The node whose rows one of the ``joinInputs(lentTo:)`` has.
+    package func origin(ofLent tap: Supply.Tap) -> OperatorID? {
+        tap.port.flatMap { node(node(tap.node)?.inputs[$0]) }?.inputs.first
+    }
+
+    /// Whether only filters and projections lie between the node and a table that has lost rows.
+    private func isPlainPathOfCutTable(_ id: OperatorID) -> Bool {
+        guard let node: GraphNode = node(id) else { return false }
+        switch node.kind {
+        case .source: return self[node.owner]?.lostRows != nil
+        case .filter, .project: return isPlainPathOfCutTable(node.inputs[0])
         default: return false
         }
     }

@@ -28,10 +28,11 @@ extension ControlState {
         let known: KnownNodes =
             deployment.relation.sharesState == true
             ? KnownNodes(withState: catalog.nodes(upTo: Set(deployment.graph.nodes.flatMap(\.inputs)))) : catalog.known
+        let lent: [OperatorID] = catalog.joinInputs(lentTo: deployment.graph.nodes).compactMap(catalog.origin(ofLent:))
         func isOffered(_ id: OperatorID) -> Bool {
             guard let owner: Relation = catalog.node(id).flatMap({ catalog[$0.owner] }) else { return false }
             let tables: [Topic.Table] = owner.schema.flatMap { topics[$0.topic]?.tables } ?? []
-            return known.isShareable(id) || owner.node == id
+            return known.isShareable(id) || owner.node == id || lent.contains(id)
                 || deployment.readsSources && tables.contains { $0.node == id }
         }
         for node in deployment.graph.nodes {

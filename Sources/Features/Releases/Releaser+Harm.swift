@@ -69,6 +69,7 @@ extension Releaser {
         let id: String = "rows:\(change.name)"
         // The version that stands by may differ until the switch gives it copies of the rows.
         let getsCopies: Bool = await !keyChanges(among: [change]).isEmpty
+        if getsCopies, change.changesOnlyKey { return [] }
         let lost: Int64
         do throws(SessionError) {
             try await services.catchUp(beforeAmending: change.servingSchema)

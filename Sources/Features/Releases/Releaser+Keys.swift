@@ -9,7 +9,7 @@ internal import Session
 ///
 /// The next version reads all records again under its own key. A deletion names only the key under which it was written, and a
 /// replaced row may differ from its successor in the new key. Both rows would come back. So the next version then begins with
-/// copies of the present rows: see ``startingFromRows(_:of:in:)``.
+/// copies of the present rows: see ``startingFromRows(_:plannedAs:)``.
 extension Releaser {
     /// Refuses a change of the key that the present rows do not fit, or that would bring rows back. No consent allows either.
     func checkKey(of change: TableChange) async throws(SessionError) {
@@ -115,9 +115,12 @@ extension Releaser {
     func replacedRecords(of change: TableChange) async throws(SessionError) -> Int64 {
         guard !change.serving.key.isEmpty else { return 0 }
         let trial: TableTrial = try await readRecords(of: change.serving, as: change.servingSchema)
-        let rows: Int64 = try await countRows(of: change.serving) { offset, partition in
-            trial.ranges[partition]?.contains(offset) == true
+        let tests: [String] = trial.ranges.map {
+            "_partition = \($0.key) AND _offset >= \($0.value.lowerBound) AND _offset < \($0.value.upperBound)"
         }
+        let rows: Int64 = try await number(
+            of: "SELECT count(*) FROM \(SQLText.typed(change.serving)) WHERE "
+                + (["false"] + tests).joined(separator: " OR "))
         return max(trial.changes - rows, 0)
     }
 

@@ -2,7 +2,6 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import Reading
 internal import SQL
 internal import Session
 
@@ -15,9 +14,6 @@ internal import Session
 /// The version that stands by reads later records under its own key, and may come to differ. So a switch or a rollback compares
 /// the two versions while the writers wait. If they differ, it copies the rows, and builds the side that stands by again.
 extension Releaser {
-    /// How many bytes of copies are appended at once.
-    private static let appendBytes: Int = 4 << 20
-
     /// Those of the changes that give their tables another key, and that can begin with copies.
     func keyChanges(among changes: [TableChange]) async -> [TableChange] {
         var found: [TableChange] = []
@@ -27,24 +23,45 @@ extension Releaser {
         return found
     }
 
-    /// Gives the new versions that the operations create their copies, if the records would not give the present rows.
-    ///
-    /// - Parameter session: the one that holds the tables' writers back. Without it, they wait only during the copy.
-    func startingFromRows(_ operations: [CatalogOperation], of changes: [TableChange], in session: SQLSession? = nil)
-        async throws(SessionError) -> [CatalogOperation]
+    /// Copies the rows of the tables whose next versions would not get them from the records. Their writers wait meanwhile.
+    /// Returns the draft that begins with these copies, or nil if none are needed.
+    func startingFromRows(_ draft: ReleaseDraft, plannedAs plan: ReleasePlan) async throws(SessionError)
+        -> ReleaseDraft?
+    {
+        var copies: [RelationID: Amendment] = [:]
+        for change in await keyChanges(among: TableChange.all(of: plan)) {
+            guard try await mayHaveOtherRows(change) else { continue }
+            try await locking([change.serving], checking: []) { _ async throws(SessionError) in
+                copies[change.serving.id] = try await copyRows(of: change, for: plan.after.ordered)
+            }
+        }
+        return copies.isEmpty ? nil : draft.beginning(with: copies)
+    }
+
+    /// The same for the change of a transaction, which must be holding the tables' writers back.
+    func startingFromRows(_ operations: [CatalogOperation], of changes: [TableChange]) async throws(SessionError)
+        -> [CatalogOperation]
     {
         var copies: [RelationID: Amendment] = [:]
         for change in await keyChanges(among: changes) {
             guard try await mayHaveOtherRows(change) else { continue }
-            if session != nil {
-                copies[change.next.id] = try await copyRows(of: change)
-                continue
+            // Its views are compiled already, and cannot learn where the copies are.
+            if let view: Relation = operations.deployments.map(\.relation).first(where: {
+                !$0.startOffsets(in: change.servingSchema).isEmpty
+            }) {
+                throw SessionError.refusal(
+                    "the primary key of \"\(change.name)\" cannot change in a transaction, because \"\(view.name)\" has changed from now on",
+                    hint: "Run that ALTER TABLE by itself. The view then keeps its earlier versions.")
             }
-            try await locking([change.serving], checking: []) { _ async throws(SessionError) in
-                copies[change.next.id] = try await copyRows(of: change)
-            }
+            copies[change.next.id] = try await copyRows(of: change, for: [])
         }
-        return operations.amending { copies[$0.id] }
+        return operations.map { operation in
+            guard case .create(var new) = operation, let own: Amendment = copies[new.relation.id] else {
+                return operation
+            }
+            new.relation.begin(with: own)
+            return .create(new)
+        }
     }
 
     /// Switches or rolls back a release that changes keys. The tables' writers wait from the comparison on.
@@ -124,24 +141,52 @@ extension Releaser {
             return true
         }
         if try await count(serving.deadRows) != count(next.deadRows) { return true }
+        if try await hasOnlyCopies(change) { return false }
         let names: [String: String] = serving.columnNames(in: next)
-        let shared: [(serving: String, next: String)] = serving.columns.compactMap { column in
-            next.columns.first { $0.name == names[column.name] && $0.typeName == column.typeName }
-                .map { (column.name, $0.name) }
+        var values: (serving: [String], next: [String]) = (["0"], ["0"])
+        for column in serving.columns {
+            guard let own = next.columns.first(where: { $0.name == names[column.name] }),
+                own.typeName == column.typeName
+            else { continue }
+            // Equal values of other types may differ in their texts, or cannot be compared at all.
+            let plain: [DataType] = [.boolean, .smallint, .integer, .bigint, .text, .date, .timestamp, .timestamptz]
+            let cast: String = plain.contains(column.type) && column.modifier?.enumType == nil ? "" : "::text"
+            values.serving.append(SQLText.typed(column.name) + cast)
+            values.next.append(SQLText.typed(own.name) + cast)
         }
-        return try await checksum(of: shared.map(\.serving), in: serving) != checksum(of: shared.map(\.next), in: next)
+        let list: String = values.serving.indices.map { "c\($0)" }.joined(separator: ", ")
+        // One query sees both versions at one epoch, also while a producer goes on writing.
+        let both: String = """
+            SELECT 1, \(values.serving.joined(separator: ", ")) FROM \(SQLText.typed(serving))
+            UNION ALL SELECT -1, \(values.next.joined(separator: ", ")) FROM \(SQLText.typed(next))
+            """
+        return try await number(
+            of:
+                "SELECT count(*) FROM (SELECT FROM (\(both)) AS r (side, \(list)) GROUP BY \(list) HAVING sum(side) <> 0) AS d"
+        ) > 0
     }
 
-    /// A sum of the rows' hashes, which does not depend on their order.
-    private func checksum(of columns: [String], in table: Relation) async throws(SessionError) -> UInt64 {
-        let values: String = (["0"] + columns.map { SQLText.typed($0) }).joined(separator: ", ")
-        let encoder = KeyEncoder(types: [.text], equality: .sql)
-        var sum: UInt64 = 0
-        try await forEachRows(of: "SELECT ROW(\(values))::text FROM \(SQLText.typed(table))") { rows in
-            let keys: EncodedKeys = encoder.encode([rows.columns[0]], count: rows.count)
-            for row in 0..<rows.count { sum &+= keys.hash(at: row) }
+    /// Whether the next version begins with copies of the rows, and the topic has got no other record since these were read.
+    private func hasOnlyCopies(_ change: TableChange) async throws(SessionError) -> Bool {
+        guard let copies: Amendment = change.nextSchema.amendments?.last, copies.kind == .rekey,
+            change.nextSchema.amendments?.dropLast().elementsEqual(change.servingSchema.amendments ?? []) == true
+        else { return false }
+        let ends: [Int64] = copies.void.ranges.values.compactMap { $0.last?.upperBound }
+        guard try await services.recordCount(of: change.servingSchema, behind: ends) == copies.admitted.count else {
+            return false
         }
-        return sum
+        let counts: (serving: Int64, next: Int64) = try await rowCounts(of: change)
+        return counts.serving == counts.next
+    }
+
+    /// The rows of both versions at one epoch.
+    private func rowCounts(of change: TableChange) async throws(SessionError) -> (serving: Int64, next: Int64) {
+        let counts: [String] = [change.serving, change.next].map { "(SELECT count(*) FROM \(SQLText.typed($0)))" }
+        let row: [Datum] = try await rows(of: "SELECT \(counts.joined(separator: ", "))")[0]
+        guard case .bigint(let serving) = row[0], case .bigint(let next) = row[1] else {
+            preconditionFailure("a count is a bigint")
+        }
+        return (serving, next)
     }
 
     /// The next version refuses a copy that does not fit its other columns. That needs consent, like any lost row.
@@ -149,8 +194,8 @@ extension Releaser {
         var effects: [ReleaseEffect] = []
         for change in TableChange.all(of: release, in: catalog) where names.contains(change.name) {
             try await services.catchUp(beforeAmending: change.servingSchema)
-            let all: Int64 = try await count(SQLText.typed(change.serving))
-            let lost: Int64 = try await all - count(SQLText.typed(change.next))
+            let (all, kept): (Int64, Int64) = try await rowCounts(of: change)
+            let lost: Int64 = all - kept
             guard lost > 0 else { continue }
             let text: String =
                 "\"\(change.name)\" would lose \(lost) of its \(all) rows, because the other version refuses them"
@@ -170,13 +215,17 @@ extension Releaser {
         let aside: [CatalogOperation] = before.settingAside(release)
         let catalog: Catalog = before.applying(aside)
         let other = OtherVersion(of: try Self.release(release.number, in: catalog))
-        guard let restoring: [CatalogOperation] = other.restoring(try await compile(other.draft(catalog), catalog))
-        else {
+        func restoring(_ draft: ReleaseDraft) async throws(SessionError) -> [CatalogOperation] {
+            if let operations: [CatalogOperation] = other.restoring(try await compile(draft, catalog)) {
+                return operations
+            }
             throw SessionError.refusal("the relations of release \(release.number) have changed since it was staged")
         }
-        var copies: [RelationID?: Amendment] = [:]
-        for change in changes { copies[change.serving.id] = try await copyRows(of: change) }
-        try await change(aside + restoring.amending { copies[$0.standby?.serving] }, after: version)
+        // No rows are copied for versions that cannot be built.
+        _ = try await restoring(other.draft(catalog))
+        var copies: [RelationID: Amendment] = [:]
+        for change in changes { copies[change.serving.id] = try await copyRows(of: change, for: before.ordered) }
+        try await change(aside + restoring(other.draft(catalog).beginning(with: copies)), after: version)
         try await wait(for: release.number, withCopies: false, withFormer: true)
     }
 
@@ -192,78 +241,19 @@ extension Releaser {
             hint: "Release the earlier definition instead.")
     }
 
-    /// Appends the table's rows and open dead letters to its topic. Returns the amendment that makes them the only ones.
+    /// Returns the amendment that makes the copies the table's only records.
     ///
-    /// The copies have the columns of the version that serves, so the next version converts them like its other records.
-    private func copyRows(of change: TableChange) async throws(SessionError) -> Amendment {
+    /// - Parameter readers: those of them that have changed from now on keep their starts.
+    private func copyRows(of change: TableChange, for readers: [Relation]) async throws(SessionError) -> Amendment {
         if let refusal: SessionError = try await refusal(toCopy: change, await platform.catalog().0) { throw refusal }
         let table: TableSchema = change.servingSchema
         guard let topic: ControlState.Topic = await services.topic(of: table) else {
             throw SessionError.changedMeanwhile("\"\(change.name)\"")
         }
         try await services.catchUp(beforeAmending: table)
-        let end: Frontier
-        do throws(CoordinationError) { end = try await services.end(of: table) } catch { throw SessionError(error) }
-        let earlier: [(Int, [Range<Int64>])] = topic.partitions.filter { end[$0] > 0 }.map {
-            ($0.partition, [0..<end[$0]])
-        }
-        var amendment = Amendment(
-            .rekey, void: OffsetSet(Dictionary(uniqueKeysWithValues: earlier)), time: WallClock.microseconds,
-            user: try await platform.caller.act().user)
-        amendment.formerKey = change.serving.key.map { change.serving.columns[$0].name }
-        var waiting: [Int: [[UInt8]]] = [:]
-        var bytes: Int = 0
-        func add(_ records: [[UInt8]], to partitions: [Int], isLast: Bool = false) async throws(SessionError) {
-            for (record, partition) in zip(records, partitions) {
-                waiting[partition, default: []].append(record)
-                bytes += record.count
-            }
-            guard bytes >= Self.appendBytes || isLast else { return }
-            do throws(CoordinationError) {
-                let offsets: OffsetSet = try await services.append(replacements: waiting, to: table)
-                amendment.admitted = OffsetSet(joining: [amendment.admitted, offsets])
-            } catch { throw SessionError(error) }
-            waiting = [:]
-            bytes = 0
-        }
-        let columns: [String] = table.columns.map { SQLText.typed($0.name) } + ["_partition", "_offset"]
-        let time: Int? = change.timeColumnOfCopies
-        try await forEachRows(of: "SELECT \(columns.joined(separator: ", ")) FROM \(SQLText.typed(change.serving))") {
-            rows async throws(SessionError) in
-            let records: RecordSet = RecordEncoder.records(
-                rows, of: table, written: Array(table.columns.indices), deletes: false)
-            if let time {
-                let least: Int64? = rows.columns[time].withValues(as: Int64.self) { $0.prefix(rows.count).min() }
-                amendment.earliest = [amendment.earliest, least].compactMap { $0 }.min()
-            }
-            let partitions: [Int] =
-                change.partitions(ofCopies: records, count: topic.partitionCount)
-                ?? rows.places(at: table.columns.count).map(\.partition)
-            try await add(records.records.map { $0.value ?? [] }, to: partitions)
-        }
-        try await forEachRows(
-            of: "SELECT _partition, _offset, message, coalesce(record, '') FROM \(change.serving.deadRows)"
-        ) {
-            letters async throws(SessionError) in
-            let records: [[UInt8]] = (0..<letters.count).map { row in
-                var record: [UInt8] = []
-                let message: String = TextFormat.string(letters.columns[2].datum(at: row))
-                letters.columns[3].withRaw(row) { RefusedRecord.append($0, because: message, to: &record) }
-                return record
-            }
-            try await add(records, to: letters.places(at: 0).map(\.partition))
-        }
-        try await add([], to: [], isLast: true)
-        return amendment
-    }
-
-    // These read with the node's rights, so that no policy hides a row.
-
-    private func forEachRows(of query: String, _ body: (Delta) async throws(SessionError) -> Void)
-        async throws(SessionError)
-    {
-        let result: StatementResult? = try await platform.sessions.open(.patient).execute(query).first
-        while let rows: Delta = try await result?.rows?.pull() { if rows.count > 0 { try await body(rows) } }
+        let starts: [[Int64]] = readers.flatMap { $0.startOffsets(in: table) }
+        var copier = RowCopier(change, topic: topic, user: try await platform.caller.act().user, platform)
+        return try await copier.run(keeping: Set(starts.filter { $0.count == topic.partitionCount }))
     }
 
     private func count(_ relation: String) async throws(SessionError) -> Int64 {
@@ -271,40 +261,31 @@ extension Releaser {
     }
 }
 
-extension TableChange {
-    /// The column of the version that serves which has the next version's event time. nil if there is none.
-    fileprivate var timeColumnOfCopies: Int? {
-        guard let time: Int = nextSchema.eventTime?.column else { return nil }
-        let name: String? = next.columnNames(in: serving)[next.columns[time].name]
-        return serving.columns.firstIndex { $0.name == name && $0.type == next.columns[time].type }
-    }
-
-    /// The partitions that later records of the same keys will get. nil if the next version has no key.
-    fileprivate func partitions(ofCopies records: RecordSet, count: Int) -> [Int]? {
-        guard let key: [Int] = nextKeyColumns, !key.isEmpty,
-            !key.contains(where: { serving.columns[$0].generated != nil })
-        else { return nil }
-        var table: TableSchema = servingSchema.present
-        table.primaryKey = key
-        table.hasNullKeys = nextSchema.hasNullKeys
-        table.lineage?.keyTypes = nil
-        return KeyPlacement(table, partitionCount: count).partitions(of: records)
+extension ReleaseDraft {
+    /// The same draft, in which the successors of some tables begin with copies.
+    fileprivate func beginning(with copies: [RelationID: Amendment]) -> ReleaseDraft {
+        var draft: ReleaseDraft = self
+        draft.adjust = { [adjust] new, old, catalog throws(SQLError) in
+            try adjust?(&new, old, catalog)
+            if let own: Amendment = old.flatMap({ copies[$0.id] }) { new.relation.begin(with: own) }
+        }
+        return draft
     }
 }
 
-extension [CatalogOperation] {
-    /// The same operations, in which some new tables begin with copies, and so lack no deleted record.
-    fileprivate func amending(_ copies: (Relation) -> Amendment?) -> [CatalogOperation] {
-        map { operation in
-            guard case .create(var new) = operation, let table: TableSchema = new.relation.schema,
-                let amendment: Amendment = copies(new.relation)
-            else { return operation }
-            new.relation.set(schema: table.amended(by: amendment))
-            new.relation.cut = nil
-            new.relation.inheritance?.rows = nil
-            new.relation.inheritance?.operators = [:]
-            new.relation.inheritance?.keepsTimes = false
-            return .create(new)
-        }
+extension Relation {
+    /// Lets a new version of a table begin with copies. It then lacks no deleted record.
+    fileprivate mutating func begin(with copies: Amendment) {
+        guard let table: TableSchema = schema else { return }
+        set(schema: table.amended(by: copies))
+        cut = nil
+        inheritance?.rows = nil
+        inheritance?.operators = [:]
+        inheritance?.keepsTimes = false
+    }
+
+    /// For each start of a view, the offsets from which it counts a table's records as later.
+    fileprivate func startOffsets(in table: TableSchema) -> [[Int64]] {
+        (starts ?? []).flatMap(\.offsets).filter { $0.topic == table.topic }.compactMap { $0.moved(in: table)?.offsets }
     }
 }

@@ -101,7 +101,11 @@ extension Releaser {
             let fates: [String] =
                 isAutomatic ? catalog.fates(ofRivalsOf: plan.release) : [plan.schemaNote].compactMap { $0 }
             try checkLimits(isAutomatic: isAutomatic, catalog)
-            try await stage(plan, prelude, isAutomatic: isAutomatic, after: version)
+            var staged: ReleasePlan = plan
+            if let copying: ReleaseDraft = try await startingFromRows(draft, plannedAs: plan) {
+                staged = try await compile(copying, catalog)
+            }
+            try await stage(staged, prelude, isAutomatic: isAutomatic, after: version)
             return (
                 await platform.catalog().0.releases[plan.release.number] ?? plan.release,
                 plan.notes + fates + catalog.undoNotes(of: plan.release)
@@ -139,8 +143,7 @@ extension Releaser {
     private func stage(_ plan: ReleasePlan, _ prelude: [CatalogOperation], isAutomatic: Bool, after version: Int64)
         async throws(SessionError)
     {
-        let operations: [CatalogOperation] = try await startingFromRows(
-            prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count), of: TableChange.all(of: plan))
+        let operations: [CatalogOperation] = prelude + plan.staging(isAutomatic: isAutomatic).dropFirst(prelude.count)
         do throws(SessionError) {
             try await change(operations, of: plan.release, after: version)
         } catch {

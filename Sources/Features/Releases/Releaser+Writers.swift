@@ -51,7 +51,7 @@ extension Releaser {
         let tables: [Relation] = changes.map(\.serving) + Self.retimed(by: operations, catalog)
         guard !tables.isEmpty else { return try await platform.change(all, access: access, after: version) }
         try await session.holdWriters(of: tables)
-        all = try await startingFromRows(all, of: changes, in: session)
+        all = try await startingFromRows(all, of: changes)
         var troubles: [String] = []
         try await switching(tables, to: changes, in: session, after: version) { () async throws(SessionError) in
             if try await mayLoseRows(changes, behind: counted) { try await checkConsent() }

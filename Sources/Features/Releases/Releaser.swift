@@ -70,6 +70,12 @@ package struct Releaser: Sendable {
 
     /// The same for a change that drops versions.
     package func drop(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
+        // A view that was built from the rows of a join needs that join until a snapshot has the view.
+        let state: CatalogState = await platform.catalog().0.state
+        let dropped = Set(operations.dropped)
+        if !state.joinInputs(lentTo: state.nodes.filter { !dropped.contains($0.owner) }).isEmpty {
+            do throws(CoordinationError) { _ = try await services.makeSnapshot() } catch { throw SessionError(error) }
+        }
         do throws(SessionError) { try await change(operations, after: version) } catch {
             // A sink needs its former tables until a snapshot has it.
             guard error.origin == .node(.refused) else { throw error }

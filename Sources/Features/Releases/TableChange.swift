@@ -86,6 +86,18 @@ struct TableChange {
             || serving.cut != nil && next.cut == nil && next.inheritance?.from == serving.id
     }
 
+    /// Whether the next version takes every row that has values in the columns of its key.
+    var changesOnlyKey: Bool {
+        func loosened(_ columns: [ColumnSchema]) -> [ColumnSchema] {
+            var all: [ColumnSchema] = columns
+            for index in next.key where index < all.count { all[index].isNullable = true }
+            return all
+        }
+        return loosened(servingSchema.columns) == loosened(nextSchema.columns) && !changesNewestBy
+            && nextKeyColumns == next.key && servingSchema.options == nextSchema.options
+            && servingSchema.eventTime == nextSchema.eventTime
+    }
+
     /// The columns of the version that serves from which the next version's key comes. nil if that key has a new column.
     var nextKeyColumns: [Int]? {
         let columns: [Int] = nextKey.compactMap { name in serving.columns.firstIndex { $0.name == name } }

@@ -32,3 +32,23 @@ extension Amendment {
         set { keyChanges = newValue.map { [$0] } }
     }
 }
+
+extension StartOffsets {
+    /// The same point among the records that a table reads now. nil if the table has begun with copies of its rows since, and
+    /// these do not tell which rows were earlier.
+    package func moved(in table: TableSchema) -> StartOffsets? {
+        var start: StartOffsets = self
+        for amendment in table.amendments ?? [] {
+            guard let change: KeyChange = amendment.keyChange else { continue }
+            if let known: KeyChange.MovedStart = change.movedStarts.first(where: { $0.former == start.offsets }) {
+                start.offsets = known.present
+                continue
+            }
+            for (partition, offset) in start.offsets.enumerated() {
+                let ends = [amendment.void, amendment.admitted].compactMap { $0.ranges[partition]?.last?.upperBound }
+                if offset < ends.max() ?? 0 { return nil }
+            }
+        }
+        return start
+    }
+}

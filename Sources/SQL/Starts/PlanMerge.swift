@@ -180,13 +180,9 @@ struct PlanMerge {
             rows.columns = rows.columns.map { Array($0.prefix(leaf.types.count)) }
             return rows
         }
-        // A table with another key may begin with copies of its rows, and these would count as later records.
-        if catalog[leaf.id]?.sequence == 0, let lineage: Lineage = table.lineage,
-            let former: TableSchema = catalog[lineage.predecessor]?.schema,
-            table.primaryKey.map({ lineage.origins[$0] }) != former.primaryKey
-        {
+        if starts.joined().contains(where: { $0.topic == table.topic && $0.moved(in: table) == nil }) {
             throw .noStart(
-                "\"\(leaf.name)\" gets another primary key, so its rows no longer tell when they were written")
+                "\"\(leaf.name)\" has another primary key, so its rows no longer tell when they were written")
         }
         return try rows(ofLeaf: .leaf(leaf)) { version throws(Failure) in
             guard let start: StartOffsets = starts[version - 1].first(where: { $0.topic == table.topic }) else {
@@ -279,6 +275,7 @@ extension Plan {
 extension StartOffsets {
     /// Whether a row of the table comes of a record at or behind these offsets. It only compares, so it cannot fail.
     func isLater(in table: TableSchema) -> Expression {
+        let offsets: [Int64] = moved(in: table)?.offsets ?? self.offsets
         let partition: Expression = .column(table.columns.count, type: .integer)
         func offset(in partitions: Range<Int>) -> Expression {
             guard Set(offsets[partitions]).count > 1 else {

@@ -32,6 +32,11 @@ extension ViewBinder {
         {
             deployment = carried
         }
+        if lacksRecords(deployment), let borrowing: Deployment = deployment.borrowingJoinInputs(from: old, catalog),
+            !lacksRecords(borrowing)
+        {
+            deployment = borrowing
+        }
         return []
     }
 

@@ -453,20 +453,29 @@ def test_another_event_time_costs_a_view_without_windows_no_history(bare: Bare, 
     assert rows(connect(bare.start()), "v") == [(1, 2), (2, 1)]
 
 
-def test_another_primary_key_needs_consent_to_give_earlier_rows_the_new_logic(db: psycopg.Connection) -> None:
-    db.execute("CREATE TABLE t (id int PRIMARY KEY, tenant int, a int); CREATE MATERIALIZED VIEW v AS SELECT id, a FROM t")
-    db.execute("INSERT INTO t VALUES (1, 1, 10), (2, 1, 20)")
-    db.execute("SET accept = 'from-now:v'")
-    db.execute("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, a * 2 AS a FROM t")
-    db.execute("RESET accept")
-    db.execute("UPDATE t SET a = 11 WHERE id = 1")
-    change = "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (tenant, id)"
-    with pytest.raises(psycopg.Error, match="gets another primary key"):
-        db.execute(change)
-    assert rows(db, "v") == [(1, 22), (2, 20)]
-    db.execute("SET accept = 'history:v'")
-    db.execute(change)
-    assert rows(db, "v") == [(1, 22), (2, 40)]
+@pytest.mark.parametrize("key", [", ADD PRIMARY KEY (tenant, id)", ""], ids=["wider", "none"])
+def test_another_primary_key_keeps_the_versions_of_the_rows(bare: Bare, db: psycopg.Connection, key: str) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, tenant int, a int) WITH (partitions = 3); CREATE MATERIALIZED VIEW v AS SELECT id, a FROM t")
+    db.execute("INSERT INTO t SELECT n, n % 4, 1 FROM generate_series(1, 30) n")
+    wanted = dict.fromkeys(range(1, 31), 1)
+    for factor in (2, 3):
+        db.execute("SET accept = 'from-now:v'")
+        db.execute(f"CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, a * {factor} AS a FROM t")
+        db.execute("RESET accept")
+        db.execute(f"UPDATE t SET a = 10 WHERE id % {factor + 2} = 0")
+        wanted |= {number: 10 * factor for number in wanted if number % (factor + 2) == 0}
+    change = f"ALTER TABLE t DROP CONSTRAINT t_pkey{key}"
+    with pytest.raises(psycopg.Error, match="cannot change in a transaction"):
+        db.execute(f"BEGIN; {change}; COMMIT")
+    db.execute("ROLLBACK")
+    for number, statement in enumerate([change, "ROLLBACK RELEASE", change], start=1):
+        db.execute(statement)
+        assert rows(db, "v") == sorted(wanted.items())
+        db.execute(f"UPDATE t SET a = 100, tenant = 9 WHERE id = {number}")
+        wanted[number] = 300
+    bare.kill()
+    assert rows(connect(bare.start()), "v") == sorted(wanted.items())
+    assert [row["result"] for row in bare.sql("VERIFY v")] == ["equal"]
 
 
 def test_an_event_keeps_its_version_in_an_outer_join(bare: Bare, db: psycopg.Connection) -> None:

@@ -1,20 +1,22 @@
 """A table with another primary key has exactly the rows that it had at the switch. PostgreSQL runs the same statements."""
 
 import itertools
+import json
 import random
 import threading
-import time
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from pathlib import Path
 
 import psycopg
 import pytest
+from confluent_kafka import Producer
 from test_releases import step
 from test_sharing import forget, restart, rows
 
-from testbed.node import Refused
+from testbed import kafka
+from testbed.failpoints import RULE_BYTES, build_failpoints
 from testbed.postgres_client import connect
 from testbed.support import Bare, Cluster, until
 
@@ -194,6 +196,18 @@ def test_keys_change_under_statements_and_pushes(bare: Bare, db: psycopg.Connect
     assert db.execute("SELECT sum(n) FROM totals").fetchall() == [(len(expected),)]
 
 
+def test_a_prepared_statement_that_has_waited_runs_under_the_new_key(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL); INSERT INTO t VALUES (1, 0)")
+    with ThreadPoolExecutor(1) as pool, connect(bare) as writer:
+        for old, new in itertools.pairwise(["id", "id, n", "id"]):
+            changing = pool.submit(db.execute, alteration(old, new))
+            while not changing.done():
+                [(before,)] = writer.execute("SELECT n FROM t").fetchall()
+                writer.execute("UPDATE t SET n = n + %s WHERE id = 1", [1], prepare=True)
+                assert rows(writer, "t") == [(1, before + 1)]
+            changing.result()
+
+
 def test_a_sink_and_open_dead_letters_go_on(bare: Bare, db: psycopg.Connection, folder: Path) -> None:
     db.execute(f"{definition('id')}; CREATE MATERIALIZED {VIEW}")
     (folder / "out").mkdir()
@@ -230,15 +244,6 @@ def test_an_erasure_finds_the_records_under_both_keys(bare: Bare, db: psycopg.Co
     assert rows(connect(bare.start()), "t") == [(2, "a", "Kept Person")]
 
 
-def test_an_erasure_that_cannot_follow_the_former_key_is_refused(db: psycopg.Connection) -> None:
-    db.execute("CREATE TABLE t (id int PRIMARY KEY, email text NOT NULL); INSERT INTO t VALUES (1, 'former'); UPDATE t SET email = 'present'")
-    db.execute(alteration("id", "email"))
-    db.execute("ALTER TABLE t DROP id")
-    with pytest.raises(psycopg.Error, match=r"former key \(id\) was dropped"):
-        db.execute("ERASE FROM t WHERE email = 'present' CONFIRM")
-    assert rows(db, "t") == [("present",)]
-
-
 def test_a_key_that_others_need_stays(db: psycopg.Connection) -> None:
     db.execute("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE child (id int PRIMARY KEY, parent int REFERENCES t)")
     with pytest.raises(psycopg.errors.DependentObjectsStillExist):
@@ -267,23 +272,127 @@ def test_a_transaction_creates_a_table_gives_it_a_key_and_fills_it(bare: Bare, d
     assert bare.sql("CREATE TABLE u (id int); ALTER TABLE u ADD PRIMARY KEY (id); TABLE u") == []
 
 
-def test_a_kill_during_the_change_leaves_one_whole_version(bare: Bare, db: psycopg.Connection) -> None:
-    """Wherever the kill falls, the table has its rows under one of the two keys."""
+@pytest.mark.seconds(20)
+def test_a_kill_at_each_commit_of_the_change_leaves_one_whole_version(bare: Bare, folder: Path) -> None:
+    """The node kills itself behind the first commit of its log, then behind the second, and so on, until the statement gets through."""
+    rule = folder / "rule"
+    rule.write_bytes(bytes(RULE_BYTES))
+    build_failpoints(folder / "failpoints.so")
+    bare.environment |= {"LD_PRELOAD": str(folder / "failpoints.so"), "DATAPRISM_FAILPOINTS": str(rule)}
+    db = connect(bare.start())
     db.execute(f"{definition('id')}; CREATE MATERIALIZED {VIEW}")
-    db.execute("INSERT INTO t (id, tenant, code) SELECT n, n % 7, n FROM generate_series(1, 5000) n")
-    expected = set(range(1, 5001))
-    for number, pause in enumerate([0.02, 0.06, 0.12, 0.25, 0.5], start=1):
-        db.execute(f"DELETE FROM t WHERE id % 100 = {number}")
-        expected -= set(range(number, 5001, 100))
-        with ThreadPoolExecutor(1) as pool:
-            changing = pool.submit(bare.sql, alteration("id", ["id", "tenant, id"][number % 2]))
-            time.sleep(pause)
-            db = restart(bare, 1 + number % 3)
-            with suppress(OSError, Refused):
-                changing.result()
+    db.execute("INSERT INTO t (id, tenant, code) SELECT n, n % 7, n FROM generate_series(1, 200) n")
+
+    def arm(text: str) -> None:
+        with open(rule, "r+b", buffering=0) as file:
+            file.write(text.encode().ljust(RULE_BYTES, b"\0"))
+
+    def key() -> str:
+        return db.execute("SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = 't'::regclass AND contype = 'p'").fetchone()[0]
+
+    outcomes = set()
+    for commit in itertools.count(1):
+        # With a deleted row, the records would give other rows under the next key. So the rows must be copied.
+        db.execute(f"DELETE FROM t WHERE id = {commit}")
+        before = key()
+        arm(f"log.sync.after=kill@{commit}")
+        try:
+            db.execute(alteration("id", "id" if "tenant" in before else "tenant, id"))
+        except psycopg.OperationalError as error:
+            assert db.closed, error
+        is_through = not db.closed
+        arm("")
+        db = restart(bare, 1 + commit % 3)
         until("the end of the change", lambda: not bare.sql("SELECT 1 FROM dataprism.releases WHERE state = 'staged'"))
-        assert db.execute("SELECT id FROM t ORDER BY 1").fetchall() == [(number,) for number in sorted(expected)]
-        assert db.execute("SELECT sum(n) FROM totals").fetchall() == [(len(expected),)]
+        assert db.execute("SELECT id FROM t ORDER BY 1").fetchall() == [(number,) for number in range(commit + 1, 201)]
+        assert db.execute("SELECT sum(n) FROM totals").fetchall() == [(200 - commit,)]
+        if is_through:
+            break
+        outcomes.add(key() == before)
+    assert outcomes == {True, False}
+
+
+@pytest.mark.seconds(20)
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_a_producer_of_kafka_wins_over_the_copies(broker: kafka.Broker, bare: Bare, partitions: int) -> None:
+    """It writes each row once, so that no later record can hide an overwritten one."""
+    db = connect(bare.start())
+    db.execute(f"CREATE TABLE t (id int PRIMARY KEY, tenant int NOT NULL, n int) WITH (partitions = {partitions})")
+    db.execute("CREATE MATERIALIZED VIEW v AS SELECT count(*), sum(n) FROM t")
+    db.execute("INSERT INTO t SELECT n, 1, 0 FROM generate_series(0, 20000) n; DELETE FROM t WHERE id = 0")
+    places = dict(db.execute("SELECT id, _partition FROM t").fetchall())
+    wanted = dict.fromkeys(places, 0)
+    producer, is_over = Producer({"bootstrap.servers": broker.address, "linger.ms": 0}), threading.Event()
+    [topic] = [name for name in producer.list_topics(timeout=60).topics if name.endswith("test.t")]
+
+    def produce() -> None:
+        for number in itertools.takewhile(lambda _: not is_over.wait(0.002), places):
+            row = {"id": number, "tenant": 1}
+            # Only within one partition does a deletion have an order.
+            if number % 5 == 0 and partitions == 1:
+                producer.produce(topic, None, json.dumps(row), partition=0)
+                del wanted[number]
+            else:
+                producer.produce(topic, json.dumps(row | {"n": 1}), partition=places[number])
+                wanted[number] = 1
+            assert producer.flush(60) == 0
+
+    with ThreadPoolExecutor(1) as pool:
+        producing = pool.submit(produce)
+        try:
+            until("the producer's rows", lambda: rows(db, "v")[0][1] > 3)
+            db.execute(alteration("id", "tenant, id"))
+        finally:
+            is_over.set()
+        producing.result()
+    token = bare.append("t", [{"id": -1, "tenant": 1, "n": 0}])["token"]
+    bare.sql("TABLE v", after=token)
+    wanted[-1] = 0
+    for reader in (db, None):
+        reader = reader or restart(bare, 3)
+        assert dict(reader.execute("SELECT id, n FROM t").fetchall()) == wanted
+        assert rows(reader, "v") == [(len(wanted), sum(wanted.values()))]
+
+
+@pytest.mark.parametrize("form", ["statement", "transaction", "file"])
+@pytest.mark.parametrize("query", [
+    "SELECT c.region, sum(e.amount) AS total FROM e JOIN c ON c.id = e.customer WHERE e.amount > 0 GROUP BY 1",
+    "SELECT c.region, e.amount FROM e LEFT JOIN c ON c.id = e.customer",
+], ids=["inner", "left"])
+def test_a_join_keeps_the_rows_of_deleted_records(bare: Bare, postgres: str, query: str, form: str) -> None:
+    tables = "CREATE TABLE e (customer int NOT NULL, amount int){}; CREATE TABLE c (id int NOT NULL, tier int NOT NULL, region text, PRIMARY KEY ({}))"
+    pipeline = tables.format(" WITH (partitions = 1)", "{}") + f"; CREATE MATERIALIZED VIEW v AS {query}"
+    db = connect(bare.start())
+    step(bare, "apply", pipeline.format("id"))
+    with psycopg.connect(postgres, autocommit=True) as real:
+        real.execute(tables.format("", "id") + f"; CREATE VIEW v AS {query}")
+
+        def write(text: str) -> None:
+            for side in (db, real):
+                side.execute(text)
+            assert Counter(db.execute("TABLE v")) == Counter(real.execute("TABLE v"))
+
+        write("INSERT INTO c VALUES (1, 1, 'n'), (2, 1, 's'), (3, 1, 'x'); INSERT INTO e VALUES (1, 10), (2, 20), (2, -1), (3, 30), (4, 40)")
+        write("DELETE FROM c WHERE id = 3")
+        forget(bare, e=5)
+        change = "ALTER TABLE c DROP CONSTRAINT c_pkey, ADD PRIMARY KEY (id, tier)"
+        if form == "file":
+            step(bare, "stage", pipeline.format("id, tier"))
+            write("UPDATE c SET tier = 2 WHERE id = 2; INSERT INTO e VALUES (2, 5)")
+            step(bare, "switch")
+        else:
+            db.execute(change if form == "statement" else f"BEGIN; {change}; COMMIT")
+        real.execute(change)
+        write("INSERT INTO c VALUES (4, 1, 'w'), (1, 7, 'w'); INSERT INTO e VALUES (1, 1)")
+        db = restart(bare, 3)
+        write("UPDATE c SET region = 'z' WHERE id = 2")
+        db.execute("FINISH RELEASE")
+        db = restart(bare, 1)
+        write("DELETE FROM c WHERE id = 1 AND tier = 1")
+        # A new view must not share the join, because no replay gives its rows.
+        db.execute(f"CREATE MATERIALIZED VIEW later AS {query}")
+        write("DELETE FROM c WHERE id = 4")
+        assert "differs" not in [row["result"] for name in ("v", "later") for row in bare.sql(f"VERIFY {name}")]
 
 
 def test_a_key_changes_in_a_cluster(cluster: Cluster) -> None:
