@@ -72,6 +72,9 @@ package struct DefinitionChange: Hashable, Sendable, Codable {
         }
     }
 
+    /// What stands in the place of a quoted text that an erasure has removed.
+    package static let erasedText: String = "[erased]"
+
     package var subject: Subject
     /// nil if the change creates the object.
     package var before: State?

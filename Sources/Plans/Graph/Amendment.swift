@@ -26,8 +26,6 @@ package struct Amendment: Hashable, Sendable, Codable {
     package var time: Int64
     package var user: String?
     package var topic: String?
-    /// For a `rekey`: the names that the columns of the former primary key had then.
-    package var formerKey: [String]?
     /// Holds ``keyChange``, outside of this value.
     var keyChanges: [KeyChange]?
     /// How many amendments it stands for. nil for one, if the table's old ones were not merged when it was made.

@@ -59,6 +59,7 @@ struct Erasure: Sendable {
         let old: [Relation] = lost.flatMap(\.ids).compactMap { catalog[$0] }.filter { $0.standby != nil }
         let unread: [String: OffsetSet] = try await findUnread()
         return try await counts("would erase", found, rows, unread) + emptiedArchives("would empty", unread)
+            + lines("would erase", of: findQuotes(found, rows))
             + old.map { [.text("would drop the old version"), .null, .text($0.name)] }
     }
 
@@ -128,6 +129,7 @@ struct Erasure: Sendable {
         let unread: [String: OffsetSet] = try await findUnread()
         var answer: [[Datum]] = try await counts("erased", found, rows, unread) + emptiedArchives("emptied", unread)
         var copies: [String] = try await unsearched(found)
+        let quotes: Quotes = try await findQuotes(found, rows)
         let catalog: Catalog = await services.catalog().0
         // What an earlier erasure or a retention has removed from the log may still be elsewhere.
         if !found.all.isEmpty || !unread.isEmpty || !schema.erased.isEmpty || table.cut != nil {
@@ -137,12 +139,14 @@ struct Erasure: Sendable {
             // The workflow's amendment must not be refused either.
             try context.checkLosses(below: [table.id], catalog, accepted: !mayLose)
             var erasure = ErasureRecord.Work(topic: schema.topic, acceptsLoss: acceptsLoss)
-            (erasure.records, erasure.formerRecords) = (withReplaced(found.all.inOwnTopic), found.all.inFormerTopic)
+            erasure.records = schema.withReplaced(found.all.inOwnTopic)
+            erasure.formerRecords = found.all.inFormerTopic
             erasure.unreadRecords = unread.isEmpty ? nil : unread
             _ = try await context.numbered(Amendment(.erase, void: erasure.records), of: table)
             for sink in catalog.sinks(over: schema.topic) {
                 _ = try await services.eraseDeadLetters(of: sink, where: search.isNamed)
             }
+            try await eraseFromHistory(quotes.texts)
             let number: Int = try await services.begin(erasure, of: table, by: try await context.caller.act())
             let states: [String: ConnectorStatus] = await services.status(isBrief: false).connectors
             for name in catalog.sinks(over: schema.topic).map({ catalog.name(of: $0.relation) }) {
@@ -159,7 +163,10 @@ struct Erasure: Sendable {
                 try await awaitOtherVersions(droppedSince: catalog)
             }
             copies += await otherCopies(catalog, embedded: await services.canOverwrite)
+        } else {
+            try await eraseFromHistory(quotes.texts)
         }
+        answer += await lines("erased", of: quotes)
         return answer + copies.map { [.text("copies remain"), .null, .text($0)] }
     }
 
@@ -190,14 +197,6 @@ struct Erasure: Sendable {
             }
             guard isWaiting else { return }
             try await news.wait(within: .seconds(1))
-        }
-    }
-
-    /// Adds the former versions of updated rows. Nothing says which record a row has replaced, so all go that its
-    /// amendment has made void. They could never count again: with an erased row, the amendment cannot be undone.
-    private func withReplaced(_ found: OffsetSet) -> OffsetSet {
-        (schema.amendments ?? []).reversed().reduce(found) { all, amendment in
-            amendment.admitted.overlaps(all) ? OffsetSet(joining: [all, amendment.void]) : all
         }
     }
 

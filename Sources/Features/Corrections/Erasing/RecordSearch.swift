@@ -52,23 +52,44 @@ struct RecordSearch: Sendable {
     ///   - live: the rows of a table with a key that pass the condition. The log may no longer have their records.
     ///   - frontier: where these were read. Later records stay.
     func run(_ services: CorrectionServices, live: [Delta], below frontier: Frontier?) async throws -> Found {
-        var (found, keys, deleted): (Found, Set<[UInt8]>, Set<[UInt8]>) = (Found(), [], [])
+        var found = Found()
+        var deleted: Set<[UInt8]> = []
         for rows in live {
             for (row, place) in rows.places(at: table.columns.count).enumerated() {
                 found.rows[place.partition, default: []].append(place.offset)
                 deleted.insert(table.key(of: rows, row))
             }
         }
+        let periods: [KeyPeriod] = KeyPeriod.all(of: table, below: frontier)
+        let present: KeyPeriod = periods[periods.count - 1]
+        let keys: Set<[UInt8]> = try await addMatches(in: present, to: &found, services)
+        try await addVersions(of: keys.union(deleted), deleted: deleted, in: present, to: &found, services)
+        for period in periods.dropLast().reversed() {
+            _ = try await addMatches(in: period.read(byColumnsOf: table), to: &found, services)
+            try await addVersions(underFormerKey: period, to: &found, services)
+        }
+        try await addRefused(to: &found, live: live, services, below: frontier)
+
+        found.rows.merge(try await services.erasedElsewhere(table), uniquingKeysWith: +)
+        return found
+    }
+
+    /// Adds the records that pass the condition, and the refused ones that have its texts. Returns the keys of the former.
+    private func addMatches(in period: KeyPeriod, to found: inout Found, _ services: CorrectionServices) async throws
+        -> Set<[UInt8]>
+    {
+        var keys: Set<[UInt8]> = []
         let column: Int = table.columns.count + 1
         let readsKeyAlone: Bool = conditions.allSatisfy { $0.columns.isSubset(of: table.primaryKey) }
-        try await scan(services, below: frontier) { batch, partition, record in
+        let read: Set<Int> = conditions.reduce(Set(period.table.primaryKey)) { $0.union($1.columns) }
+        try await scan(period, reading: read, services) { batch, partition, record in
             // A tombstone has only its key.
             let rows: Delta = batch.rows.kept { batch.rows.weight(at: $0) > 0 || readsKeyAlone }
             let plain: Delta = Delta(columns: rows.columns, count: rows.count)
             for matches in try QueryRunner.run(plan, scans: [table.id: rows.count > 0 ? [plain] : []]).batches {
                 for row in 0..<matches.count {
                     found.rows[partition, default: []].append(Self.number(matches, column, row))
-                    if !table.primaryKey.isEmpty { keys.insert(table.key(of: matches, row)) }
+                    if !period.table.primaryKey.isEmpty { keys.insert(table.key(of: matches, row)) }
                 }
             }
             for offset in (0..<batch.dead.count).map({ Self.number(batch.dead, 1, $0) }) {
@@ -79,69 +100,56 @@ struct RecordSearch: Sendable {
                 }
             }
         }
-        try await addVersions(of: keys.union(deleted), deleted: deleted, to: &found, services, below: frontier)
-        for amendment in (table.amendments ?? []).reversed() {
-            try await addVersions(before: amendment, to: &found, services)
-        }
-        try await addRefused(to: &found, live: live, services, below: frontier)
-
-        found.rows.merge(try await services.erasedElsewhere(table), uniquingKeysWith: +)
-        return found
+        return keys
     }
 
-    /// If the amendment has given the table another primary key, adds the records that the copied rows had under the former one.
-    private func addVersions(before amendment: Amendment, to found: inout Found, _ services: CorrectionServices)
-        async throws
-    {
-        let aliases: [String: String] = table.lineage?.fields.aliases ?? [:]
-        var former: TableSchema = table
-        former.primaryKey = (amendment.formerKey ?? []).compactMap { name in
-            table.columns.firstIndex { $0.name == aliases[name] ?? name }
-        }
-        guard let formerKey: [String] = amendment.formerKey, !formerKey.isEmpty else { return }
-        var end = Frontier()
-        for (partition, ranges) in amendment.void.ranges {
-            end[TopicPartition(table.topic, partition)] = ranges.last?.upperBound ?? 0
-        }
-        guard former.primaryKey.count == formerKey.count else {
-            let hasCopies: Bool = found.rows.contains { partition, offsets in
-                offsets.contains { amendment.admitted.contains($0, in: partition) }
-            }
-            var hasEarlierRecords: Bool = false
-            if hasCopies { try await scan(services, below: end) { _, _, _ in hasEarlierRecords = true } }
-            guard hasEarlierRecords else { return }
-            throw SessionError.refusal(
-                "the earlier versions of these rows cannot be found, because a column of the table's former key (\(formerKey.joined(separator: ", "))) was dropped",
-                hint:
-                    "Give the table a retention, so that the records from before its new key are deleted, and erase again."
-            )
-        }
-        let going: OffsetSet = found.all
-        var keys: Set<[UInt8]> = []
-        let search = RecordSearch(table: former, plan: plan)
-        try await search.scan(services, below: nil) { batch, partition, _ in
+    /// Adds the versions that rows have had in an earlier period: those of the rows whose copies go, and of the rows that were
+    /// found in that period. Without a key, the record of a copy is known by its values.
+    private func addVersions(
+        underFormerKey period: KeyPeriod, to found: inout Found, _ services: CorrectionServices
+    ) async throws {
+        var former: TableSchema = period.table
+        if former.primaryKey.isEmpty { former.primaryKey = Array(former.columns.indices) }
+        let going: OffsetSet = table.withReplaced(found.all)
+        let column: Int = former.columns.count + 1
+        var matched: Set<[UInt8]> = []
+        var copied: Set<[UInt8]> = []
+        try await scan(period.withCopies, reading: Set(former.primaryKey), services) { batch, partition, _ in
             for row in 0..<batch.rows.count {
-                let offset: Int64 = Self.number(batch.rows, table.columns.count + 1, row)
-                guard going.contains(offset, in: partition), amendment.admitted.contains(offset, in: partition) else {
-                    continue
+                let offset: Int64 = Self.number(batch.rows, column, row)
+                // Only this key makes sense of a tombstone.
+                if batch.rows.weight(at: row) < 0 { found.undecided[partition]?.remove(offset) }
+                guard going.contains(offset, in: partition) else { continue }
+                if period.copies.contains(offset, in: partition) {
+                    copied.insert(former.key(of: batch.rows, row))
+                } else if partition < 0 || period.offsets(in: partition).contains(offset) {
+                    matched.insert(former.key(of: batch.rows, row))
                 }
-                keys.insert(former.key(of: batch.rows, row))
             }
         }
-        try await search.addVersions(of: keys, deleted: keys, to: &found, services, below: end)
+        guard period.table.primaryKey.isEmpty else {
+            return try await addVersions(of: matched.union(copied), deleted: copied, in: period, to: &found, services)
+        }
+        guard !copied.isEmpty else { return }
+        try await scan(period, reading: nil, services) { batch, partition, _ in
+            for row in 0..<batch.rows.count where copied.contains(former.key(of: batch.rows, row)) {
+                found.rows[partition, default: []].append(Self.number(batch.rows, column, row))
+            }
+        }
     }
 
     /// Adds the records of each key up to the end of the row that was found, and those of that row's former keys.
     private func addVersions(
-        of keys: Set<[UInt8]>, deleted: Set<[UInt8]>, to found: inout Found, _ services: CorrectionServices,
-        below frontier: Frontier?
+        of keys: Set<[UInt8]>, deleted: Set<[UInt8]>, in period: KeyPeriod, to found: inout Found,
+        _ services: CorrectionServices
     ) async throws {
+        let table: TableSchema = period.table
         let (matched, column): (OffsetSet, Int) = (found.all, table.columns.count + 1)
         // By the hash of a key, the append time at which a row has left it.
         var (keys, left, followed): (Set<[UInt8]>, [UInt64: Int64], [UInt64: Int64]) = (keys, [:], [:])
         while !keys.isEmpty || !left.isEmpty {
             var versions: [[UInt8]: [Version]] = [:]
-            try await scan(services, below: frontier) { batch, partition, record in
+            try await scan(period, reading: Set(table.primaryKey), services) { batch, partition, record in
                 for row in 0..<batch.rows.count {
                     let key: [UInt8] = table.key(of: batch.rows, row)
                     guard left.isEmpty ? keys.contains(key) : left[FormerKey.hash(key)] != nil else { continue }
@@ -187,12 +195,10 @@ struct RecordSearch: Sendable {
     )
         async throws
     {
-        let (going, column): (OffsetSet, Int) = (found.all, table.columns.count + 1)
-        var own: Set<String> = Set(live.flatMap(\.texts))
-        try await services.forEachRow(of: table.id, at: going.inOwnTopic) { own.formUnion($0.texts) }
+        let own: Set<String> = try await texts(of: found, live: live, services)
         guard !own.isEmpty else { return }
         var suspects: [(partition: Int, offset: Int64, texts: Set<String>)] = []
-        try await scan(services, below: frontier, isWhole: true) { batch, partition, record in
+        try await scanAll(services, below: frontier) { batch, partition, record in
             for offset in (0..<batch.dead.count).map({ Self.number(batch.dead, 1, $0) }) {
                 let text: String = Self.text(record(offset)).plainLowercase
                 let values: [Substring] = text.split(separator: "\"") + text.split { ",;\t:{}[]".contains($0) }
@@ -201,13 +207,44 @@ struct RecordSearch: Sendable {
                 if !shared.isEmpty { suspects.append((partition, offset, shared)) }
             }
         }
-        guard !suspects.isEmpty else { return }
-        try await scan(services, below: frontier, isWhole: true) { batch, partition, _ in
-            own.subtract(batch.rows.kept { !going.contains(Self.number(batch.rows, column, $0), in: partition) }.texts)
-        }
-        for (partition, offset, texts) in suspects where !own.isDisjoint(with: texts) {
+        let shared: Set<String> = suspects.reduce(into: []) { $0.formUnion($1.texts) }
+        let telling: Set<String> = try await exclusive(shared, to: found, services, below: frontier)
+        for (partition, offset, texts) in suspects where !telling.isDisjoint(with: texts) {
             found.others[partition, default: []].append(offset)
             found.undecided[partition]?.remove(offset)
+        }
+    }
+
+    /// The texts in the rows that go, in lower case.
+    func texts(of found: Found, live: [Delta], _ services: CorrectionServices) async throws -> Set<String> {
+        var texts: Set<String> = Set(live.flatMap(\.texts))
+        try await services.forEachRow(of: table.id, at: found.all.inOwnTopic) { texts.formUnion($0.texts) }
+        return texts
+    }
+
+    /// Those of the texts that no row has in the records that stay.
+    func exclusive(_ texts: Set<String>, to found: Found, _ services: CorrectionServices, below frontier: Frontier?)
+        async throws -> Set<String>
+    {
+        guard !texts.isEmpty else { return [] }
+        let (going, column): (OffsetSet, Int) = (found.all, table.columns.count + 1)
+        var own: Set<String> = texts
+        try await scanAll(services, below: frontier) { batch, partition, _ in
+            own.subtract(batch.rows.kept { !going.contains(Self.number(batch.rows, column, $0), in: partition) }.texts)
+        }
+        return own
+    }
+
+    /// The texts that the condition asks for with `=`, in lower case.
+    var namedTexts: Set<String> { Self.namedTexts(in: namingCondition) }
+
+    private static func namedTexts(in condition: Expression) -> Set<String> {
+        switch condition {
+        case .call(let key, let operands, _) where key.hasPrefix("=("):
+            Set(operands.compactMap { if case .literal(.text(let text), _) = $0 { text.lowercased() } else { nil } })
+                .subtracting([""])
+        case .and(let terms), .or(let terms): terms.reduce(into: []) { $0.formUnion(namedTexts(in: $1)) }
+        default: []
         }
     }
 
@@ -297,17 +334,30 @@ struct RecordSearch: Sendable {
 
     private typealias Record = (key: [UInt8]?, value: [UInt8]?)
 
-    /// Passes on decoded records with their partition, and a way to get one as it is stored.
-    ///
-    /// - Parameter isWhole: false decodes only the columns that matter. So a record is also found if it is bad in another.
-    private func scan(
-        _ services: CorrectionServices, below frontier: Frontier?, isWhole: Bool = false,
+    /// Passes on the records of all periods, as the table's present columns read them.
+    private func scanAll(
+        _ services: CorrectionServices, below frontier: Frontier?,
         _ body: (SourceBatch, Int, (Int64) -> Record) throws -> Void
     ) async throws {
-        var lenient: TableSchema = table.timeless
-        let read: Set<Int> = conditions.reduce(Set(table.primaryKey)) { $0.union($1.columns) }
-        for index in table.columns.indices where table.format == .json && !isWhole && !read.contains(index) {
-            lenient.columns[index] = ColumnSchema(name: "\u{2}\(index)", type: table.columns[index].type)
+        let periods: [KeyPeriod] = KeyPeriod.all(of: table, below: frontier)
+        for period in periods.dropLast().map({ $0.read(byColumnsOf: table) }) + periods.suffix(1) {
+            try await scan(period, reading: nil, services, body)
+        }
+    }
+
+    /// Passes on the decoded records of a period with their partition, and a way to get one as it is stored.
+    ///
+    /// - Parameter columns: only these are decoded, so a record is also found if it is bad in another. nil for all.
+    private func scan(
+        _ period: KeyPeriod, reading columns: Set<Int>?, _ services: CorrectionServices,
+        _ body: (SourceBatch, Int, (Int64) -> Record) throws -> Void
+    ) async throws {
+        var lenient: TableSchema = period.table.timeless
+        if let columns, lenient.format == .json {
+            let read: Set<Int> = columns.union(lenient.inputs(of: columns))
+            for index in lenient.columns.indices where !read.contains(index) {
+                lenient.columns[index] = ColumnSchema(name: "\u{2}\(index)", type: lenient.columns[index].type)
+            }
         }
         func decode(_ batch: RecordBatch, _ partition: Int, as number: Int) throws {
             var schema: TableSchema = lenient
@@ -326,12 +376,12 @@ struct RecordSearch: Sendable {
                 }
             }
         }
-        if let former: String = table.formerTopic {
+        if let former: String = table.formerTopic, period.start == nil {
             try await services.forEachBatch(ofUnread: former) { try decode($0, $1, as: -1 - $1) }
         }
         try await services.forEachBatch(of: table) { batch, partition in
-            let end: Int64 = frontier?[TopicPartition(table.topic, partition)] ?? .max
-            if let own: RecordBatch = batch.slice(0..<end) { try decode(own, partition, as: partition) }
+            guard let own: RecordBatch = batch.slice(period.offsets(in: partition)) else { return }
+            try decode(own, partition, as: partition)
         }
     }
 }

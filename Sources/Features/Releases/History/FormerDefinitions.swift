@@ -78,6 +78,12 @@ package struct FormerDefinitions: Sendable {
                     "A relation that it has dropped has one only before it. For schemas and connections, run the SQL that dataprism history show \(change) prints."
             )
         }
+        let mark: String = SQLText.literal(DefinitionChange.erasedText)
+        if let state: State = states([.relation, .policies]).first(where: { $0.sql.contains(mark) }) {
+            throw SessionError.refusal(
+                "that definition of \"\(state.name)\" cannot be released again, because an erasure has removed a text from it",
+                hint: "Edit the SQL that dataprism history show \(change) prints, and release that.")
+        }
         return (states([.relation, .schema, .connection]), states([.policies]))
     }
 

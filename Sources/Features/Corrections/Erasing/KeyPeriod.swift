@@ -1,0 +1,67 @@
+internal import Dataflow
+internal import Log
+
+/// The records that a table has got under one primary key. Only that key tells which of them are versions of one row.
+struct KeyPeriod {
+    /// A version of the table that has this key.
+    var table: TableSchema
+    /// By partition, the offset at which the period begins. nil for the first period.
+    var start: [Int: Int64]?
+    /// By partition, the offset at which it ends. nil if it goes on.
+    var end: [Int: Int64]?
+    /// The copies of the rows that the table had at the period's end. They lie in the next period.
+    var copies = OffsetSet()
+
+    /// The periods of a table, the oldest first. There is at least one.
+    ///
+    /// - Parameter frontier: where the last period ends.
+    static func all(of table: TableSchema, below frontier: Frontier?) -> [KeyPeriod] {
+        var periods: [KeyPeriod] = []
+        for amendment in table.amendments ?? [] {
+            guard let former: TableSchema = amendment.keyChange?.formerTable else { continue }
+            let end: [Int: Int64] = amendment.void.ranges.compactMapValues { $0.last?.upperBound }
+            periods.append(KeyPeriod(table: former, start: periods.last?.end, end: end, copies: amendment.admitted))
+        }
+        let end: [Int: Int64]? = frontier.map { frontier in
+            let own = frontier.offsets.filter { $0.key.topic == table.topic }
+            return Dictionary(uniqueKeysWithValues: own.map { ($0.key.partition, $0.value) })
+        }
+        return periods + [KeyPeriod(table: table, start: periods.last?.end, end: end)]
+    }
+
+    func offsets(in partition: Int) -> Range<Int64> {
+        let first: Int64 = start?[partition] ?? 0
+        return first..<max(first, end.map { $0[partition] ?? 0 } ?? .max)
+    }
+
+    /// The same period, up to the last of its ``copies``.
+    var withCopies: KeyPeriod {
+        var period: KeyPeriod = self
+        period.end?.merge(copies.ranges.compactMapValues { $0.last?.upperBound }, uniquingKeysWith: max)
+        return period
+    }
+
+    /// The same records, read by the columns of a later version. They need not have a value in the columns of its key.
+    func read(byColumnsOf later: TableSchema) -> KeyPeriod {
+        var period: KeyPeriod = self
+        period.table = later
+        period.table.primaryKey = []
+        for index in later.columns.indices { period.table.columns[index].isNullable = true }
+        for (number, era) in (later.lineage?.eras ?? []).enumerated() {
+            for index in era.columns.indices { period.table.lineage?.eras[number].columns[index].isNullable = true }
+        }
+        return period
+    }
+}
+
+extension TableSchema {
+    /// Adds the former versions of the rows that an amendment has written. Nothing says which record a row has replaced, so all go
+    /// that its amendment has made void. They could never count again: with an erased row, the amendment cannot be undone.
+    func withReplaced(_ found: OffsetSet) -> OffsetSet {
+        (amendments ?? []).reversed().reduce(found) { all, amendment in
+            // The former key tells which records a copy stands for.
+            let replaces: Bool = amendment.kind != .rekey && amendment.admitted.overlaps(all)
+            return replaces ? OffsetSet(joining: [all, amendment.void]) : all
+        }
+    }
+}
