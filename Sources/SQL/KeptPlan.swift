@@ -11,27 +11,11 @@ package final class KeptPlan: Sendable {
         /// See ``Parameters/fixed``.
         package var fixed: [Int: Datum]
 
-        /// Set if the statement is a look-up by key.
-        package var keyQuery: KeyQuery?
-
-        package init(_ bound: BoundStatement?, _ catalog: Catalog, generation: Int, fixed: [Int: Datum]) {
+        package init(_ bound: BoundStatement?, generation: Int, fixed: [Int: Datum]) {
             (self.bound, self.generation, self.fixed) = (bound, generation, fixed)
-            guard case .query(let plan, let read)? = bound, read.count == 1, let relation: Relation = catalog[read[0]]
-            else { return }
-            // A look-up knows only whether its own relation is held.
-            guard catalog.state.expectations(holding: plan.inlined?.views ?? []).isEmpty else { return }
-            keyQuery = KeyQuery(plan, of: relation, parameter: \.parameterIndex)
         }
 
-        /// Values are compared by their bytes, because `==` takes some texts and numbers for others.
-        package func fits(_ values: [Datum]) -> Bool {
-            fixed.allSatisfy { index, known in
-                if known.isNull || values[index].isNull { return known.isNull && values[index].isNull }
-                return ValueBytes.withRaw(of: known) { raw in
-                    ValueBytes.withRaw(of: values[index]) { raw.elementsEqual($0) }
-                }
-            }
-        }
+        package func fits(_ values: [Datum]) -> Bool { Parameters.values(values, have: fixed) }
     }
 
     package let parameters: [ColumnSchema]
@@ -41,18 +25,6 @@ package final class KeptPlan: Sendable {
 
     package init(parameters: [ColumnSchema], columns: [ColumnSchema]?) {
         (self.parameters, self.columns) = (parameters, columns)
-    }
-
-    package var keyQuery: KeyQuery? { kept.withLock { $0?.keyQuery } }
-
-    /// nil unless the plan is a look-up, also with these values.
-    package func keyQuery(for values: [Datum]) -> (query: KeyQuery, generation: Int)? {
-        kept.withLock { entry in
-            guard let query: KeyQuery = entry?.keyQuery, let generation: Int = entry?.generation,
-                entry?.fits(values) == true
-            else { return nil }
-            return (query, generation)
-        }
     }
 
     package var entry: Entry? {
@@ -93,6 +65,9 @@ extension ParsedStatement {
         default: true
         }
     }
+
+    /// Whether it is a query, and neither an EXPLAIN of one nor a cursor or COPY over one.
+    package var isBareQuery: Bool { if case .query = syntax { transfer == nil } else { false } }
 
     /// For `EXPLAIN EXECUTE`, what it executes.
     package var explainedCall: (name: String, arguments: [ExpressionSyntax])? {

@@ -63,10 +63,32 @@ package struct PreparedQuery: Sendable {
     package func run(
         among sessions: Sessions, at pin: PinnedEpoch? = nil, after: Frontier = Frontier(), clock: Int64
     ) async throws(SessionError) -> Run {
+        if let run: Run = await runProgram(among: sessions, at: pin, after: after, clock: clock) { return run }
         var own: SessionSettings = settings
         own.after = after
         own.deadline = nil
         return try await sessions.open(own, for: client).run(self, at: pin, clock: clock)
+    }
+
+    /// nil if it must run in the ordinary way.
+    private func runProgram(among sessions: Sessions, at pin: PinnedEpoch?, after: Frontier, clock: Int64) async -> Run?
+    {
+        let coordinator: Coordinator = sessions.coordinator
+        guard !isUnsteady, settings.asOf == nil, Catalog(await coordinator.currentCatalog()) == catalog else {
+            return nil
+        }
+        let (general, arguments) = plan.withoutValues(clock: clock)
+        guard let program: QueryProgram = sessions.plans.program(for: general, catalog),
+            let ticket: LookUpTicket = await coordinator.ticket(for: program, at: pin, after: after),
+            let limits = RunLimits(rights, sessions.use, takesPlace: false)
+        else { return nil }
+        let run = ProgramRun(program, arguments: arguments, notesProbes: true)
+        var outcome: ProgramOutcome = await coordinator.run(run, by: ticket, before: .now + settings.statementLimit)
+        if !limits.end(after: run) { outcome.result = nil }
+        sessions.plans.count(outcome)
+        guard let answer: QueryResult = outcome.result else { return nil }
+        let frontier: Frontier? = rights.flatMap { $0.mayDoAll ? nil : $0.part(of: ticket.frontier, below: relations) }
+        return Run(rows: answer.batches, epoch: ticket.epoch, frontier: frontier ?? ticket.frontier, probes: run.probes)
     }
 }
 

@@ -56,6 +56,7 @@ extension SQLSession {
             own.statistics = use.statistics
             return try SQLCompiler.bind(statement, catalog: own, connectors: connectors)
         }
+        if statement.isQuery { platform.sessions.plans.countPlan() }
         var bound: BoundStatement = try await compile(bytes: bytes, bind)
         if await use.sampleMissed(catalog, platform.sessions) { bound = try await compile(bytes: bytes, bind) }
         guard case .action(let draft as ReleaseDraft) = bound else { return bound }

@@ -70,7 +70,7 @@ extension SQLSession {
     /// Runs a statement that is not empty. Each argument is NULL or has the type of its parameter.
     package func execute(_ known: PreparedStatement, arguments: [Datum]) async throws(SessionError) -> StatementResult {
         guard arguments.count == known.parameters.count else { throw Self.wrongCount(arguments.count, known) }
-        if let plan: KeptPlan = known.plan, let found: StatementResult = await lookUp(plan, arguments) { return found }
+        if let found: StatementResult = try await runProgram(of: known, arguments) { return found }
         guard var statement: ParsedStatement = known.statement else { return StatementResult(.skipped) }
         if let plan: KeptPlan = known.plan {
             statement.kept = (plan, arguments)
@@ -114,6 +114,7 @@ extension SQLSession {
     }
 
     private func prepare(_ text: String, declared: [ColumnSchema?]) async throws(SessionError) -> PreparedStatement {
+        if let shared: PreparedStatement = await prepareShared(text, declared: declared) { return shared }
         let all: ArraySlice<ParsedStatement> = try await statements(text, nil).rest
         guard all.count <= 1 else {
             throw SessionError(.statement, .syntaxError, "cannot insert multiple commands into a prepared statement")
@@ -147,9 +148,26 @@ extension SQLSession {
         }
         let plan: KeptPlan = KeptPlan(parameters: parameters, columns: bound.columns)
         if let fixed: [Int: Datum] = found.fixed, bound.given([]) != nil {
-            plan.entry = KeptPlan.Entry(bound, catalog, generation: generation(of: catalog), fixed: fixed)
+            plan.entry = KeptPlan.Entry(bound, generation: generation(of: catalog), fixed: fixed)
         }
         return PreparedStatement(text, statement, parameters: parameters, columns: plan.columns, plan: plan)
+    }
+
+    /// nil unless the text is a query that fits.
+    private func prepareShared(_ text: String, declared: [ColumnSchema?]) async -> PreparedStatement? {
+        guard sharesPlans, Self.mayBeQuery(text) else { return nil }
+        do throws(SessionError) {
+            try admit()
+            rights = try await platform.caller.rights()
+        } catch { return nil }
+        let catalog: Catalog = await platform.catalogForQueries()
+        guard let shared: SharedPlan = await describeShared(text, declared: declared, catalog) else { return nil }
+        let plan = KeptPlan(parameters: shared.parameters, columns: shared.plan.columns)
+        lend(shared, to: plan, catalog)
+        let made = PreparedStatement(
+            text, shared.statement, parameters: plan.parameters, columns: plan.columns, plan: plan)
+        made.shared.keep(shared, on: basis(catalog))
+        return made
     }
 
     private static let anyText: ColumnSchema = ColumnSchema(name: "", type: .text)
@@ -229,7 +247,7 @@ extension SQLSession {
         }
         let bound: BoundStatement = if let made { made } else { try await compile(statement, catalog) }
         guard (kept.columns ?? []).describes(bound.columns ?? []) else { throw Self.changedResult }
-        kept.entry = KeptPlan.Entry(general, catalog, generation: generation, fixed: found.fixed ?? [:])
+        kept.entry = KeptPlan.Entry(general, generation: generation, fixed: found.fixed ?? [:])
         return bound
     }
 

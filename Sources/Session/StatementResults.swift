@@ -11,6 +11,12 @@ package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
         self.rest = rest
     }
 
+    /// For a text whose only statement has run already.
+    init(session: SQLSession, answered result: StatementResult) {
+        self.init(session: session, rest: [])
+        ready = [result]
+    }
+
     /// Whether the text had no statement, or all results were taken.
     package var isEmpty: Bool { rest.isEmpty && ready.isEmpty }
 

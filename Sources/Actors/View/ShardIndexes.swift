@@ -6,14 +6,16 @@ extension ViewShard {
     /// Drops all other indexes, and builds these. `whenReleased` is called if they lose their room in memory.
     package func keep(indexes orders: [[SortKey]], whenReleased: @escaping @Sendable () -> Void) async {
         if orders != indexing.orders {
-            indexing = Indexing(orders: orders, number: indexing.number + 1, whenReleased: whenReleased)
+            indexing = Indexing(
+                orders: orders, number: indexing.number + 1, keepsKeyOrder: indexing.keepsKeyOrder && indexing.hasRoom,
+                whenReleased: whenReleased)
             if lender == nil { dropOtherIndexes() }
         }
         if lender == nil { await buildIndexes() }
     }
 
     private func dropOtherIndexes() {
-        source.indexes.clear(except: indexing.orders)
+        source.indexes.clear(except: indexing.orders + (indexing.keepsKeyOrder ? [keyOrder] : []))
         if left == nil { source.cold?.keep(indexes: indexing.orders) }
     }
 
@@ -36,6 +38,23 @@ extension ViewShard {
         func isComplete(_ keys: [SortKey]) -> Bool { source.cold?.build(index: keys) ?? (source.index(keys) != nil) }
         for keys in orders {
             while indexing.orders == orders, indexing.hasRoom, !Task.isCancelled, !isComplete(keys) {
+                await Task.yield()
+            }
+        }
+    }
+
+    private var keyOrder: [SortKey] { RowAccess.order(ofKey: source.key) }
+
+    /// Whether a query has made it keep an index in the order of its key.
+    var keepsKeyOrder: Bool { lender?.assumeIsolated { $0.keepsKeyOrder } ?? indexing.keepsKeyOrder }
+
+    /// Begins to build the index in the order of the key. Rows on disk get none, because it would be a second copy of them.
+    private func keepKeyOrder() {
+        if let lender { return lender.assumeIsolated { $0.keepKeyOrder() } }
+        guard !indexing.keepsKeyOrder, !indexing.orders.contains(keyOrder) else { return }
+        indexing.keepsKeyOrder = true
+        Task {
+            while indexing.keepsKeyOrder, indexing.hasRoom, !source.isCold, source.index(keyOrder) == nil {
                 await Task.yield()
             }
         }
@@ -67,25 +86,34 @@ extension ViewShard {
     /// A query waits for an index that lacks no more. Otherwise it is quicker to read all rows.
     private static let awaitedSlots: Int = 1 << 17
 
-    /// The rows that an index names: see ``IndexScan/slots(of:first:)`` and ``ShardRows/rows(asOf:indexed:needed:)``.
+    /// The rows that an index names: see ``IndexScan/slots(of:for:first:most:)`` and ``ShardRows/rows(asOf:indexed:needed:)``.
     /// nil if the query must read all rows.
     func rows(
-        asOf epoch: Epoch, _ scan: IndexScan, first count: Int, needed: Set<Int>?
+        asOf epoch: Epoch, _ scan: IndexScan, for access: RowAccess, first count: Int, needed: Set<Int>?
     ) async -> (found: [Delta], others: [Delta], isAll: Bool)? {
         if let cold: ColdRows = source.cold, left == nil, keeps(epoch) {
             return cold.rows(asOf: epoch.rawValue, scan, first: count, needed: needed).map { ($0.found, [], $0.isAll) }
         }
-        while indexing.hasRoom, !source.isCold, keeps(epoch), !Task.isCancelled,
+        guard await completeIndex(for: scan), keeps(epoch), let index: RowIndex = source.index(scan.keys),
+            let (slots, isAll) = scan.slots(of: index, for: access, first: count)
+        else { return nil }
+        let (found, others): ([Delta], [Delta]) = source.rows(asOf: epoch.rawValue, indexed: slots, needed: needed)
+        return (found, others, isAll)
+    }
+
+    /// Builds what the scan's index lacks. Returns false if that is too much to wait for, or if there is no room for it.
+    func completeIndex(for scan: IndexScan) async -> Bool {
+        if scan.keys == keyOrder, indexing.hasRoom, !source.isCold, !indexing.orders.contains(scan.keys) {
+            // A preview of a large relation is no reason to keep an index of it.
+            guard keepsKeyOrder || !scan.onlyOrders || source.slotEnd <= Self.awaitedSlots else { return false }
+            keepKeyOrder()
+        }
+        while indexing.hasRoom, !source.isCold, !Task.isCancelled,
             source.slotsMissing(in: scan.keys) <= Self.awaitedSlots
         {
-            guard let index: RowIndex = source.index(scan.keys) else {
-                await Task.yield()
-                continue
-            }
-            guard let (slots, isAll) = scan.slots(of: index, first: count) else { return nil }
-            let (found, others): ([Delta], [Delta]) = source.rows(asOf: epoch.rawValue, indexed: slots, needed: needed)
-            return (found, others, isAll)
+            if source.index(scan.keys) != nil { return true }
+            await Task.yield()
         }
-        return nil
+        return false
     }
 }

@@ -27,7 +27,8 @@ extension ViewShard {
         pin(epoch)
         defer { unpin(epoch) }
         if fragment.isSample == true { return await sample(asOf: epoch) }
-        let access: RowAccess = RowAccess(fragment, key: source.findsByKey ? source.key : [])
+        let access = RowAccess(
+            fragment, key: source.findsByKey ? source.key : [], hasKeyOrder: keepsKeyOrder)
         var (began, turns) = (Int64(0), 0)
         do throws(QueryError) {
             return try await scan(asOf: epoch, fragment, access, in: room) {
@@ -105,9 +106,10 @@ extension ViewShard {
             try push(rows)
             return try runner.finish()
         case .index(let scan):
-            // If the conditions leave too few of the first rows, it begins again with more.
+            // If the conditions leave too few of the first rows, the scan begins again with more.
             var count: Int = access.limit ?? .max
-            while let (found, others, isAll) = await rows(asOf: epoch, scan, first: count, needed: needed) {
+            while let (found, others, isAll) = await rows(asOf: epoch, scan, for: access, first: count, needed: needed)
+            {
                 try push(found)
                 if isAll || runner.passed >= access.limit ?? .max {
                     try push(others)

@@ -4,70 +4,58 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// What the node's actor has found out for the look-ups of one relation. With it, a session finds a row on its own thread.
+/// What the node's actor has found out about one committed epoch. With it, a session runs a ``QueryProgram`` on its own thread.
 package final class LookUpTicket: Sendable {
+    /// Where the rows of a relation are.
+    struct RelationPlace: Sendable {
+        /// The relation's key, and the parts of it that decide where a row lies. nil if a row may lie anywhere.
+        let route: (key: [Int], parts: [Int])?
+        /// By worker. Those of other nodes are missing.
+        let shards: [Int: ViewShard]
+        let errors: [Int: ViewShard]
+    }
+
     package let catalog: CatalogState
     package var epoch: Epoch { serving.epoch }
+    package var frontier: Frontier { serving.frontier }
     /// What waits for its epoch.
     package let point: Frontier
-    fileprivate let serving: Serving
-    private let relation: RelationID
-    private let key: [Int]
-    private let types: [DataType]
-    /// The parts of the key that decide where a row lies.
-    private let route: [Int]
-    /// By worker. Those of other nodes are missing.
-    private let shards: [Int: ViewShard]
+    let serving: Serving
+    /// The relations that it was asked about. nil inside says that there is something to wait for or to explain.
+    fileprivate let places: Mutex<[RelationID: RelationPlace?]> = Mutex([:])
     /// The node holds its lease until then, in the nanoseconds of the monotonic clock.
     private let end: Int64
 
-    fileprivate init(
-        _ relation: Relation, _ catalog: CatalogState, _ serving: Serving, route: [Int], shards: [Int: ViewShard],
-        end: Int64
-    ) {
-        (self.relation, key, types) = (relation.id, relation.key, relation.key.map { relation.columns[$0].type })
+    fileprivate init(_ catalog: CatalogState, _ serving: Serving, end: Int64) {
+        self.catalog = catalog
+        self.serving = serving
+        self.end = end
         point = Frontier(epoch: serving.epoch)
-        (self.catalog, self.serving, self.route, self.shards, self.end) = (catalog, serving, route, shards, end)
     }
 
     package func covers(_ frontier: Frontier) -> Bool { frontier == point || serving.covers(frontier) }
 
-    fileprivate var isValid: Bool { MonotonicClock.nanoseconds < end }
+    var isValid: Bool { MonotonicClock.nanoseconds < end }
 
-    /// The rows with this key, if they are on this node and their worker has nothing to do.
-    package func rowsAtOnce(_ values: [Datum]) -> [Delta]? {
-        let (columns, worker): ([Column], Int) = place(of: values)
-        guard let found: [Delta] = shards[worker]?.findAtOnce(asOf: epoch, key: columns), isValid else { return nil }
-        return LookUp.rows(found, where: key, are: columns)
+    /// Whether it knows where all rows of the program are, and nothing holds them back.
+    package func serves(_ program: QueryProgram) -> Bool {
+        places.withLock { places in program.relations.allSatisfy { (places[$0] ?? nil) != nil } }
+            && (serving.holds.isEmpty || serving.holds.oldest(over: program.relations + program.inlinedViews) == nil)
     }
 
-    private func place(of values: [Datum]) -> (key: [Column], worker: Int) {
-        let columns: [Column] = zip(values, types).map { Column.repeating($0, type: $1, count: 1) }
-        return (columns, serving.owners.worker(ofHash: ViewPlaces.hash(route.map { columns[$0] })))
-    }
+    func place(of relation: RelationID) -> RelationPlace? { places.withLock { $0[relation] ?? nil } }
 
-    /// The rows with this key. nil if they cannot be read.
-    fileprivate func rows(_ values: [Datum]) async -> [Delta]? {
-        let (columns, worker): ([Column], Int) = place(of: values)
-        let placement: Placement = serving.group.placement
-        let found: [Delta]?
-        if let shard: ViewShard = shards[worker] {
-            found = await shard.find(asOf: epoch, key: columns)
-        } else {
-            do throws(CoordinationError) {
-                found = try await serving.group.members[placement.member(ofWorker: worker)].rows(
-                    of: relation, asOf: epoch, key: RowsRequest.Key(worker: worker, types: types, values: values))
-            } catch { return nil }
-        }
-        return found.map { LookUp.rows($0, where: key, are: columns) }
+    fileprivate func unknown(among relations: [RelationID]) -> [RelationID] {
+        places.withLock { places in relations.filter { places[$0] == nil } }
     }
 }
 
 /// The tickets that hold now. They go whenever something is committed or decided, and after a moment in any case.
 final class LookUpTickets: Sendable {
     fileprivate struct State {
-        /// nil inside says that the relation's rows must be found by a query.
-        var tickets: [RelationID: LookUpTicket?] = [:]
+        var newest: LookUpTicket?
+        /// The one for the earlier epoch that was asked for last.
+        var pinned: LookUpTicket?
         var catalog: CatalogState?
         var end: Int64 = 0
     }
@@ -79,6 +67,14 @@ final class LookUpTickets: Sendable {
     func revoke() { _ = state.withLock { exchange(&$0, with: State()) } }
 
     fileprivate var current: State? { state.withLock { MonotonicClock.nanoseconds < $0.end ? $0 : nil } }
+
+    fileprivate func known(at pin: PinnedEpoch?) -> LookUpTicket? {
+        let ticket: LookUpTicket? = state.withLock { state in
+            guard let epoch: Epoch = pin?.moment.epoch, epoch != state.newest?.epoch else { return state.newest }
+            return state.pinned?.epoch == epoch ? state.pinned : nil
+        }
+        return ticket?.isValid == true ? ticket : nil
+    }
 }
 
 extension Coordinator {
@@ -88,23 +84,20 @@ extension Coordinator {
         return await served.renewTickets().catalog
     }
 
-    /// nil unless one was given out a moment ago.
-    package nonisolated func knownTicket(for relation: RelationID) -> LookUpTicket? {
-        served.tickets.state.withLock { $0.tickets[relation] ?? nil }.flatMap { $0.isValid ? $0 : nil }
-    }
+    /// The ticket for the newest epoch. nil unless one was given out a moment ago.
+    package nonisolated var knownTicket: LookUpTicket? { served.tickets.known(at: nil) }
 
-    /// nil if there is anything to wait for or to explain. Then ask by a query.
-    package nonisolated func ticket(for relation: RelationID) async -> LookUpTicket? {
-        if let known: LookUpTicket? = served.tickets.current?.tickets[relation] { return known }
-        return await reads.ticket(for: relation)
-    }
-
-    /// The rows with a key, at the ticket's epoch. nil if they must be found by a query.
-    package nonisolated func rows(_ key: [Datum], by ticket: LookUpTicket) async -> [Delta]? {
-        guard let rows: [Delta] = await ticket.rows(key) else { return nil }
-        // As for queries, the lease is checked after the read.
-        if ticket.isValid { return rows }
-        return await reads.mayAnswer ? rows : nil
+    /// A ticket that serves the program, at a pinned epoch or else at the newest one, which must cover `after`. nil if there
+    /// is anything to wait for or to explain. Then ask by an ordinary query.
+    package nonisolated func ticket(
+        for program: QueryProgram, at pin: PinnedEpoch? = nil, after: Frontier = Frontier()
+    ) async -> LookUpTicket? {
+        guard pin?.holds.isEmpty != false, pin?.incomplete.isEmpty != false else { return nil }
+        var ticket: LookUpTicket? = served.tickets.known(at: pin)
+        if ticket?.unknown(among: program.relations).isEmpty != true || ticket?.covers(after) != true {
+            ticket = await reads.ticket(for: program.relations, at: pin, after: after)
+        }
+        return ticket?.serves(program) == true ? ticket : nil
     }
 }
 
@@ -122,33 +115,63 @@ extension Served {
 }
 
 extension Reads {
-    fileprivate var mayAnswer: Bool { seat.holdsLease && !served.isOutlived }
+    var mayAnswer: Bool { seat.holdsLease && !served.isOutlived }
 
-    fileprivate func ticket(for id: RelationID) async -> LookUpTicket? {
+    fileprivate func ticket(for relations: [RelationID], at pin: PinnedEpoch?, after: Frontier) async -> LookUpTicket? {
         let (catalog, end): (CatalogState, Int64) = served.renewTickets()
-        var ticket: LookUpTicket?
-        if let relation: Relation = catalog[id], let output: OperatorID = relation.node, served.phase != .stopped,
-            !served.isOutlived, seat.holdsLease(at: context.now + LookUpTickets.life),
-            let serving: Serving = served.serving,
-            serving.isActive(id), serving.stale[id] == nil, serving.holds.oldest(over: [id]) == nil,
-            !catalog.awaitsCommit(id),
-            connectors.staleTables(under: id).isEmpty
-        {
-            if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
-            if places.knows(output), let route: [Int] = places.route(of: output, key: relation.key) {
-                let own: LocalMember? = serving.group.members.lazy.compactMap { $0 as? LocalMember }.first
-                ticket = LookUpTicket(
-                    relation, catalog, serving, route: route, shards: await own?.viewShards(of: id) ?? [:], end: end)
+        guard served.phase != .stopped, !served.isOutlived, seat.holdsLease(at: context.now + LookUpTickets.life),
+            let newest: Serving = served.serving, newest.covers(served.relevant(after))
+        else { return nil }
+        var serving: Serving = newest
+        if let moment: Moment = pin?.moment {
+            serving.epoch = moment.epoch
+            serving.frontier = moment.frontier
+        }
+        let isNewest: Bool = serving.epoch == newest.epoch
+        let ticket: LookUpTicket = served.tickets.known(at: pin) ?? LookUpTicket(catalog, serving, end: end)
+        served.tickets.state.withLock { if isNewest { $0.newest = ticket } else { $0.pinned = ticket } }
+        let unknown: [RelationID] = ticket.unknown(among: relations)
+        guard !unknown.isEmpty else { return ticket }
+        let readable: [Relation] = unknown.compactMap { catalog[$0] }.filter {
+            isReadable($0.id, at: serving.epoch, newest, catalog)
+        }
+        // Rows may have moved since an earlier epoch.
+        let routes: [[Int]?] = readable.map { isNewest ? route(of: $0) : nil }
+        let own: LocalMember? = serving.group.members.lazy.compactMap { $0 as? LocalMember }.first
+        let sets: [(worker: Int, shards: ShardSet)] = await own?.shardsByWorker ?? []
+        ticket.places.withLock { places in
+            for id in unknown { places[id] = .some(nil) }
+            for (relation, route) in zip(readable, routes) {
+                places[relation.id] = LookUpTicket.RelationPlace(
+                    route: route.map { (relation.key, $0) },
+                    shards: sets.reduce(into: [:]) { $0[$1.worker] = $1.shards.shard(.views, of: relation.id) },
+                    errors: sets.reduce(into: [:]) { $0[$1.worker] = $1.shards.shard(.errors, of: relation.id) })
             }
         }
-        let made: LookUpTicket? = ticket
-        served.tickets.state.withLock { if $0.end == end { $0.tickets[id] = .some(made) } }
-        return made
+        return ticket
+    }
+
+    /// Whether an ordinary query would give the shards' rows of that epoch without a wait, a warning or an error.
+    private func isReadable(_ id: RelationID, at epoch: Epoch, _ newest: Serving, _ catalog: CatalogState) -> Bool {
+        guard newest.hasSeen(epoch, of: id), !catalog.awaitsCommit(id), connectors.staleTables(under: id).isEmpty else {
+            return false
+        }
+        do throws(CoordinationError) {
+            try checkIsRead(id, newest.frontier)
+            try generation.progress.checkNotLost(id, control.state)
+        } catch { return false }
+        // Shards may still have erased rows in epochs from before the snapshots were replaced.
+        return epoch >= control.state.snapshots.first?.epoch ?? newest.epoch || epoch == newest.epoch
+            || control.state.tables(under: id).allSatisfy { $0.erased.isEmpty }
+    }
+
+    private func route(of relation: Relation) -> [Int]? {
+        guard let output: OperatorID = relation.node, !relation.key.isEmpty else { return nil }
+        if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
+        return places.knows(output) ? places.route(of: output, key: relation.key) : nil
     }
 }
 
 extension LocalMember {
-    fileprivate func viewShards(of id: RelationID) -> [Int: ViewShard] {
-        zip(pool.local, shards).reduce(into: [:]) { $0[$1.0] = $1.1.shard(.views, of: id) }
-    }
+    var shardsByWorker: [(worker: Int, shards: ShardSet)] { zip(pool.local, shards).map { ($0, $1) } }
 }

@@ -266,8 +266,11 @@ internal import Synchronization
 
     // MARK: Rows for other nodes
 
-    /// Serves a ``FragmentRequest`` or a ``RowsRequest``.
+    /// Serves a ``ProgramRequest``, a ``FragmentRequest`` or a ``RowsRequest``.
     func rows(_ body: [UInt8]) async throws(CoordinationError) -> [UInt8] {
+        if let request = ProgramRequest.decode(body) {
+            return await request.answer(by: try member(of: request.generation))
+        }
         if let request = FragmentRequest(body) {
             let member = try member(of: request.generation)
             return await Self.encode(

@@ -54,7 +54,7 @@ final class ColdIndex {
         }
     }
 
-    /// As ``IndexScan/slots(of:first:)``. It may give other rows too, and fewer than `count` unless it `isAll`.
+    /// As ``IndexScan/slots(of:for:first:most:)``. It may give other rows too, and fewer than `count` unless it `isAll`.
     func rows(_ scan: IndexScan, first count: Int, of version: ColdVersion, type: DataType, needed: Set<Int>?)
         -> (found: [Delta], isAll: Bool)?
     {

@@ -19,26 +19,55 @@ package struct ColumnRange: Sendable {
         if symbol.first == ">" { raise(to: bound) } else { lower(to: bound) }
     }
 
-    /// Of two lists, the shorter one counts.
-    fileprivate mutating func add(values column: Column) {
-        var rows: [Int32] = RowSieve.all(0..<Int32(column.count)).filter { !column.isNull(Int($0)) }
+    /// Narrows it to those of these values that it has.
+    mutating func add(values column: Column) {
+        if column.count == 1, contains(column, row: 0) {
+            values = column
+            low = Bound(value: column, isStrict: false)
+            high = low
+            return
+        }
+        var rows: [Int32] = RowSieve.all(0..<Int32(column.count)).filter { contains(column, row: Int($0)) }
         rows.sort { RowOrder.compareValues(column, Int($0), column, Int($1)) < 0 }
         rows = rows.indices.filter { $0 == 0 || !RowOrder.equal(column, Int(rows[$0 - 1]), column, Int(rows[$0])) }
             .map { rows[$0] }
-        guard rows.count < values?.count ?? .max else { return }
         values = rows.withUnsafeBufferPointer { column.gather($0) }
         guard let first: Int32 = rows.first, let last: Int32 = rows.last else { return }
-        raise(to: Bound(value: column.row(Int(first)), isStrict: false))
-        lower(to: Bound(value: column.row(Int(last)), isStrict: false))
+        low = Bound(value: column.row(Int(first)), isStrict: false)
+        high = Bound(value: column.row(Int(last)), isStrict: false)
+    }
+
+    /// Narrows it to the values that another range has too.
+    mutating func add(_ other: ColumnRange) {
+        if let values: Column = other.values { add(values: values) }
+        if let bound: Bound = other.low { raise(to: bound) }
+        if let bound: Bound = other.high { lower(to: bound) }
     }
 
     private mutating func raise(to bound: Bound) {
-        if low.map({ RowOrder.compare(bound.value, 0, $0.value, 0) > 0 }) != false { low = bound }
+        let order: Int = low.map { RowOrder.compare(bound.value, 0, $0.value, 0) } ?? 1
+        if order > 0 || order == 0 && bound.isStrict { low = bound }
     }
 
     private mutating func lower(to bound: Bound) {
-        if high.map({ RowOrder.compare(bound.value, 0, $0.value, 0) < 0 }) != false { high = bound }
+        let order: Int = high.map { RowOrder.compare(bound.value, 0, $0.value, 0) } ?? -1
+        if order < 0 || order == 0 && bound.isStrict { high = bound }
     }
+}
+
+/// A comparison of several columns at once, as in `(a, b) > (1, 2)`. A later field counts only if the earlier ones are equal.
+struct RowBound: Sendable {
+    struct ComparedColumn: Sendable {
+        var column: Int
+        /// Whether the column must be greater than the value. If not, it must be less.
+        var isAbove: Bool
+        /// A column of one row, which is not NULL.
+        var value: Column
+    }
+
+    var fields: [ComparedColumn]
+    /// Whether a row that equals all values is outside.
+    var isStrict: Bool
 }
 
 /// Reads conditions for what they say about single columns. Rows outside the ranges fail the conditions. Rows inside
@@ -46,6 +75,8 @@ package struct ColumnRange: Sendable {
 struct RangeFinder {
     /// By column of the relation.
     private(set) var ranges: [Int: ColumnRange] = [:]
+    /// The comparisons of several columns at once, by columns of the relation.
+    private(set) var bounds: [RowBound] = []
     /// What `@@` asks of the words of columns.
     private(set) var searches: [SortKey: SearchQuery] = [:]
     /// A condition is never true.
@@ -54,7 +85,16 @@ struct RangeFinder {
     private(set) var origins: [Int?]
     private let types: [DataType]
 
-    init(types: [DataType]) { (self.types, origins) = (types, Array(types.indices)) }
+    /// The values of the ``Expression/constant(_:type:)``s in the conditions, as columns of one row.
+    private let constants: [Column]
+
+    /// - Parameter ranges: what is known before the first condition.
+    init(types: [DataType], ranges: [Int: ColumnRange] = [:], constants: [Column] = []) {
+        self.types = types
+        self.ranges = ranges
+        self.constants = constants
+        origins = Array(types.indices)
+    }
 
     mutating func project(_ expressions: [Expression]) {
         origins = expressions.map { if case .column(let index, _) = $0 { origins[index] } else { nil } }
@@ -71,16 +111,16 @@ struct RangeFinder {
             let parts: [Comparison] = all.compactMap(comparison)
             guard parts.count == all.count, let column: Int = parts.first?.column,
                 parts.allSatisfy({ $0.column == column && $0.symbol == "=" })
-            else { return }
+            else { return filter(rowComparison: all) }
             ranges[column, default: ColumnRange()].add(values: Column.concatenating(parts.map(\.value)))
         case .call(SearchFunctions.prefix + "match(text,text)", let operands, _):
             guard var key = SortKey(wordsOf: operands[0]), let column: Int = origins[key.column],
-                case .text(let text)? = Self.constant(operands[1])?.datum(at: 0)
+                case .text(let text)? = constant(operands[1])?.datum(at: 0)
             else { return }
             key.column = column
             do { searches[key] = try SearchQuery(parsing: text.utf8) } catch { return }
         case .call(let key, let operands, _) where key.hasPrefix("= any("):
-            guard let column: Int = column(operands[0]), let array: Column = Self.constant(operands[1]),
+            guard let column: Int = column(operands[0]), let array: Column = constant(operands[1]),
                 let elements: [Datum] = array.datum(at: 0).elements, array.type.element == operands[0].type
             else { return }
             let builder: ColumnBuilder = ColumnBuilder(type: operands[0].type, capacity: elements.count)
@@ -103,6 +143,40 @@ struct RangeFinder {
         if ranges[column]?.values?.count == 0 { isEmpty = true }
     }
 
+    /// Reads `a > x OR a = x AND b > y`, which is also what a comparison of rows becomes.
+    private mutating func filter(rowComparison alternatives: [Expression]) {
+        guard let bound: RowBound = rowBound(alternatives.map(\.conjuncts)) else { return }
+        let first: RowBound.ComparedColumn = bound.fields[0]
+        ranges[first.column, default: ColumnRange()].add(first.isAbove ? ">=" : "<=", first.value)
+        bounds.append(bound)
+    }
+
+    /// A bound that all rows meet for which one of the alternatives is true. Each is a list of conditions.
+    private func rowBound(_ alternatives: [[Expression]]) -> RowBound? {
+        guard let head: [Expression] = alternatives.first, head.count == 1 else { return nil }
+        if alternatives.count == 1, case .or(let inner) = head[0] { return rowBound(inner.map(\.conjuncts)) }
+        guard let first: Comparison = comparison(head[0]), first.symbol != "=", !first.value.isNull(0) else {
+            return nil
+        }
+        let field = RowBound.ComparedColumn(
+            column: first.column, isAbove: first.symbol.first == ">", value: first.value)
+        guard alternatives.count > 1 else { return RowBound(fields: [field], isStrict: first.symbol.count == 1) }
+        var rests: [[Expression]] = []
+        for var conditions in alternatives.dropFirst() {
+            let equality: Int? = conditions.firstIndex { condition in
+                guard let own: Comparison = comparison(condition) else { return false }
+                return own.symbol == "=" && own.column == first.column && RowOrder.equal(own.value, 0, first.value, 0)
+            }
+            guard let equality else { return nil }
+            conditions.remove(at: equality)
+            rests.append(conditions)
+        }
+        guard first.symbol.count == 1, let next: RowBound = rowBound(rests) else {
+            return RowBound(fields: [field], isStrict: false)
+        }
+        return RowBound(fields: [field] + next.fields, isStrict: next.isStrict)
+    }
+
     /// Reads a comparison of a timestamp with a point in time, in a session whose zone is not UTC. No zone is a day away.
     private mutating func filter(inZone condition: Expression) {
         guard case .call(let key, let operands, _) = condition, operands.count == 2 else { return }
@@ -111,7 +185,7 @@ struct RangeFinder {
                 case .column(let index, .timestamp) = inner[0], let column: Int = origins[index],
                 ZonedFunctions.split(cast)?.key == "\(Cast.functionName(to: .timestamptz))(\(DataType.timestamp.name))",
                 let mirrored: Substring = Self.mirrored[key.prefix { $0 != "(" }],
-                case .timestamptz(let time)? = Self.constant(operands[1 - side])?.datum(at: 0)
+                case .timestamptz(let time)? = constant(operands[1 - side])?.datum(at: 0)
             else { continue }
             let symbol: Substring = side == 1 ? mirrored : key.prefix { $0 != "(" }
             for (bound, days): (Substring, Int64) in [(">=", -1), ("<=", 1)]
@@ -137,8 +211,8 @@ struct RangeFinder {
         let symbol: Substring = key.prefix { $0 != "(" }
         guard let other: Substring = Self.mirrored[symbol] else { return nil }
         for (side, symbol) in [(0, symbol), (1, other)] {
-            if let column: Int = column(operands[side]), let constant: Column = Self.constant(operands[1 - side]),
-                let value: Column = Self.converted(constant, to: types[column])
+            if let column: Int = column(operands[side]), let given: Column = constant(operands[1 - side]),
+                let value: Column = Self.converted(given, to: types[column])
             {
                 return (column, symbol, value)
             }
@@ -161,19 +235,24 @@ struct RangeFinder {
     /// Takes such a cast back. nil if a value does not fit.
     private static func converted(_ values: Column, to type: DataType) -> Column? {
         guard values.type != type else { return values }
+        if integers.contains(type), integers.contains(values.type) {
+            let fitted: Column = values.integers(as: type)
+            return (0..<values.count).allSatisfy { fitted.isNull($0) == values.isNull($0) } ? fitted : nil
+        }
         let key: String = "\(Cast.functionName(to: type))(\(values.type.name))"
         return evaluate(.call(key, [.column(0, type: values.type)], type: type), [values], count: values.count)
     }
 
     /// The value of an expression that is the same for all rows.
-    private static func constant(_ expression: Expression) -> Column? {
+    private func constant(_ expression: Expression) -> Column? {
+        if let number: Int = expression.constantNumber { return constants[number] }
         if case .literal(let value, let type) = expression { return Column.repeating(value, type: type, count: 1) }
         func isConstant(_ part: Expression) -> Bool {
             if case .literal = part { return true }
             return !part.children.isEmpty && part.children.allSatisfy(isConstant)
         }
         return isConstant(expression) && !expression.callsSystem && !expression.isVolatile
-            ? evaluate(expression, [], count: 1) : nil
+            ? Self.evaluate(expression, [], count: 1) : nil
     }
 
     private static func evaluate(_ expression: Expression, _ columns: [Column], count: Int) -> Column? {
@@ -186,6 +265,15 @@ struct RangeFinder {
 }
 
 extension Column {
+    /// Its first row, so many times.
+    func repeated(_ count: Int) -> Column {
+        guard count != 1 || self.count != 1 else { return self }
+        return withUnsafeTemporaryAllocation(of: Int32.self, capacity: count) { zeros in
+            zeros.initialize(repeating: 0)
+            return gather(UnsafeBufferPointer(zeros))
+        }
+    }
+
     /// One row as a column of its own.
     func row(_ row: Int) -> Column {
         withUnsafePointer(to: Int32(row)) { gather(UnsafeBufferPointer(start: $0, count: 1)) }

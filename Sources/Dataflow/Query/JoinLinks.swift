@@ -161,7 +161,8 @@ extension Datum {
 }
 
 extension Column {
-    fileprivate func integers(as other: DataType) -> Column {
+    /// Whole numbers in another width. Those that do not fit become NULL.
+    func integers(as other: DataType) -> Column {
         guard type != other else { return self }
         let builder = ColumnBuilder(type: other, capacity: count)
         for row in 0..<count { builder.append(datum(at: row).integer(as: other) ?? .null) }

@@ -71,7 +71,7 @@ package struct ViewPlaces {
 
     /// The hash that places the row whose columns `key` have these values. nil if it may lie anywhere.
     package func hash(of node: OperatorID, key: [Int], _ values: [Column]) -> UInt64? {
-        route(of: node, key: key).map { Self.hash($0.map { values[$0] }) }
+        route(of: node, key: key).map { Self.hashes($0.map { values[$0] }, count: 1)[0] }
     }
 
     /// The parts of the key that decide the vnode. nil if a row may lie anywhere.
@@ -79,7 +79,9 @@ package struct ViewPlaces {
         if case .columns(let list) = places.place(of: node, column: key.firstIndex) { list } else { nil }
     }
 
-    package static func hash(_ columns: [Column]) -> UInt64 {
-        KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: 1).hash(at: 0)
+    /// The hashes that place rows, given the columns of their route.
+    package static func hashes(_ columns: [Column], count: Int) -> [UInt64] {
+        let keys: EncodedKeys = KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: count)
+        return (0..<count).map { keys.hash(at: $0) }
     }
 }

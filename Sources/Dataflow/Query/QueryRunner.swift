@@ -129,7 +129,7 @@ package struct QueryRunner {
 
     /// Sorts, applies OFFSET and LIMIT, repeats rows by their weights, and drops the columns that are only for
     /// ordering. `hold` is told the size of the answer while it grows.
-    private static func arrange(
+    static func arrange(
         _ deltas: [Delta], _ plan: QueryPlan, _ isCancelled: () -> Bool, hold: (Int) -> QueryError?
     ) throws(QueryError) -> QueryResult {
         let count = deltas.reduce(0) { $0 + $1.count }

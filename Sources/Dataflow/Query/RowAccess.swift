@@ -10,53 +10,85 @@ package struct RowAccess: Sendable {
     }
 
     /// By column of the relation.
-    package let ranges: [Int: ColumnRange]
+    package var ranges: [Int: ColumnRange] { wanted.ranges }
     /// The first keys of the fragment's order, as far as they are columns of the relation. Empty without a limit.
-    package let order: [SortKey]
+    package var order: [SortKey] { wanted.order }
     /// How many rows of that order count.
-    package let limit: Int?
-    fileprivate let searches: [SortKey: SearchQuery]
+    package var limit: Int? { wanted.limit }
     /// Of the ranges alone.
-    let sieve: RowSieve
+    var sieve: RowSieve { RowSieve(ranges, types: types) }
+    let wanted: WantedRows
+    let types: [DataType]
+    fileprivate let searches: [SortKey: SearchQuery]
     package private(set) var path: Path = .all
 
     /// The most keys that are looked up one by one.
     private static let keysMax: Int = 1 << 16
 
-    /// - Parameter key: the columns by which rows can be found. Empty if they cannot.
-    package init(_ fragment: QueryFragment, key: [Int]) {
+    /// - Parameters:
+    ///   - key: the columns by which rows can be found. Empty if they cannot.
+    ///   - hasKeyOrder: whether the shard keeps the order of the key already. It does not begin to for a query that only
+    ///     wants the first rows, because each preview of a large relation is one.
+    package init(_ fragment: QueryFragment, key: [Int], hasKeyOrder: Bool = false) {
         var finder: RangeFinder = RangeFinder(types: fragment.nodes[0].types)
         for node in fragment.nodes {
             if case .filter(let condition) = node.kind { finder.filter(condition) }
             if case .project(let expressions) = node.kind { finder.project(expressions) }
         }
-        let wanted: [Column]? = fragment.wanted?.decoded
-        if let wanted, wanted.count == 1, fragment.wanted?.columns != key,
+        let given: [Column]? = fragment.wanted?.decoded
+        if let given, given.count == 1, fragment.wanted?.columns != key,
             let column: Int = fragment.wanted?.columns.first
         {
-            finder.limit(column, to: wanted[0])
+            finder.limit(column, to: given[0])
         }
-        (ranges, limit) = (finder.ranges, fragment.top?.limit)
+        wanted = WantedRows(
+            ranges: finder.ranges, bounds: finder.bounds, order: finder.sources(of: fragment.top?.orderBy ?? []),
+            limit: fragment.top?.limit)
+        types = fragment.nodes[0].types
         searches = finder.searches
-        sieve = RowSieve(finder.ranges, types: fragment.nodes[0].types)
-        order = finder.sources(of: fragment.top?.orderBy ?? [])
         if finder.isEmpty || limit == 0 {
             path = .nothing
-        } else if !key.isEmpty, let keys: [Column] = self.keys(key) ?? (fragment.wanted?.columns == key ? wanted : nil)
+        } else if !key.isEmpty,
+            let keys: [Column] = self.keys(key, most: Self.keysMax) ?? (fragment.wanted?.columns == key ? given : nil)
         {
             path = .keys(keys)
-        } else if let scan: IndexScan = (fragment.indexes ?? []).compactMap({ IndexScan($0, self) }).max(by: {
-            $0.worth < $1.worth
-        }) {
-            path = .index(scan)
+        } else {
+            path = indexPath(fragment.indexes ?? [], key: key, hasKeyOrder: hasKeyOrder)
         }
     }
 
+    /// For a step of a ``QueryProgram``.
+    init(_ wanted: WantedRows, types: [DataType], key: [Int], indexes: [[SortKey]]) {
+        self.wanted = wanted
+        self.types = types
+        searches = [:]
+        if wanted.isImpossible {
+            path = .nothing
+        } else if !key.isEmpty, let keys: [Column] = self.keys(key, most: Delta.rowsMax) {
+            path = .keys(keys)
+        } else {
+            path = indexPath(indexes, key: key, hasKeyOrder: true)
+        }
+    }
+
+    /// The order of the index that a shard makes of its key.
+    package static func order(ofKey key: [Int]) -> [SortKey] {
+        key.map { SortKey(column: $0, descending: false, nullsFirst: false) }
+    }
+
+    private func indexPath(_ indexes: [[SortKey]], key: [Int], hasKeyOrder: Bool) -> Path {
+        var scans: [IndexScan] = indexes.compactMap { IndexScan($0, self) }
+        if !key.isEmpty, let scan = IndexScan(Self.order(ofKey: key), self), hasKeyOrder || !scan.onlyOrders {
+            scans.append(scan)
+        }
+        return scans.max { $0.worth < $1.worth }.map(Path.index) ?? .all
+    }
+
     /// All combinations of the values that these columns may have.
-    private func keys(_ key: [Int]) -> [Column]? {
+    private func keys(_ key: [Int], most: Int) -> [Column]? {
         let lists: [Column] = key.compactMap { ranges[$0]?.values }
-        let count: Int = lists.reduce(1) { min($0 * $1.count, Self.keysMax + 1) }
-        guard lists.count == key.count, count <= Self.keysMax else { return nil }
+        let count: Int = lists.reduce(1) { min($0 * $1.count, most + 1) }
+        guard lists.count == key.count, count <= most else { return nil }
         guard count > 1 else { return lists }
         var period: Int = 1
         return lists.map { list in
@@ -114,6 +146,24 @@ package struct IndexScan: Sendable {
         guard worth > 0 else { return nil }
     }
 
+    /// Where a comparison of rows lets the scan begin, or end, in the index's order. nil if it says nothing about that.
+    private func end(isStart: Bool, by bound: RowBound, _ ranges: [Int: ColumnRange]) -> RowIndex.End? {
+        // A field decides nothing if all rows have its value.
+        let fields: ArraySlice<RowBound.ComparedColumn> = bound.fields.drop { field in
+            ranges[field.column]?.values.map { $0.count == 1 && RowOrder.equal($0, 0, field.value, 0) } == true
+        }
+        guard let first: RowBound.ComparedColumn = fields.first, fixed.count < keys.count else { return nil }
+        let values: [Column] = zip(fields, keys[fixed.count...]).prefix { field, key in
+            field.column == key.column && (field.isAbove != key.descending) == isStart
+        }.map { $0.0.value }
+        // Another condition may leave fewer rows.
+        guard !values.isEmpty, range?.contains(first.value, row: 0) != false else { return nil }
+        return RowIndex.End(values: fixed + values, isStrict: bound.isStrict && values.count == fields.count)
+    }
+
+    /// Whether it leaves out no row, and only gives the query's order.
+    package var onlyOrders: Bool { fixed.isEmpty && range == nil && search == nil }
+
     fileprivate var worth: Int {
         if search != nil { return 9 }
         let ends: Int = (range?.low == nil ? 0 : 1) + (range?.high == nil ? 0 : 1)
@@ -122,27 +172,23 @@ package struct IndexScan: Sendable {
 
     /// The slots of at least the first `count` rows of the query's order, or of all rows if the index does not give that
     /// order. nil if they are too many.
-    package func slots(of index: RowIndex, first count: Int) -> (slots: [Int32], isAll: Bool)? {
-        if let search { return index.words?.slots(for: search, most: Self.rowsMax).map { ($0, true) } }
+    package func slots(of index: RowIndex, for access: RowAccess, first count: Int, most: Int = rowsMax) -> (
+        slots: [Int32], isAll: Bool
+    )? {
+        if let search { return index.words?.slots(for: search, most: most).map { ($0, true) } }
         guard let values: Column = range?.values else {
-            let (start, end): (RowIndex.End, RowIndex.End) = (self.end(isStart: true), self.end(isStart: false))
             return index.slots(
-                from: start, to: end, isReversed: isReversed, count: ordering > 0 ? count : .max,
-                tied: fixed.count + ordering, most: Self.rowsMax)
+                from: end(isStart: true, access), to: end(isStart: false, access), isReversed: isReversed,
+                count: ordering > 0 ? count : .max, tied: fixed.count + ordering, most: most)
         }
-        var all: [Int32] = []
-        for row in 0..<values.count {
-            let end: RowIndex.End = RowIndex.End(values: fixed + [values.row(row)])
-            guard
-                let found = index.slots(
-                    from: end, to: end, isReversed: false, count: .max, tied: 0, most: Self.rowsMax - all.count)
-            else { return nil }
-            all += found.slots
-        }
-        return (all, true)
+        return index.slots(beginningWith: fixed.map { $0.repeated(values.count) } + [values], most: most)
+            .map { ($0, true) }
     }
 
-    private func end(isStart: Bool) -> RowIndex.End {
+    private func end(isStart: Bool, _ access: RowAccess) -> RowIndex.End {
+        for bound in access.wanted.bounds {
+            if let found: RowIndex.End = end(isStart: isStart, by: bound, access.ranges) { return found }
+        }
         guard let range, let type: DataType = (range.low ?? range.high)?.value.type else {
             return RowIndex.End(values: fixed)
         }

@@ -297,6 +297,39 @@ package final class RowIndex {
         return (found, true)
     }
 
+    /// The slots whose first keys equal one of these rows, which all differ. nil if they are more than `most`.
+    func slots(beginningWith wanted: [Column], most: Int) -> [Int32]? {
+        let count: Int = wanted[0].count
+        guard count > 0, !chunks.isEmpty else { return [] }
+        let columns: [Column] = wanted + values.types[wanted.count...].map { Column(nulls: count, of: $0) }
+        var rows: [Int32] = Array(repeating: 0, count: count)
+        RowSieve.all(0..<Int32(count)).withUnsafeBufferPointer { values.insert(columns, rows: $0, numbers: &rows) }
+        defer { for row in rows { values.remove(row) } }
+        let keys: [SortKey] = Array(order.prefix(wanted.count))
+        // A wide number has no prefix, and asking for one would make the index give up all its prefixes.
+        let own: [Int64] = hasPrefixes && wanted[0].type.storage != .decimal ? prefixes(of: wanted[0]) : []
+        var found: [Int32] = []
+        for (number, row) in rows.enumerated() {
+            func compare(_ entry: Entry) -> Int {
+                guard own.isEmpty || entry.prefix == own[number] else { return entry.prefix < own[number] ? -1 : 1 }
+                return values.compare(by: keys, entry.row, row)
+            }
+            var (chunk, place): Position = position { compare($0) < 0 }
+            while chunk < chunks.count {
+                guard place < chunks[chunk].count else {
+                    chunk += 1
+                    place = 0
+                    continue
+                }
+                guard compare(chunks[chunk][place]) == 0 else { break }
+                guard found.count < most else { return nil }
+                found.append(chunks[chunk][place].slot)
+                place += 1
+            }
+        }
+        return found
+    }
+
     private func position(of end: End, isStart: Bool) -> Position {
         guard !end.values.isEmpty else { return position { _ in !isStart } }
         let columns: [Column] = end.values + values.types[end.values.count...].map { Column(nulls: 1, of: $0) }
@@ -326,6 +359,9 @@ package final class RowIndexes {
         all.append(RowIndex(keys: keys, types: types))
         return all[all.count - 1]
     }
+
+    /// nil unless the index with this order has all rows in their places.
+    func complete(_ keys: [SortKey]) -> RowIndex? { all.first { $0.keys == keys && $0.isComplete } }
 
     /// Drops all but those with these orders.
     package func clear(except kept: [[SortKey]] = []) { all.removeAll { !kept.contains($0.keys) } }

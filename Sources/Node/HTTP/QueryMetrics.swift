@@ -17,7 +17,7 @@ final class QueryMetrics: Sendable {
         }
     }
 
-    func append(to metrics: inout MetricsText, running: Int) {
+    func append(to metrics: inout MetricsText, running: Int, _ counts: SharedPlans.RunCounts) {
         let state = state.with { $0 }
         metrics.gauge("queries_running", "Running ad-hoc queries.", running)
         metrics.histograms(
@@ -25,5 +25,17 @@ final class QueryMetrics: Sendable {
         metrics.gauge(
             "query_state_bytes_max", "The most memory that one query's operators have held since the node started.",
             state.stateBytesMax)
+        metrics.family("query_plans_total", "counter", "How often a query was planned.", [("", "\(counts.plans)")])
+        metrics.family(
+            "prepared_runs_total", "counter",
+            "Runs of prepared queries, by whether they were small and ran at once, or went on in the ordinary way.",
+            [(#"way="small""#, "\(counts.answered)"), (#"way="ordinary""#, "\(counts.declined)")])
+        metrics.family(
+            "prepared_rows_read_total", "counter",
+            "Rows that shards have looked at for these runs, while they were small.",
+            [("", "\(counts.rowsRead)")])
+        metrics.family(
+            "prepared_round_trips_total", "counter", "Steps of these runs that have asked other nodes.",
+            [("", "\(counts.roundTrips)")])
     }
 }

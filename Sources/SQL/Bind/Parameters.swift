@@ -15,6 +15,10 @@ package final class Parameters: Sendable {
         var used: Set<Int> = []
         var fixed: [Int: Datum] = [:]
         var isExact: Bool = true
+        var hasMixedTypes: Bool = false
+        /// What policies have asked of the session, with its present values. nil if they get literals.
+        var session: [(argument: SessionArgument, value: Datum)]?
+        var readsRoles: Bool = false
     }
 
     private let state: Mutex<State>
@@ -27,6 +31,48 @@ package final class Parameters: Sendable {
     package init(_ types: [ColumnSchema?], values: [Datum]? = nil, areLiterals: Bool = false) {
         state = Mutex(State(types: types))
         (self.values, self.areLiterals) = (values, areLiterals)
+    }
+
+    /// The same, but what policies ask of the session becomes further parameters, so that the plan serves all users.
+    package convenience init(forAllSessions types: [ColumnSchema?], values: [Datum]?) {
+        self.init(types, values: values)
+        state.withLock { $0.session = [] }
+    }
+
+    /// These further parameters, in the order of their numbers.
+    package var sessionArguments: [SessionArgument] { state.withLock { $0.session?.map(\.argument) ?? [] } }
+
+    /// Whether the plan has the names of the user's roles in it.
+    package var readsRoles: Bool { state.withLock { $0.readsRoles } }
+
+    /// Whether a parameter stands in places that ask for different types. A quoted text could have each of them.
+    package var hasMixedTypes: Bool {
+        state.withLock { state in
+            state.hasMixedTypes || state.open.values.contains { (state.types[$0]?.type ?? .text) != .text }
+        }
+    }
+
+    /// The parameter that stands for a value of the session. nil if the plan must have the value itself.
+    func parameter(for argument: SessionArgument, value: Datum) -> Expression? {
+        state.withLock { state in
+            guard let known = state.session else { return nil }
+            let place: Int = known.firstIndex { $0.argument == argument } ?? known.count
+            if place == known.count { state.session?.append((argument, value)) }
+            return .parameter(state.types.count + place, type: .text)
+        }
+    }
+
+    func noteRoles() { state.withLock { $0.readsRoles = true } }
+
+    /// Whether a plan that depends on the ``fixed`` values holds for these. They are compared by their bytes, because `==`
+    /// takes some texts and numbers for others.
+    package static func values(_ values: [Datum], have fixed: [Int: Datum]) -> Bool {
+        fixed.allSatisfy { index, known in
+            if known.isNull || values[index].isNull { return known.isNull && values[index].isNull }
+            return ValueBytes.withRaw(of: known) { raw in
+                ValueBytes.withRaw(of: values[index]) { raw.elementsEqual($0) }
+            }
+        }
     }
 
     /// The types after binding. A parameter whose place asks for no type is a text. nil for one that is never used.
@@ -74,7 +120,10 @@ package final class Parameters: Sendable {
         state.withLock { state in
             state.open[location] = nil
             if state.types[index] == nil { state.types[index] = ColumnSchema(name: "", type: type, modifier: modifier) }
-            if state.types[index]?.type != type { state.isExact = false }
+            if state.types[index]?.type != type {
+                state.isExact = false
+                state.hasMixedTypes = true
+            }
         }
         return Coercion.applying(
             TypeLabel(modifier: modifier).ownType, to: .parameter(index, type: type), isExplicit: false)
@@ -99,8 +148,12 @@ package final class Parameters: Sendable {
         }
         return expression.rewriting { part in
             guard let index: Int = part.parameterIndex else { return nil }
-            state.withLock { $0.fixed[index] = values[index] }
-            return .literal(values[index], type: part.type)
+            let value: Datum = state.withLock { state in
+                let value = index < values.count ? values[index] : state.session?[index - values.count].value ?? .null
+                state.fixed[index] = value
+                return value
+            }
+            return .literal(value, type: part.type)
         }
     }
 }

@@ -23,6 +23,7 @@ enum AccessText {
         case .keys: return " by its key"
         case .index(let scan):
             return relation.keptIndexes.first { $0.keys == scan.keys }.map { " using index \($0.name)" }
+                ?? (relation.hasShards ? " in the order of its key" : nil)
         case .all: break
         }
         guard let table: TableSchema = relation.schema, !relation.hasShards else { return nil }

@@ -15,13 +15,14 @@ import Testing
     }
 
     /// Reads an index in its order.
-    private func reader(_ keys: [SortKey], _ types: [DataType]) -> IndexScan? {
+    private func reader(_ keys: [SortKey], _ types: [DataType]) -> (IndexScan, RowAccess)? {
         var fragment: QueryFragment = QueryFragment.columns(Array(types.indices), of: types, limit: 1)
         let top: OperatorKind.TopN = OperatorKind.TopN(
             partitionBy: [], orderBy: keys, limit: 1, emitsRowNumber: false, inputIsAppendOnly: true)
         fragment.nodes[2].kind = .topN(top)
         fragment.indexes = [keys]
-        return if case .index(let scan) = RowAccess(fragment, key: []).path { scan } else { nil }
+        let access = RowAccess(fragment, key: [])
+        return if case .index(let scan) = access.path { (scan, access) } else { nil }
     }
 
     @Test(arguments: DataType.allCases.enumerated().filter { TestTier.isSecond || $0.offset % 5 == 2 }.map { ($0, $1) })
@@ -52,9 +53,9 @@ import Testing
             change(Set((0..<40).map { _ in rng.below(6_000) }).sorted())
             steps += 1
         }
-        let scan: IndexScan = try #require(reader(keys, types))
+        let (scan, access) = try #require(reader(keys, types))
         func slots(_ table: ViewTable) -> [Int32]? {
-            table.index(keys).flatMap { scan.slots(of: $0, first: .max) }?.slots
+            table.index(keys).flatMap { scan.slots(of: $0, for: access, first: .max) }?.slots
         }
         #expect(steps > 2 && slots(sorted)?.count == rows.count && slots(sorted) == slots(single))
         // Each is found where it is looked for.

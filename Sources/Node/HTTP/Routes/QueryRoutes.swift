@@ -43,7 +43,11 @@ struct QueryRoutes {
             return response
         }
         return try await answer(request, parameters, context, first) { session, answer in
-            var results = try await session.statements(text, parameters.getAll("arg"))
+            // A text with arguments will come again.
+            let arguments: [String] = parameters.getAll("arg")
+            var results =
+                arguments.isEmpty
+                ? try await session.statements(text) : try await session.results(of: text, arguments: arguments)
             guard !results.isEmpty else {
                 throw Failure(.statement(SQLState.syntaxError.text, 400), "the text has no statement")
             }
@@ -66,13 +70,14 @@ struct QueryRoutes {
 
     private func namedQuery(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let parameters: QueryParameters = request.parameters
-        try parameters.check(single: ["timeout", "query_timeout", "wait_for_sources"], repeated: ["after", "wait_for"])
+        try parameters.check(
+            single: ["timeout", "query_timeout", "wait_for_sources"], repeated: ["after", "wait_for"])
         let body: [UInt8] = try await bodies.read(request, context, max: Self.argumentBytesMax)
         let query = try NamedQuery(
             try context.name("name"), body.isEmpty ? nil : try ClientJSON(body, of: "the body"),
             in: await coordinator.catalogForQueries().state, for: context.rights)
         return try await answer(request, parameters, context, firstSettings(of: request, context)) { session, answer in
-            var results = try await session.statements(query.text, query.arguments)
+            var results = try await session.results(of: query.text, arguments: query.arguments)
             while let result = try await results.next() { answer.add(result) }
         }
     }

@@ -103,7 +103,7 @@ struct StatusRoutes {
         let subscribers: Int = await coordinator.subscriptionLines().reduce(0) { $0 + $1.subscribers }
         metrics.gauge("subscribers", "Open subscriptions on this node.", subscribers)
         requests.append(to: &metrics)
-        queries.append(to: &metrics, running: sessions.running.count)
+        queries.append(to: &metrics, running: sessions.running.count, sessions.plans.counts)
         if let link, let figures = await coordinator.clusterFigures() {
             ClusterMetrics.append(figures, link.counts, to: &metrics)
         }

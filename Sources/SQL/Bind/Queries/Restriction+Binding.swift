@@ -134,27 +134,35 @@ extension Restriction {
     /// In a policy, the functions about the session are known before the query runs. nil for other functions.
     func value(of call: CallSyntax, _ binder: ExpressionBinder) throws(Failure) -> Expression? {
         func text(_ value: String?) -> Expression { .literal(value.map(Datum.text) ?? .null, type: .text) }
+        func text(_ value: String?, as argument: SessionArgument) -> Expression {
+            Parameters.current?.parameter(for: argument, value: value.map(Datum.text) ?? .null) ?? text(value)
+        }
         var given: [Expression] {
             get throws(Failure) { try call.arguments.map { argument throws(Failure) in try binder.value(argument) } }
         }
         switch (call.name, call.arguments.count) {
-        case ("current_user", _), ("user", _), ("current_role", _): return text(user)
-        case ("session_user", _): return text(login)
+        case ("current_user", _), ("user", _), ("current_role", _): return text(user, as: .user)
+        case ("session_user", _): return text(login, as: .login)
         case ("current_setting", 1...2):
             guard case .text(let name)? = try given[0].literalValue, name.contains(".") else {
                 throw .unsupported(
                     "this setting in a policy", at: nil, hint: "Name one of your own, such as 'app.tenant'.")
             }
             let value: String? = settings?[name.lowercased()]
-            guard try given.last?.literalValue == .boolean(true) || value != nil || settings == nil else {
+            let isOptional: Bool = try given.last?.literalValue == .boolean(true)
+            let found: Expression = text(value, as: .setting(name.lowercased(), isOptional: isOptional))
+            // A parameter's value is checked for each run.
+            guard isOptional || found.literalValue != .null || settings == nil else {
                 throw Failure(.undefinedObject, "unrecognized configuration parameter \"\(name)\"")
             }
-            return text(value)
+            return found
         case ("pg_has_role", 2...3):
             let values: [Expression] = try given
-            guard values.count == 2 || values[0] == text(user), values[values.count - 2].type == .text,
+            guard values.count == 2 || values[0] == text(user, as: .user),
+                values[values.count - 2].type == .text,
                 case .text(let word)? = values.last?.literalValue, ["member", "usage"].contains(word.lowercased())
             else { throw .unsupported("this call in a policy", at: nil, hint: "Write pg_has_role(role, 'MEMBER').") }
+            Parameters.current?.noteRoles()
             return Self.any(
                 try roles.subtracting(["public"]).sorted().map { role throws(Failure) in
                     try .formula("a = b", values[values.count - 2], text(role))

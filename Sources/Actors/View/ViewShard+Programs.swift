@@ -1,0 +1,31 @@
+package import Dataflow
+package import Log
+
+/// The reads of a ``QueryProgram``. Each takes little time, so none needs a pin or a pause.
+extension ViewShard {
+    /// Reads on the caller's thread. nil if the worker is busy.
+    package nonisolated func readAtOnce(_ read: ShardRead, asOf epoch: Epoch) -> ShardRead.ReadOutcome? {
+        executor.whileAsleep { assumeIsolated { $0.outcome(of: read, asOf: epoch) } }
+    }
+
+    /// Waits for the worker only if it is busy, or has an index to build. nil if the read is declined.
+    package nonisolated func read(_ read: ShardRead, asOf epoch: Epoch) async -> ShardRead.FoundRows? {
+        switch readAtOnce(read, asOf: epoch) {
+        case .found(let finding): finding
+        case .declined: nil
+        case .lacksIndex, nil: await readOnWorker(read, asOf: epoch)
+        }
+    }
+
+    private func readOnWorker(_ read: ShardRead, asOf epoch: Epoch) async -> ShardRead.FoundRows? {
+        var found: ShardRead.ReadOutcome = outcome(of: read, asOf: epoch)
+        if case .lacksIndex(let scan) = found, await completeIndex(for: scan) { found = outcome(of: read, asOf: epoch) }
+        if case .found(let finding) = found { return finding }
+        return nil
+    }
+
+    private func outcome(of read: ShardRead, asOf epoch: Epoch) -> ShardRead.ReadOutcome {
+        guard keeps(epoch) else { return .declined }
+        return DecimalScratch.scoped { source.rows(asOf: epoch.rawValue, for: read) }
+    }
+}

@@ -1,0 +1,105 @@
+/// One step of a ``QueryProgram`` that reads a relation. Each shard that may have such rows is asked the same.
+package struct ShardRead: Sendable {
+    /// What shards have found.
+    package struct FoundRows: Sendable {
+        /// They have only the read's ``ShardRead/columns``.
+        package var rows: [Delta] = []
+        /// False if a shard has stopped after the first rows of the order.
+        package var isAll: Bool = true
+        /// How many rows the shards have looked at.
+        package var examined: Int = 0
+
+        package init() {}
+
+        package static func += (first: inout FoundRows, second: FoundRows) {
+            first.rows += second.rows
+            first.isAll = first.isAll && second.isAll
+            first.examined += second.examined
+        }
+    }
+
+    package enum ReadOutcome: Sendable {
+        case found(FoundRows)
+        /// The shard has still to build the index.
+        case lacksIndex(IndexScan)
+        /// The rows are too many, or are not there. The query must run in the ordinary way.
+        case declined
+    }
+
+    package let relation: RelationID
+    /// Whether it asks for the relation's row errors instead of its rows.
+    package let isOfErrors: Bool
+    /// The columns that it gives, in ascending order. They include all that ``access`` names.
+    let columns: [Int]
+    /// The columns by which rows can be found.
+    package let key: [Int]
+    package let access: RowAccess
+
+    /// A shard with no more slots is read whole, because an index would spare nothing.
+    static let fewSlots: Int32 = 64
+    /// The most keys that are looked up in rows on disk.
+    static let coldKeysMax: Int = 64
+}
+
+extension ShardRows {
+    /// The rows that a step wants, at the end of an epoch that was not forgotten. It takes little time in any case.
+    package func rows(asOf epoch: Int64, for read: ShardRead) -> ShardRead.ReadOutcome {
+        let own: [DataType] = types
+        guard read.columns.allSatisfy({ $0 < own.count && own[$0] == read.access.types[$0] }) else { return .declined }
+        var finding = ShardRead.FoundRows()
+        /// Returns how many of the rows are wanted.
+        @discardableResult
+        func take(_ batches: [Delta]) -> Int {
+            var taken: Int = 0
+            for batch in batches {
+                finding.examined += batch.count
+                guard let rows: Delta = batch.within(read.access.ranges) else { continue }
+                taken += rows.count
+                finding.rows.append(
+                    Delta(columns: read.columns.map { rows.columns[$0] }, weights: rows.weights, count: rows.count))
+            }
+            return taken
+        }
+        switch read.access.path {
+        case .nothing: break
+        case .keys(let keys):
+            guard findsByKey, key == read.key, keys[0].count == 1 || keys[0].count <= rowsMaxOfRead else {
+                return .declined
+            }
+            take(rows(asOf: epoch, key: keys))
+        case .index(let scan) where slotEnd > ShardRead.fewSlots:
+            guard !isCold else { return .declined }
+            guard let index: RowIndex = indexes.complete(scan.keys) else { return .lacksIndex(scan) }
+            let wanted: Int = read.access.limit ?? .max
+            var count: Int = wanted
+            while true {
+                guard let (slots, isAll) = scan.slots(of: index, for: read.access, first: count, most: rowsMaxOfRead)
+                else {
+                    return .declined
+                }
+                let (found, others) = rows(asOf: epoch, indexed: slots, needed: Set(read.columns))
+                if take(found) >= wanted || isAll {
+                    take(others)
+                    finding.isAll = isAll
+                    break
+                }
+                // The index also names versions of other epochs, and rows that other ranges leave out.
+                finding.rows = []
+                count = count < wanted + 8 ? wanted + 8 + wanted / 2 : 4 * count
+            }
+        case .index, .all:
+            guard !isCold, slotEnd <= rowsMaxOfRead else { return .declined }
+            take(rows(asOf: epoch, slots: 0..<slotEnd, needed: Set(read.columns), sieve: read.access.sieve))
+            finding.examined = max(finding.examined, Int(slotEnd))
+        }
+        return .found(finding)
+    }
+
+    /// How many rows one read may look at.
+    private var rowsMaxOfRead: Int {
+        guard !isCold else { return ShardRead.coldKeysMax }
+        let bytes: Int = rowBytes
+        return bytes <= QueryProgram.bytesMax
+            ? Delta.rowsMax : min(Delta.rowsMax, QueryProgram.bytesMax * Int(slotEnd) / bytes)
+    }
+}

@@ -1,0 +1,106 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// Finds the plan of a prepared query among those that the node's sessions share, or makes it.
+extension SQLSession {
+    private var plans: SharedPlans { platform.sessions.plans }
+
+    /// Whether its queries mean what they do in other sessions, and read what those would.
+    var sharesPlans: Bool {
+        readsNewest && temporary.isEmpty && transaction.map { $0.work.isEmpty && !$0.isFailed } != false
+    }
+
+    func basis(_ catalog: Catalog) -> PlanSlot.Basis {
+        PlanSlot.Basis(catalogNumber: plans.number(of: catalog), rights, settings)
+    }
+
+    private func key(_ text: String, _ types: [ColumnSchema?], _ catalog: Catalog) -> SharedPlans.PlanKey {
+        // Most users have no schema of their own, so their names mean nothing in the path.
+        let user: String = settings.user
+        let namesSchema: Bool =
+            catalog.namespaces[user] != nil || user.hasPrefix("pg_")
+            || ["dataprism", "information_schema"].contains(user)
+        return SharedPlans.PlanKey(
+            text: Array(text.utf8), types: types, style: settings.style.forPlans,
+            searchPath: namesSchema ? settings.schemas : settings.searchPath)
+    }
+
+    /// The plan that tells the parameters and columns of a text, and that as a rule serves all values. nil if the text is no
+    /// single query, or if anything is wrong with it. The ordinary path then says what.
+    ///
+    /// Call it with the client's present ``rights``.
+    func describeShared(_ text: String, declared: [ColumnSchema?], _ catalog: Catalog) async -> SharedPlan? {
+        guard sharesPlans, text.utf8.count <= SharedPlans.textBytesMax, Self.mayBeQuery(text) else { return nil }
+        let key: SharedPlans.PlanKey = key(text, declared, catalog)
+        let known: [SharedPlan]? = plans.plans(for: key, catalog)
+        if let plan: SharedPlan = known?.last(where: { $0.holds(for: rights, catalog) }) { return plan }
+        guard known?.isEmpty != true else { return nil }
+        var made: SharedPlan?
+        do throws(SessionError) {
+            let all: ArraySlice<ParsedStatement> = try await statements(text, nil).rest
+            if all.count == 1, let statement: ParsedStatement = all.first, statement.isBareQuery {
+                let open: Int = max(statement.parameterCount - declared.count, 0)
+                made = try await makePlan(statement, declared + repeatElement(nil, count: open), nil, catalog)
+            }
+        } catch {
+            // Another client, or the next try, may have more luck.
+            guard error.origin == .statement, error.code != .insufficientPrivilege else { return nil }
+        }
+        plans.add(made, for: key, catalog)
+        return made
+    }
+
+    /// It spares other statements a place in the cache, and a second parse.
+    static func mayBeQuery(_ text: String) -> Bool {
+        let start: Substring = text.drop(while: \.isWhitespace)
+        let word: String = start.prefix(6).prefix(while: \.isLetter).lowercased()
+        return word.isEmpty || ["select", "with", "table", "values"].contains(word)
+    }
+
+    /// The plan for a run with these values, if the planner needs one of them as a constant, or if `describeShared` has
+    /// given the plan under other rights or definitions.
+    func sharedPlan(
+        of statement: ParsedStatement, _ parameters: [ColumnSchema], _ values: [Datum], _ catalog: Catalog
+    ) async -> SharedPlan? {
+        guard statement.text.utf8.count <= SharedPlans.textBytesMax else { return nil }
+        let types: [ColumnSchema] = parameters.map(catalog.withPresentLabels)
+        let key: SharedPlans.PlanKey = key(statement.text, types, catalog)
+        let known: SharedPlan? = plans.plans(for: key, catalog)?.last { plan in
+            plan.fits(values, rights) && plan.holds(for: rights, catalog)
+        }
+        if let known { return known }
+        do throws(SessionError) {
+            guard let made: SharedPlan = try await makePlan(statement, types, values, catalog), made.fixed != nil else {
+                return nil
+            }
+            plans.add(made, for: key, catalog)
+            return made
+        } catch { return nil }
+    }
+
+    /// Without `values`, the statement is only described.
+    private func makePlan(_ given: ParsedStatement, _ types: [ColumnSchema?], _ values: [Datum]?, _ catalog: Catalog)
+        async throws(SessionError) -> SharedPlan?
+    {
+        let own: Rights? = rights
+        let limited: Catalog = catalog.limited(to: own)
+        let answers: RightsAnswers? = limited.refusal == nil ? nil : RightsAnswers()
+        let found = Parameters(forAllSessions: types, values: values)
+        var statement: ParsedStatement = given
+        statement.parameters = found
+        guard
+            case .query(let plan, let relations) = try await compile(
+                statement, answers?.listening(to: limited) ?? limited)
+        else { return nil }
+        return SharedPlan(given, plan, reading: relations, found, answers: answers, own, catalog)
+    }
+
+    /// Lets the ordinary path use the same plan, if it has nothing in it that only a program can fill in.
+    func lend(_ shared: SharedPlan, to kept: KeptPlan, _ catalog: Catalog) {
+        guard !shared.asksSession, let fixed: [Int: Datum] = shared.fixed else { return }
+        kept.entry = KeptPlan.Entry(
+            .query(shared.plan, relations: shared.relations), generation: generation(of: catalog), fixed: fixed)
+    }
+}

@@ -1,0 +1,157 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Synchronization
+
+/// The plan of a prepared query for all sessions whose rights give the binder the same answers.
+///
+/// It has no value of any user or session. Those are its ``sessionArguments``, which follow the query's parameters.
+final class SharedPlan: Sendable {
+    let statement: ParsedStatement
+    let parameters: [ColumnSchema]
+    let plan: QueryPlan
+    let relations: [RelationID]
+    let sessionArguments: [SessionArgument]
+    /// Whether `plan` itself has parameters for the session's values. If not, the ordinary path can keep it too.
+    let asksSession: Bool
+    /// See ``Parameters/fixed``.
+    let fixed: [Int: Datum]?
+    /// See ``Parameters/hasMixedTypes``.
+    let hasMixedTypes: Bool
+    /// nil if the query always runs in the ordinary way.
+    let program: QueryProgram?
+    /// Whether the program gives the arguments of calls of `set_config`, which the session then makes.
+    let configures: Bool
+    /// nil if it was bound for a client that may do everything.
+    private let answers: RightsAnswers.AnswerLog?
+    /// Set if a policy has put the names of these roles into the plan.
+    private let roles: Set<String>?
+
+    /// nil if a parameter has no type.
+    init?(
+        _ statement: ParsedStatement, _ plan: QueryPlan, reading relations: [RelationID], _ found: Parameters,
+        answers: RightsAnswers?, _ rights: Rights?, _ catalog: Catalog
+    ) {
+        let types: [ColumnSchema] = found.types.compactMap { $0 }
+        guard types.count == found.types.count else { return nil }
+        var arguments: [SessionArgument] = found.sessionArguments
+        asksSession = !arguments.isEmpty
+        let general: QueryPlan = plan.withSessionArguments(&arguments, after: types.count)
+        let operands: QueryPlan? = general.argumentsOfSetConfig
+        self.statement = statement
+        self.plan = plan
+        self.relations = relations
+        self.answers = answers?.log
+        parameters = types
+        sessionArguments = arguments
+        fixed = found.fixed
+        hasMixedTypes = found.hasMixedTypes
+        configures = operands != nil
+        program =
+            found.fixed == nil ? nil : QueryProgram(operands ?? general, catalog.state, argument: \.parameterIndex)
+        roles = found.readsRoles ? rights?.roles : nil
+    }
+
+    /// Whether the binder would make this plan for a client with these rights.
+    func holds(for rights: Rights?, _ catalog: Catalog) -> Bool {
+        let limited: Catalog = catalog.limited(to: rights)
+        guard let answers, limited.refusal != nil else { return answers == nil && limited.refusal == nil }
+        return (roles == nil || roles == rights?.roles)
+            && answers.allowed.allSatisfy { (limited.refusal?($0.key.use, $0.key.relation) == nil) == $0.value }
+            && answers.parts.allSatisfy { limited.restriction?($0.key).map(RightsAnswers.AllowedPart.init) == $0.value }
+    }
+
+    /// Whether the planner has taken no other values for constants than these.
+    func fits(_ values: [Datum], _ rights: Rights?) -> Bool {
+        guard let fixed, !fixed.isEmpty else { return fixed != nil }
+        let own: [Datum] = sessionArguments.map { value(of: $0, rights, { SessionSettings() }, { nil }) ?? .null }
+        return Parameters.values(values + own, have: fixed)
+    }
+
+    /// The values for all its parameters. nil if the ordinary path must run, as when a setting is missing, or if the plan
+    /// was made for other values.
+    ///
+    /// - Parameter clock: `now()` in the query, and in policies. It is asked only if the plan reads it.
+    func arguments(
+        _ values: [Datum], _ rights: Rights?, _ settings: @autoclosure () -> SessionSettings,
+        clock: () -> (query: Int64, policy: Int64)?
+    ) -> [Datum]? {
+        var all: [Datum] = values
+        for argument in sessionArguments {
+            guard let value: Datum = value(of: argument, rights, settings, clock) else { return nil }
+            all.append(value)
+        }
+        return fixed.map { Parameters.values(all, have: $0) } == true ? all : nil
+    }
+
+    private func value(
+        of argument: SessionArgument, _ rights: Rights?, _ settings: () -> SessionSettings,
+        _ clock: () -> (query: Int64, policy: Int64)?
+    ) -> Datum? {
+        func setting(_ text: String?, _ isOptional: Bool) -> Datum? {
+            text.map(Datum.text) ?? (isOptional ? .null : nil)
+        }
+        // The catalogue may give the administrator another name.
+        func shown(_ name: String?) -> Datum? { name == Access.admin ? nil : name.map(Datum.text) }
+        return switch argument {
+        case .user: rights.map { .text($0.user) }
+        case .login: rights.map { .text($0.login.user) }
+        case .setting(let name, let isOptional): setting(rights?.session.settings[name], isOptional)
+        case .shownUser: shown(rights?.user)
+        case .shownLogin: shown(rights?.login.user)
+        case .shownSetting(let name, let isOptional): setting(settings().text(of: name), isOptional)
+        case .clock: clock().map { .timestamptz($0.query) }
+        case .policyClock: clock().map { .timestamptz($0.policy) }
+        }
+    }
+}
+
+/// Notes all that the binder asks about a client's rights, and the answers.
+///
+/// The binder knows rights only through the catalog's functions. So another client that gets the same answers would get
+/// the same plan, whichever roles and grants lead to them.
+final class RightsAnswers: Sendable {
+    struct AskedUse: Hashable {
+        let use: Catalog.Use
+        let relation: RelationID
+    }
+
+    /// A ``Restriction`` without the values of its session.
+    struct AllowedPart: Equatable {
+        let columns: Set<String>?
+        let rows: Restriction.Rows?
+        /// Swift takes some different texts for equal, and a policy must not be taken for another.
+        private let texts: [[UInt8]]
+
+        init(_ restriction: Restriction) {
+            columns = restriction.columns
+            rows = restriction.rows
+            texts = (restriction.rows.map { $0.any + $0.all } ?? []).map { Array($0.text.utf8) }
+        }
+    }
+
+    struct AnswerLog {
+        var allowed: [AskedUse: Bool] = [:]
+        var parts: [RelationID: AllowedPart?] = [:]
+    }
+
+    private let noted: Mutex<AnswerLog> = Mutex(AnswerLog())
+
+    var log: AnswerLog { noted.withLock { $0 } }
+
+    /// The same catalog, whose answers are noted here.
+    func listening(to limited: Catalog) -> Catalog {
+        var catalog: Catalog = limited
+        catalog.refusal = { use, id in
+            let reason: String? = limited.refusal?(use, id)
+            self.noted.withLock { $0.allowed[AskedUse(use: use, relation: id)] = reason == nil }
+            return reason
+        }
+        catalog.restriction = { id in
+            let part: Restriction? = limited.restriction?(id)
+            self.noted.withLock { $0.parts[id] = .some(part.map(AllowedPart.init)) }
+            return part
+        }
+        return catalog
+    }
+}
