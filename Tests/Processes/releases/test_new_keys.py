@@ -3,6 +3,7 @@
 import itertools
 import json
 import random
+import signal
 import threading
 from collections import Counter
 from collections.abc import Iterator
@@ -312,9 +313,21 @@ def test_a_kill_at_each_commit_of_the_change_leaves_one_whole_version(bare: Bare
     assert outcomes == {True, False}
 
 
+@pytest.fixture
+def brokers(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[kafka.Broker | kafka.Brokers]:
+    """Those of KAFKA_BROKERS, or the tests' own. They have the node's log."""
+    handler = signal.getsignal(signal.SIGTERM)
+    running = kafka.brokers(str(folder / "broker"))
+    signal.signal(signal.SIGTERM, handler)
+    for name, value in kafka.variables(running).items():
+        monkeypatch.setenv(name, value)
+    yield running
+    running.stop()
+
+
 @pytest.mark.seconds(20)
 @pytest.mark.parametrize("partitions", [1, 3])
-def test_a_producer_of_kafka_wins_over_the_copies(broker: kafka.Broker, bare: Bare, partitions: int) -> None:
+def test_a_producer_of_kafka_wins_over_the_copies(brokers: kafka.Broker | kafka.Brokers, bare: Bare, partitions: int) -> None:
     """It writes each row once, so that no later record can hide an overwritten one."""
     db = connect(bare.start())
     db.execute(f"CREATE TABLE t (id int PRIMARY KEY, tenant int NOT NULL, n int) WITH (partitions = {partitions})")
@@ -322,8 +335,8 @@ def test_a_producer_of_kafka_wins_over_the_copies(broker: kafka.Broker, bare: Ba
     db.execute("INSERT INTO t SELECT n, 1, 0 FROM generate_series(0, 20000) n; DELETE FROM t WHERE id = 0")
     places = dict(db.execute("SELECT id, _partition FROM t").fetchall())
     wanted = dict.fromkeys(places, 0)
-    producer, is_over = Producer({"bootstrap.servers": broker.address, "linger.ms": 0}), threading.Event()
-    [topic] = [name for name in producer.list_topics(timeout=60).topics if name.endswith("test.t")]
+    producer, is_over = Producer({"bootstrap.servers": brokers.address, "linger.ms": 0}), threading.Event()
+    [topic] = [name for name in producer.list_topics(timeout=60).topics if name.endswith(f"{brokers.prefix}test.t")]
 
     def produce() -> None:
         for number in itertools.takewhile(lambda _: not is_over.wait(0.002), places):
