@@ -12,9 +12,9 @@ extension SQLSession {
     /// The most bytes of rows that are sent without asking whether the client reads them.
     private static let bytesAtOnceMax: Int = 256 << 10
 
-    /// nil unless a statement with this name has had a program.
-    package func program(named name: String) -> PreparedStatement? {
-        prepared.named[name].flatMap { $0.shared.hasProgram ? $0 : nil }
+    /// nil unless the statement with this name has had a program, or is a command such as BEGIN.
+    package func quickStatement(named name: String) -> PreparedStatement? {
+        prepared.named[name].flatMap { $0.command != nil || $0.shared.hasProgram ? $0 : nil }
     }
 
     /// The rows of a query, if nothing has to be waited for. It begins no implicit transaction. nil if the statement must be
@@ -46,7 +46,8 @@ extension SQLSession {
 
     /// nil if the statement must run in the ordinary way.
     func runProgram(of known: PreparedStatement, _ values: [Datum]) async throws(SessionError) -> StatementResult? {
-        guard !known.shared.takeDeclined(), let kept: KeptPlan = known.plan, let statement = known.statement,
+        let hasDeclined: Bool = known.shared.takeDeclined()
+        guard let kept: KeptPlan = known.plan, let statement = known.statement,
             statement.isBareQuery, sharesPlans
         else { return nil }
         do throws(SessionError) {
@@ -64,10 +65,11 @@ extension SQLSession {
             plan = await sharedPlan(of: statement, known.parameters, values, catalog)
             guard let plan, known.columns?.describes(plan.plan.columns) == true else { return nil }
             known.shared.keep(plan, on: basis)
-            lend(plan, to: kept, catalog)
         }
         guard let plan else { return nil }
-        return try await run(plan, values, catalog)
+        if !hasDeclined, let result: StatementResult = try await run(plan, values, catalog) { return result }
+        lend(plan, to: kept, arguments(of: plan, values), catalog)
+        return nil
     }
 
     /// The results of a text, as ``statements(_:_:)`` gives them. A query is planned once for all sessions and arguments.

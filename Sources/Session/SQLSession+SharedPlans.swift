@@ -97,10 +97,17 @@ extension SQLSession {
         return SharedPlan(given, plan, reading: relations, found, answers: answers, own, catalog)
     }
 
-    /// Lets the ordinary path use the same plan, if it has nothing in it that only a program can fill in.
-    func lend(_ shared: SharedPlan, to kept: KeptPlan, _ catalog: Catalog) {
-        guard !shared.asksSession, let fixed: [Int: Datum] = shared.fixed else { return }
+    /// Lets the ordinary path use the same plan. That path fills in only the client's parameters, so a plan that also has the
+    /// session's gets all `arguments` here, and then holds only for these.
+    func lend(_ shared: SharedPlan, to kept: KeptPlan, _ arguments: [Datum]?, _ catalog: Catalog) {
+        guard var fixed: [Int: Datum] = shared.fixed else { return }
+        var plan: QueryPlan = shared.plan
+        if shared.asksSession {
+            guard let arguments else { return }
+            plan = plan.given(arguments)
+            fixed = Dictionary(uniqueKeysWithValues: zip(shared.parameters.indices, arguments))
+        }
         kept.entry = KeptPlan.Entry(
-            .query(shared.plan, relations: shared.relations), generation: generation(of: catalog), fixed: fixed)
+            .query(plan, relations: shared.relations), generation: generation(of: catalog), fixed: fixed)
     }
 }

@@ -1,7 +1,7 @@
 internal import Coordination
 internal import Dataflow
 internal import Log
-internal import SQL
+package import SQL
 
 /// Whether a session is in a transaction, as ReadyForQuery tells it.
 package enum TransactionStatus: Sendable { case idle, open, failed }
@@ -66,6 +66,30 @@ extension SQLSession {
                 "current transaction is aborted, commands ignored until end of transaction block")
         }
     }
+
+    /// Runs a plain BEGIN, or the COMMIT of a transaction that has only read, and returns its tag. nil for anything else, which
+    /// must be executed.
+    package func controlAtOnce(_ command: SessionCommand?) -> String? {
+        switch (command, transaction) {
+        case (.transaction(.begin(let modes, let tag))?, nil):
+            let usual: TransactionModes = settings.transactionModes
+            let own = TransactionModes(
+                isolation: modes.isolation ?? usual.isolation, isReadOnly: modes.isReadOnly ?? usual.isReadOnly)
+            transaction = Transaction(own, isImplicit: false)
+            statementClock = nil
+            return tag
+        case (.transaction(.commit(false))?, let open?):
+            guard !open.isImplicit, !open.isFailed, open.work.isEmpty, open.work.deferred.isEmpty,
+                open.work.temporary == nil, temporary.isEmpty, open.turn == nil, advisoryLocks.isEmpty
+            else { return nil }
+            close(open, isCommitted: true)
+            return "COMMIT"
+        default: return nil
+        }
+    }
+
+    /// The same for a text that the session has seen before.
+    package func controlAtOnce(text: String) -> String? { controlAtOnce(prepared.commands[text]?.command) }
 
     func execute(_ command: TransactionCommand) async throws(SessionError) -> StatementResult {
         switch command {

@@ -121,7 +121,7 @@ final class Conversation {
         if !isBusy { sendNotifications() }
     }
 
-    private func sendNotifications() {
+    func sendNotifications() {
         guard !notifications.isEmpty, link.channel.isWritable, session.assumeIsolated({ !$0.isInTransaction }) else {
             return
         }

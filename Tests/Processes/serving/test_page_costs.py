@@ -2,6 +2,7 @@
 
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
@@ -79,6 +80,55 @@ def test_a_pool_plans_once_for_all_tenants(board):
         second.execute("SET app.firm = 'none'")
         with pytest.raises(psycopg.errors.InvalidTextRepresentation):
             ask(second, PAGE, 1)
+
+
+def test_a_large_query_is_not_planned_again_for_each_tenant(board):
+    text = "SELECT count(*), min(a.firm), max(b.firm) FROM items a JOIN items b USING (board) WHERE a.owner < %s::int"
+    with log_in(board, "pool") as link:
+        for firm in range(4):
+            link.execute(f"SET app.firm = '{firm}'")
+            with counting(board) as spent:
+                assert ask(link, text, 10) == [(2 * 10 * 500, firm, firm)]
+            assert spent["ordinary"] == 1 and (spent["plans"] == 0 or firm == 0)
+
+
+def test_transactions_that_only_read_end_as_others_do(db):
+    db.execute("CREATE TABLE things (id int PRIMARY KEY)")
+    for turn in range(3):
+        for prepare in (False, True):
+            for begin, mode in (("BEGIN", "off"), ("BEGIN READ ONLY", "on")):
+                db.execute(begin, prepare=prepare)
+                assert db.info.transaction_status.name == "INTRANS" and db.execute("SHOW transaction_read_only").fetchall() == [(mode,)]
+                ask(db, "SELECT set_config('app.local', %s, true), set_config('app.kept', %s, false)", "here", str(turn))
+                assert db.execute("COMMIT", prepare=prepare).statusmessage == "COMMIT" and db.info.transaction_status.name == "IDLE"
+                assert ask(db, "SELECT nullif(current_setting('app.local', true), ''), current_setting('app.kept')") == [(None, str(turn))]
+            db.execute("BEGIN", prepare=prepare)
+            db.execute(f"INSERT INTO things VALUES ({2 * turn + prepare})")
+            db.execute("COMMIT", prepare=prepare)
+            db.execute("BEGIN", prepare=prepare)
+            ask(db, "SELECT set_config('app.kept', %s, false)", "taken back")
+            with pytest.raises(psycopg.errors.UndefinedObject):
+                ask(db, "SELECT set_config('app.kept', 'first', false), set_config(%s, 'second', false)", "unknown")
+            assert db.execute("COMMIT", prepare=prepare).statusmessage == "ROLLBACK"
+            assert ask(db, "SELECT current_setting('app.kept'), count(*) FROM things") == [(str(turn), 2 * turn + prepare + 1)]
+
+
+def test_the_limits_of_a_role_hold(board):
+    with log_in(board, "ada") as ada, log_in(board, "bob") as bob, ThreadPoolExecutor() as pool:
+        assert ask(ada, PAGE, 1) == page_of(1)
+        board.sql("ALTER ROLE seated SET (queries = 1)")
+        assert ask(ada, PAGE, 1) == ask(ada, PAGE, 1) == page_of(1)
+        sleeper = pool.submit(bob.execute, "SELECT pg_sleep(600)")
+        until("the other query", lambda: board.sql("SELECT 1 FROM dataprism.queries WHERE statement LIKE 'SELECT pg_sleep%'"))
+        try:
+            with pytest.raises(psycopg.errors.TooManyConnections, match="seated"):
+                ask(ada, PAGE, 1)
+        finally:
+            bob.cancel()
+        assert isinstance(sleeper.exception(), psycopg.errors.QueryCanceled)
+        board.sql("ALTER ROLE seated RESET (queries); ALTER ROLE seated SET (memory = '1kB')")
+        with pytest.raises(psycopg.errors.OutOfMemory, match="seated"):
+            ask(ada, "SELECT * FROM items WHERE board = %s::int", 1)
 
 
 def test_requests_over_http_share_a_plan(board):

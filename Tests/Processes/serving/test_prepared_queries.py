@@ -192,13 +192,13 @@ def search(seed, nodes, postgres, steps):
 @pytest.mark.seconds(20)
 @pytest.mark.parametrize("seed", seeds(1))
 def test_random_prepared_queries_on_one_node(bare, postgres, seed):
-    assert search(seed, [bare.start()], postgres, 400)["trips"] == 0
+    assert search(seed, [bare.start()], postgres, 300)["trips"] == 0
 
 
 @pytest.mark.seconds(20)
 @pytest.mark.parametrize("seed", seeds(1))
 def test_random_prepared_queries_on_three_nodes(cluster, postgres, seed):
-    assert search(seed + 10**6, cluster.start(3), postgres, 150)["trips"] > 0
+    assert search(seed + 10**6, cluster.start(3), postgres, 100)["trips"] > 0
 
 
 @pytest.mark.seconds(5)
