@@ -96,8 +96,10 @@ struct PostgresDoor: Door {
         let checked: Mutexed<Int64> = Mutexed(WallClock.microseconds)
         return { [gate] in
             guard WallClock.microseconds - checked.with({ $0 }) > Gate.keeperTime else { return nil }
+            // A refusal must come again, because a quick attempt at a statement leaves its errors to the usual way.
+            guard gate.isKeeper(secret) else { return Self.refusal("the token in the node's file was replaced") }
             checked.with { $0 = WallClock.microseconds }
-            return gate.isKeeper(secret) ? nil : Self.refusal("the token in the node's file was replaced")
+            return nil
         }
     }
 
