@@ -84,6 +84,19 @@ def create(live, member, name, is_newest):
     return None
 
 
+def alter(live, member, name):
+    """Adds a column to a table with a key. Versions share their state only once no node of an earlier release is left."""
+    member.sql(f"CREATE TABLE {name} (id int PRIMARY KEY, n int); INSERT INTO {name} SELECT i, 1 FROM generate_series(1, 100) i;"
+               f"CREATE MATERIALIZED VIEW {name}_sum AS SELECT sum(n * 2) AS n FROM {name}")
+    member.sql(f"ALTER TABLE {name} ADD size int DEFAULT 3")
+    token = member.append(name, [{"id": 1, "n": 2, "size": 4}])["token"]
+    query = f"SELECT (SELECT sum(size)::int FROM {name}) AS size, (SELECT n::int FROM {name}_sum) AS n"
+    for other in live.alive:
+        rows = until(f"the new column on {other.name}", 60, lambda: other.sql(query, after=token))
+        if rows != [{"size": 301, "n": 202}]:
+            live.fail(f"after ADD COLUMN on {member.name}, {name} gives {rows} on {other.name}")
+
+
 def upgrade(arguments):
     new, old = binary(), os.path.abspath(arguments.old)
     for is_first in (False, True):
@@ -98,6 +111,7 @@ def upgrade(arguments):
             for number, member in enumerate(list(earlier)):
                 restart(live, member, ("--archive", os.path.join(live.folder, "archive")), f"the coordinator {'first' if is_first else 'last'}: ")
                 earlier.remove(member)
+                alter(live, member, f"altered{number}")
                 for asked, is_newest in [(member, True), *((each, False) for each in [member, *earlier[-1:]])]:
                     refusal = create(live, asked, f"t{number}_{asked.name}_{int(is_newest)}", is_newest)
                     if refusal and not any(other.name in refusal for other in earlier):

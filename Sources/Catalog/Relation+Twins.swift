@@ -4,10 +4,10 @@ extension Relation {
         schema == nil && node.map { inheritance?.operators[$0.rawValue] != nil } == true
     }
 
-    /// Whether it is a view whose operators could take over those of its former version as they are.
+    /// Whether it is a view whose operators could take over those of its former version without a copy.
     package var canBorrow: Bool {
         guard inheritsAllState, kind != .sink, let heir: Inheritance = inheritance else { return false }
-        return heir.terms == nil && heir.conversions == nil && heir.limits == nil
+        return heir.conversions == nil && heir.limits == nil
     }
 
     /// Whether it is a view of which only some operators begin with the state of former ones. The others are built from these.

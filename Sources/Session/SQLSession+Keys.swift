@@ -13,9 +13,12 @@ extension SQLSession {
         let wanted: HiddenKeys = HiddenKeys(keys, of: table.primaryKey)
         var plan: QueryPlan = QueryPlan(graph: Graph(nodes: [scan]), output: scan.id, columns: columns)
         plan.wanted = wanted
-        let read: ViewRead = try await platform.read(
-            [table.id], for: plan, after: settings.after.merging(seen), needsClock: false,
-            timeout: min(settings.waitLimit, deadline - .now), watched: nil)
+        let read: ViewRead
+        do throws(SessionError) {
+            read = try await platform.read(
+                [table.id], for: plan, after: settings.after.merging(seen), needsClock: false,
+                timeout: min(settings.waitLimit, deadline - .now), watched: nil)
+        } catch { throw await explained(error, reading: [table.id]) }
         if let failure: QueryError = read.failure { throw SessionError(failure) }
         note(read, isNewest: true)
         do throws(QueryError) {

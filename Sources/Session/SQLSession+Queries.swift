@@ -11,6 +11,7 @@ extension SQLSession {
         let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
         var asked: Set<[UInt8]> = []
         var catalog = Catalog()
+        var repeatsUntil: ContinuousClock.Instant?
         while true {
             catalog.answers = exchange(&catalog, with: sameVersions(as: await platform.catalogForQueries())).answers
             let bound: BoundStatement = try await bind(query, catalog)
@@ -22,6 +23,7 @@ extension SQLSession {
                         for: error, &asked, among: relations, &catalog, in: self)
                     continue
                 }
+                if try await mayRepeat(after: error, until: &repeatsUntil) { continue }
                 guard case .node = error.origin, case .query(_, let relations) = bound, .now < end else { throw error }
                 let newest: Catalog = await platform.catalog().0
                 let read: [RelationID] = relations.map { $0.ownerOfDeadLetters.map { RelationID($0) } ?? $0 }
@@ -74,7 +76,8 @@ extension SQLSession {
                 needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now),
                 watched: isLookUp && point == nil ? nil : query, at: point)
         } catch {
-            throw error.origin == .node(.timeout) && .now >= deadline ? .late : error
+            throw error.origin == .node(.timeout) && .now >= deadline
+                ? .late : await explained(error, reading: relations)
         }
         if let failure = read.failure { throw SessionError(failure) }
         var notice: String?

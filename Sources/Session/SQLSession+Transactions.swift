@@ -12,6 +12,7 @@ extension SQLSession {
     ) async throws(SessionError) -> StatementResult {
         guard statement.isWrite, open.work.isEmpty else { return try await attempt(statement, in: open) }
         let before = (work: open.work, writeCount: open.writeCount, needed: open.needed)
+        var repeatsUntil: ContinuousClock.Instant?
         while true {
             let version: Int64 = await platform.catalog().version
             do throws(SessionError) { return try await attempt(statement, in: open) } catch {
@@ -19,6 +20,8 @@ extension SQLSession {
                 guard statement.words(1).first ?? "copy" != "copy" else { throw error }
                 if Self.hasMetNewKey(error), !open.isolation.pinsEpoch {
                     try await awaitNewKey()
+                } else if try await mayRepeat(after: error, until: &repeatsUntil) {
+                    // It is bound again below.
                 } else if await platform.catalog().version == version || error.origin != .node(.relationUnknown) {
                     // Otherwise a version of a table has gone between binding and reading.
                     throw error
@@ -114,9 +117,13 @@ extension SQLSession {
 
     /// Runs a statement outside of a transaction, as one of its own.
     func writeAtOnce(_ statement: ParsedStatement) async throws(SessionError) -> StatementResult {
+        var repeatsUntil: ContinuousClock.Instant?
         while true {
             do throws(SessionError) { return try await commitAlone(statement) } catch {
-                guard Self.hasMetNewKey(error) else { throw error }
+                if !Self.hasMetNewKey(error) {
+                    guard statement.words(1).first != "copy", try await mayRepeat(after: error, until: &repeatsUntil)
+                    else { throw error }
+                }
                 if let open: Transaction = transaction { _ = try await end(open, commits: false) }
             }
             try await awaitNewKey()

@@ -120,7 +120,8 @@ extension Lane {
         }
         // Rows that are carried into a new version have been read.
         let carried: [String] =
-            (source.heirs ?? [:]).values.filter { $0.rows != nil }.flatMap(\.operators.keys).map {
+            (source.heirs ?? [:]).values.filter { $0.rows != nil && $0.columnOrigins == nil }.flatMap(\.operators.keys)
+            .map {
                 "\($0).0"
             } + source.reshapings.map { "\($0.heir.rawValue).0" }
         let names: Set<String> = Set(tables.map(\.name).filter { saved.contains(source.formerName(ofTable: $0)) })
@@ -130,7 +131,9 @@ extension Lane {
         for (id, shard) in shards.views where names.contains(Self.table(ofView: id)) {
             shard.assumeIsolated { $0.spill(to: disk) }
         }
-        for round in source.underFormerNames(stateTables.filter { names.contains($0.name) }) {
+        let onDisk: [StateTable] = try readLentRows(
+            .cold, among: stateTables.filter { names.contains($0.name) }, source, from: fetched, isOver)
+        for round in source.underFormerNames(onDisk) {
             try read(.cold, round, owners: owners, source, from: fetched, inherited, isOver)
         }
         return nodes

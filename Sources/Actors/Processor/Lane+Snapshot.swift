@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 internal import Log
 
 /// What a lane keeps: written at the end of a step, and taken back before the first one.
@@ -197,6 +197,7 @@ extension Lane {
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) {
         var tables: [StateTable] = tables
+        tables = try readLentRows(cold.keepsFiles ? .hot : .all, among: tables, source, from: fetched, isOver)
         for (id, heir) in source.heirs ?? [:] {
             guard let plan: Inheritance.Rows = heir.rows, let (new, old) = heir.operators.first,
                 let place: Int = tables.firstIndex(where: { $0.name == "\(new).0" }),
@@ -223,6 +224,23 @@ extension Lane {
         }
     }
 
+    /// Reads those of the tables that take the rows of another version without computing anything. Returns the others.
+    func readLentRows(
+        _ share: SnapshotFile.Share, among tables: [StateTable], _ source: SnapshotSource,
+        from fetched: SnapshotStore.Fetched, _ isOver: @escaping () -> Bool
+    ) throws(SnapshotError) -> [StateTable] {
+        var others: [StateTable] = tables
+        for heir in (source.heirs ?? [:]).values {
+            guard let origins: ColumnOrigins = heir.columnOrigins, let (new, old) = heir.operators.first,
+                let place: Int = others.firstIndex(where: { $0.name == "\(new).0" })
+            else { continue }
+            var table: StateTable = others.remove(at: place)
+            table.name = "\(old).0"
+            try read(share, [table], as: origins, owners: owners, source, from: fetched, nil, isOver)
+        }
+        return others
+    }
+
     /// See ``TwinTerms/needsNoRowErrors``.
     private func checkRowErrors(_ source: SnapshotSource) throws(SnapshotError) {
         for (id, heir) in source.heirs ?? [:] where heir.terms?.needsNoRowErrors == true {
@@ -232,12 +250,14 @@ extension Lane {
     }
 
     func read(
-        _ share: SnapshotFile.Share, _ tables: [StateTable], owners: [Int32], _ source: SnapshotSource,
+        _ share: SnapshotFile.Share, _ tables: [StateTable], as origins: ColumnOrigins? = nil, owners: [Int32],
+        _ source: SnapshotSource,
         from fetched: SnapshotStore.Fetched,
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
     ) throws(SnapshotError) {
         let names = tables.map(\.name)
         let loader = StateLoader(tables, worker: index, workerCount: workerCount, owners: owners)
+        loader.origins = origins
         if let inherited { loader.skip(inherited.names, restoredBy: inherited.undo) }
         loader.isOver = { [self] in
             if isBesideMain { worker.pause?() }
@@ -256,6 +276,13 @@ extension Lane {
                 throw SnapshotError("\(fetched.folder)/\(files.first ?? "")", "does not fit: \(error)")
             }
         }
+    }
+}
+
+extension Inheritance {
+    /// For a table with a key: its columns over the former ones. nil if its rows must be computed or checked.
+    package var columnOrigins: ColumnOrigins? {
+        rows.flatMap { $0.required.isEmpty || sameColumns != nil ? ColumnOrigins($0.values) : nil }
     }
 }
 

@@ -37,13 +37,37 @@ extension Lane {
         return SourceTable(schema: table.schema, node: table.node, start: start, dead: dead, known: known)
     }
 
-    /// Gives the tables that were just installed the dead letters of their predecessors.
-    func copyDeadLetters(for tables: [LaneSetup.Table]) {
+    /// Gives the tables that have just come the dead letters of their predecessors, and those with a key their rows. A lane beside
+    /// the main one leaves that to its adoption.
+    func succeed(with tables: [LaneSetup.Table]) {
+        guard id == .main else { return borrowingTables = tables.filter { $0.loan != nil } }
         for table in tables {
             guard let former: ViewShard = table.predecessor.flatMap({ shards.deadLetters[$0] }),
                 let own: ViewShard = shards.deadLetters[table.schema.id]
             else { continue }
-            for rows in former.assumeIsolated({ $0.newestRows() }) { own.assumeIsolated { $0.adopt(rows) } }
+            let letters: [Delta] =
+                own.assumeIsolated { $0.newestRows { $0.negated() } } + former.assumeIsolated { $0.newestRows() }
+            for rows in letters { own.assumeIsolated { $0.adopt(rows) } }
+            // If the lender has gone meanwhile, the driver ends the loan before anybody reads the borrower.
+            guard let loan: StateLoan = table.loan, let columns: ColumnOrigins = loan.rows?.columns,
+                let node: OperatorID = loan.twins.keys.first, let lender: ViewShard = shards.tables[loan.lender]
+            else { continue }
+            shards.tables[table.schema.id]?.assumeIsolated { $0.borrow(from: lender, as: columns) }
+            worker.beginBorrowing(at: node, as: columns)
         }
+    }
+
+    /// Between two steps: a table takes the rows that it has borrowed. It does nothing for the loan of a view.
+    func takeRows(for table: RelationID, by loan: StateLoan) throws(GraphError) {
+        guard let rows: TableLoan = loan.rows else { return }
+        guard let (node, twin) = loan.twins.first, let epoch: Epoch = finishedEpoch,
+            let own: ViewShard = shards.tables[table], let lender: ViewShard = shards.tables[loan.lender],
+            let borrowed: BorrowedRows = own.assumeIsolated({ $0.borrowed })
+        else { throw GraphError("\"\(loan.lender.label)\" has no rows to lend") }
+        let left: BorrowedRows = try worker.moveRows(
+            borrowed, from: twin, to: node, after: epoch.rawValue, hasOwnValues: rows.hasOwnValues)
+        own.assumeIsolated { $0.takeRows(of: lender, leaving: left) }
+        // The rows of earlier epochs have only the constants.
+        if rows.hasOwnValues { own.assumeIsolated { $0.begin(after: epoch - 1) } }
     }
 }

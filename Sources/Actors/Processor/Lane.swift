@@ -295,6 +295,8 @@ final class Lane {
     private func setAside(_ part: StepPlan.SetAside) {
         let views = shards.views.filter { part.names.contains($0.key) }
         for shard in views.values { shard.assumeIsolated { $0.restore(to: part.epoch) } }
+        // Only a table whose loan has ended is set aside.
+        if part.names.contains(where: { shards.tables[$0] != nil }) { stopReading(for: part.names) }
         remove(part.names, nodes: part.nodes)
         if part.epoch != nil { lastRows.merge(views) { $1 } }
     }
@@ -632,6 +634,7 @@ final class Lane {
             else { continue }
             report.holdingLetters = (report.holdingLetters ?? [:]).merging([id: holds]) { $1 }
         }
+        if !watchedLenders.isEmpty { report.lendersWithErrors = findLendersWithErrors() }
         if taps.pausesAt.take() != nil { report.tapped = taps.tableRows }
         if taps.donorsErr { report.donorsErr = true }
         if plan.move != nil { report.moved = move.report }

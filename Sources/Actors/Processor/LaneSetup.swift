@@ -122,6 +122,8 @@ package struct LaneSetup: Hashable, Sendable {
         package var known: [Int: SourceReport]?
         /// The former version in the same lane, with whose state it begins. nil if it reads its records itself.
         package var predecessor: RelationID?
+        /// How a table with a key borrows the rows of its predecessor. nil for other tables.
+        package var loan: StateLoan?
 
         package init(schema: TableSchema, node: OperatorID, start: [Int: Int64], keepsDeadLetters: Bool) {
             self.schema = schema

@@ -460,7 +460,7 @@ package actor Processor {
             memory?.admit(Set(shards.views.keys).union(setup.copies.map { [$0.account] } ?? []))
         }
         lane.add(shards)
-        lane.copyDeadLetters(for: setup.sources.flatMap(\.tables))
+        lane.succeed(with: setup.sources.flatMap(\.tables))
         lane.sinks.merge(sinks) { $1 }
         lane.routeErrors()
         return shards
@@ -537,6 +537,7 @@ package actor Processor {
         for table in other.stateTables { table.forgetSnapshots() }
         main.worker.adopt(nodes, from: other.worker)
         main.add(other.shards)
+        main.succeed(with: other.borrowingTables)
         main.sinks.merge(other.sinks) { $1 }
         main.routeErrors()
         main.storedTables.merge(other.storedTables) { own, new in own + new.filter { tables.contains($0.schema.id) } }

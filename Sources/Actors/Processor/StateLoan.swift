@@ -8,11 +8,40 @@ package struct StateLoan: Hashable, Sendable, Codable {
     package var twins: [OperatorID: OperatorID]
     /// For each version of a table that only the lender reads, the version that the borrower reads.
     package var tables: [RelationID: RelationID]
+    /// For those of the borrower's operators whose twins keep rows with other columns: see ``TwinTerms/Reshaping/columns``.
+    package var reshapings: [OperatorID: [Int?]] = [:]
+    /// nil unless both are versions of a table with a key.
+    package var rows: TableLoan?
+    /// See ``TwinTerms/needsNoRowErrors``. It matters when the state moves.
+    package var needsNoRowErrors: Bool = false
 
     package init(lender: RelationID, twins: [OperatorID: OperatorID], tables: [RelationID: RelationID]) {
         self.lender = lender
         self.twins = twins
         self.tables = tables
+    }
+}
+
+/// How a version of a table with a key shows the rows of another version. It reads and judges its records itself.
+package struct TableLoan: Hashable, Sendable, Codable {
+    /// The borrower's columns over the lender's. nil if the borrower has had the rows, and the lender has dropped some of their
+    /// columns. Such a loan lasts only until the names have switched.
+    package var columns: ColumnOrigins?
+    /// Whether some rows may have other values than the constants. See ``BorrowedRows``.
+    package var hasOwnValues: Bool = false
+
+    package init(columns: ColumnOrigins?) { self.columns = columns }
+}
+
+extension Sequence<StateLoan> {
+    /// The ``StateLoan/twins`` of all.
+    package var twins: [OperatorID: OperatorID] { merged(\.twins) }
+
+    /// The ``StateLoan/reshapings`` of all.
+    package var reshapings: [OperatorID: [Int?]] { merged(\.reshapings) }
+
+    fileprivate func merged<Key, Value>(_ pairs: (StateLoan) -> [Key: Value]) -> [Key: Value] {
+        reduce(into: [:]) { $0.merge(pairs($1)) { own, _ in own } }
     }
 }
 
@@ -51,19 +80,25 @@ extension Lane {
             for (borrower, lender) in try pairs(of: lending, outlets.shards) {
                 borrower.assumeIsolated { $0.borrow(from: lender) }
             }
+            watchedLenders.formUnion(lending.loans.values.filter(\.needsNoRowErrors).map(\.lender))
         case .reverse(let removed):
             let pairs: [(ViewShard, ViewShard)] = try pairs(of: lending, shards)
+            for (id, loan) in lending.loans { try takeRows(for: id, by: loan) }
             outlets.paused = shards
             try install()
             _ = outlets.take()
-            let loans: [StateLoan] = Array(lending.loans.values)
-            let twins: [OperatorID: OperatorID] = loans.reduce(into: [:]) { $0.merge($1.twins) { own, _ in own } }
-            let tables: [RelationID: RelationID] = loans.reduce(into: [:]) { $0.merge($1.tables) { own, _ in own } }
-            try worker.moveState(from: twins, tables: tables, into: Set(lending.loans.keys))
+            let views: [RelationID: StateLoan] = lending.loans.filter { $0.value.rows == nil }
+            try worker.moveState(
+                from: views.values.twins, reshapings: views.values.reshapings, tables: views.values.merged(\.tables),
+                into: Set(views.keys))
             for (borrower, lender) in pairs { borrower.assumeIsolated { $0.takeRows(of: lender) } }
             remove([], nodes: removed)
-            renamedState.formUnion(twins.keys.map { "\($0.rawValue)" })
-            for id in lending.loans.keys {
+            // The ways back to snapshots know the state by its former names.
+            undos = []
+            renamedState.formUnion(lending.loans.values.twins.keys.map { "\($0.rawValue)" })
+            watchedLenders.subtract(views.values.map(\.lender))
+            watchedLenders.formUnion(views.filter(\.value.needsNoRowErrors).keys)
+            for id in views.keys {
                 renamedState.formUnion([ShardSet.Kind.views, .errors].map { "\($0.rawValue)/\(id.rawValue)" })
             }
         }
@@ -72,7 +107,7 @@ extension Lane {
     /// The shards of rows and of row errors of each borrower, with those of its lender.
     private func pairs(of lending: Lending, _ borrowers: ShardSet) throws(GraphError) -> [(ViewShard, ViewShard)] {
         var pairs: [(ViewShard, ViewShard)] = []
-        for (id, loan) in lending.loans {
+        for (id, loan) in lending.loans where loan.rows == nil {
             for kind in [ShardSet.Kind.views, .errors] {
                 guard let own: ViewShard = borrowers.shard(kind, of: id),
                     let other = shards.shard(kind, of: loan.lender)
@@ -81,6 +116,19 @@ extension Lane {
             }
         }
         return pairs
+    }
+
+    /// See ``StepReport/lendersWithErrors``.
+    func findLendersWithErrors() -> Set<RelationID>? {
+        var found: Set<RelationID>?
+        for id in watchedLenders {
+            guard let errors: ViewShard = shards.errors[id] else {
+                watchedLenders.remove(id)
+                continue
+            }
+            if errors.assumeIsolated({ $0.distinctSize.rows > 0 }) { found = (found ?? []).union([id]) }
+        }
+        return found
     }
 
     /// Before a snapshot. The earlier ones have state that has moved under its former name, so this one must have all of it.

@@ -240,6 +240,8 @@ package struct SourceReport: Hashable, Sendable, Codable {
     package var origins: Origins?
     /// Fields that match no column, and how many records had each. nil if there are none.
     package var unknownFields: [String: Int64]?
+    /// It is among the unknown fields if some records were read from the archive's columns, which count no fields.
+    package static let uncountedMark: String = "\u{1}"
     /// Only for a snapshot, and only of a table in which records can be late.
     package var map: TimeMap?
 

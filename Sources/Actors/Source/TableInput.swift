@@ -126,6 +126,7 @@ final class TableInput {
             of: table.node, nanoseconds: MonotonicClock.nanoseconds - began, whole: nil,
             width: table.schema.columns.count)
         map?.note(made.times, of: offsets)
+        otherFields[SourceReport.uncountedMark] = 1
         (start, decoded) = (made.end, decoded + made.end - offsets.lowerBound)
         for batch in made.batches {
             count(batch, from: offsets.lowerBound)

@@ -20,7 +20,7 @@ package actor ViewShard {
     /// Of a view that borrows the rows of its other version (``StateLoan``). They take the place of `table` too.
     private(set) var lender: ViewShard?
     /// Of a table that borrows: the lender's rows in its own columns.
-    private var borrowed: BorrowedRows?
+    private(set) var borrowed: BorrowedRows?
     var indexing: Indexing = Indexing()
     private var clock: ShardClock = ShardClock()
     /// Versions below this are not kept.
@@ -45,6 +45,7 @@ package actor ViewShard {
 
     /// What queries read.
     var source: any ShardRows {
+        if let borrowed { return borrowed }
         if let lender { return lender.assumeIsolated { Source(rows: $0.source) }.rows }
         if let left { return left }
         return upserted ?? table
@@ -90,7 +91,7 @@ package actor ViewShard {
 
     /// Forgets the versions that will never be read again. Returns whether it keeps any.
     func catchUp() -> Bool {
-        let forget = min(clock.forgetBefore, pinned.min() ?? .max)
+        let forget = min(clock.forgetBefore, (lender?.assumeIsolated { $0.pinned } ?? pinned).min() ?? .max)
         forgotten = max(forgotten, forget)
         elders.removeAll { $0.rows == nil }
         table.forget(before: elders.reduce(forget.rawValue) { min($0, $1.rows?.forgotten ?? .max) })
@@ -139,7 +140,10 @@ package actor ViewShard {
     }
 
     private func hasChanges(after epoch: Epoch) -> Bool {
-        if left?.isReadable == false || lender?.assumeIsolated({ $0.hasChanges(after: epoch) }) == false {
+        let lent: Epoch = borrowed?.lastEpoch.map { min(Epoch($0), epoch) } ?? epoch
+        // A table's lender may have given its rows to a third version since.
+        let isLost: Bool = borrowed.map { !$0.isReadable || lender?.assumeIsolated { $0.borrowed } != nil } == true
+        if isLost || left?.isReadable == false || lender?.assumeIsolated({ $0.hasChanges(after: lent) }) == false {
             return false
         }
         if let last { return last.epoch == epoch }
@@ -437,8 +441,21 @@ package actor ViewShard {
     /// From now on, it shows the rows of a shard on the same thread.
     func borrow(from other: ViewShard) { lender = other }
 
+    /// The same for two versions of a table with a key.
+    func borrow(from other: ViewShard, as columns: ColumnOrigins) {
+        guard let upserted, let rows = other.assumeIsolated({ Source(rows: $0.source) }).rows as? TableRows else {
+            return
+        }
+        lender = other
+        borrowed = BorrowedRows(upserted, from: rows, as: columns)
+        indexing.hasRoom = false
+    }
+
     /// Between two steps: it takes the rows of its lender, which borrows them from then on.
-    func takeRows(of other: ViewShard) {
+    ///
+    /// - Parameter rows: for a table, whose operator has moved the rows already: what the lender shows from now on.
+    func takeRows(of other: ViewShard, leaving rows: BorrowedRows? = nil) {
+        if borrowed.take() != nil { indexing.hasRoom = true }
         let empty: Rows = finalRows
         let taken: (rows: Rows, forgotten: Epoch, pinned: [Epoch]) = other.assumeIsolated { former in
             let own: (Rows, Epoch, [Epoch]) = (former.finalRows, former.forgotten, former.pinned)
@@ -446,6 +463,8 @@ package actor ViewShard {
             former.pinned = []
             former.countedErrors = nil
             former.lender = self
+            former.borrowed = rows
+            if rows != nil { former.indexing.hasRoom = false }
             return own
         }
         lender = nil

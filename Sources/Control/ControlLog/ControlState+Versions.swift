@@ -11,9 +11,13 @@ extension ControlState {
     func inheritance(of id: RelationID, from snapshot: SnapshotManifest) -> Inheritance? {
         if let loan: Inheritance = snapshot.loans?[id] { return loan }
         guard let relation: Relation = catalog[id], !snapshot.has(relation),
-            let heir: Inheritance = relation.inheritance,
-            // A sink's former version goes with the switch.
-            catalog[heir.from].map(snapshot.has) ?? (snapshot.input(of: relation) == heir.sequence),
+            let heir: Inheritance = relation.inheritance
+        else { return nil }
+        if let loan: Inheritance = snapshot.loans?[heir.from], loan.rows != nil {
+            return heir.takingRows(through: loan)
+        }
+        // A sink's former version goes with the switch.
+        guard catalog[heir.from].map(snapshot.has) ?? (snapshot.input(of: relation) == heir.sequence),
             relation.schema?.primaryKey.isEmpty != false || heir.rows != nil, lies(snapshot, at: heir.limits)
         else { return nil }
         return heir
@@ -42,8 +46,11 @@ extension ControlState {
 
     /// Whether a table that no snapshot has can be built as it was the first time.
     func canBuildAgain(table id: RelationID) -> Bool {
-        guard let table: Relation = catalog[id], let heir: Inheritance = table.inheritance, catalog[heir.from] != nil
-        else { return false }
+        guard let table: Relation = catalog[id] else { return false }
+        // A version that stands by may have given its rows away.
+        let hasBorrowed: Bool =
+            !table.key.isEmpty && (table.standby != nil || snapshots.contains { $0.loans?[id] != nil })
+        guard hasBorrowed || table.inheritance.flatMap({ catalog[$0.from] }) != nil else { return false }
         return table.key.isEmpty || !snapshots(withRowsOf: [id]).isEmpty
     }
 
@@ -57,6 +64,22 @@ extension ControlState {
             let givers: [RelationID] = catalog.nodes(upTo: Set(nodes(of: relation.id).map(\.id))).map(\.owner)
             return !gone.isDisjoint(with: givers + (relation.inheritance.map { [$0.from] } ?? []))
         }
+    }
+}
+
+extension Inheritance {
+    /// The same for a table whose former version has borrowed its rows by this `loan`. nil if it cannot take that version's rows.
+    fileprivate func takingRows(through loan: Inheritance) -> Inheritance? {
+        guard var own: Rows = rows, let lent: Rows = loan.rows, let origins: ColumnOrigins = loan.columnOrigins else {
+            return nil
+        }
+        own.types = lent.types
+        own.key = lent.key
+        own.values = own.values.map(origins.substituted(in:))
+        var heir: Inheritance = self
+        heir.rows = own
+        heir.operators = operators.compactMapValues { loan.operators[$0] }
+        return heir
     }
 }
 

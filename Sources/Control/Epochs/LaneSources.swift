@@ -78,6 +78,7 @@ package struct LaneSources: Sendable {
                 stop(partition.topic, StoppedSource(message: failure.message, isLost: failure.isShort), &pass)
             }
         }
+        sightings.note(stepReports, after: reports)
         reports.take(stepReports)
     }
 
@@ -126,6 +127,9 @@ package struct SourceReports: Sendable {
     package var all: [SourceReport] {
         reports.values.flatMap(\.values).sorted { ($0.table, $0.partition) < ($1.table, $1.partition) }
     }
+
+    /// Those of one table, in any order.
+    func all(of table: RelationID) -> [SourceReport] { reports[table].map { Array($0.values) } ?? [] }
 
     /// The frontier names of the topics that have reports.
     package var topics: Set<String> { Set(reports.values.compactMap(\.first?.key.topic)) }

@@ -48,11 +48,11 @@ package struct MainLane: Sendable {
     private var seeds: [StepPlan.Seed] = []
     private(set) var leaving: [StepPlan.SetAside] = []
 
-    /// By borrower: the active views that have no operators, and show the rows of their other versions.
+    /// By borrower: the active views and tables that keep no state, and show the rows of their other versions.
     private(set) var loans: [RelationID: StateLoan] = [:]
     /// The last epoch before loans were reversed, and the views that have borrowed since.
     private var lastReversal: (epoch: Epoch, borrowers: Set<RelationID>)?
-    /// Views whose loans have ended. They get operators of their own.
+    /// Views and tables whose loans have ended. They get operators of their own.
     private(set) var endedLoans: Set<RelationID> = []
     /// The loans of views whose tables are being built. They may go on when these tables are back.
     private(set) var pausedLoans: [RelationID: StateLoan] = [:]
@@ -211,6 +211,7 @@ package struct MainLane: Sendable {
             history.removeFirst(history.dropFirst().prefix { $0.time <= oldest }.count)
         }
         sources.take(reports, &pass)
+        lendersWithErrors = reports.reduce(into: []) { all, report in all.formUnion(report.lendersWithErrors ?? []) }
         var bytesRead: [TopicPartition: Int] = [:]
         for report in reports { bytesRead.merge(report.bytesRead) { $0 + $1 } }
         _ = clock.handle(.finished(bytesRead: bytesRead), now: pass.now.microseconds)
@@ -264,6 +265,7 @@ package struct MainLane: Sendable {
         sources.open(setup.sources.map(\.name))
         for table in setup.sources.flatMap(\.tables) {
             if let former: RelationID = table.predecessor { sources.reports.copy(from: former, to: table.schema.id) }
+            if let loan: StateLoan = table.loan { loans[table.schema.id] = loan }
         }
         pass.effects.append(.command(.install(setup, isNew: isNew), .main))
     }
@@ -281,16 +283,26 @@ package struct MainLane: Sendable {
         isForced = true
     }
 
-    /// The borrowers are no longer active.
-    mutating func endLoans(of ids: Set<RelationID>) {
+    /// The borrowers are no longer active. The `paused` ones may borrow again. Tables leave with the next step.
+    mutating func endLoans(of ids: Set<RelationID>, pausing paused: Set<RelationID>, _ fold: ControlState) {
+        // A table that the catalog no longer has leaves with its drop.
+        let tables: Set<RelationID> = ids.filter { loans[$0]?.rows != nil && fold.catalog[$0] != nil }
+        let gone = Set(fold.catalog.nodes(ownedBy: tables).map(\.id))
         endedLoans.formUnion(ids)
-        forget(ids)
+        for id in paused { pausedLoans[id] = loans[id] }
+        forget(ids.union(paused), nodes: gone)
+        guard !tables.isEmpty else { return }
+        sources.reports.remove(tables)
+        leaving.append(StepPlan.SetAside(names: tables, nodes: gone, epoch: nil))
     }
 
     mutating func adopt(_ backfill: Backfill, tables: Set<RelationID>) -> EpochDriver.Command {
         nodes.formUnion(backfill.nodes)
         sources.open(backfill.topics)
         sources.reports.merge(backfill.reports, tables: tables)
+        for table in backfill.setup.sources.flatMap(\.tables) where table.loan != nil {
+            loans[table.schema.id] = table.loan
+        }
         return .adopt(backfill.nodes, tables: tables, from: backfill.lane)
     }
 
@@ -302,6 +314,7 @@ package struct MainLane: Sendable {
         for id in ids {
             activeSince[id] = atOnce ? clock.epoch : clock.epoch + 1
             stale[id] = nil
+            pausedLoans[id] = nil
         }
         checkpoints.forget(ids)
         activations.count += ids.count
@@ -328,8 +341,12 @@ package struct MainLane: Sendable {
         let gone = Set(removed.map(\.id))
         forget(ids, nodes: gone)
         stopFeeding(ids, gone)
-        for id in ids { stale[id] = nil }
+        for id in ids {
+            stale[id] = nil
+            pausedLoans[id] = nil
+        }
         endedLoans.subtract(ids)
+        sources.sightings.remove(ids)
         let hasTables: Bool = removed.contains { if case .source = $0.kind { true } else { false } }
         sources.reports.remove(ids)
         let topics: Set<String> = hasTables ? sources.closeUnread(pass.fold) : []
@@ -380,6 +397,9 @@ package struct MainLane: Sendable {
             avoiding: doubtedSnapshots.union(bad),
             in: nextLane, fold)
     }
+
+    /// A replay for the next backfill, which reads the sources of `setup` from their starts.
+    func replay(_ setup: LaneSetup) -> Replay { Replay(setup, in: nextLane) }
 
     mutating func begin(_ backfill: Backfill, _ pass: inout Pass) {
         backfills[takeLane()] = backfill

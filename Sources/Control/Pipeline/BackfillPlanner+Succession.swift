@@ -3,100 +3,117 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// New versions of tables that need no old record, because they go on with what their former versions have made of these.
+/// Versions of tables that need no old record, because they go on with what another version has made of these.
 extension BackfillPlanner {
     /// nil unless the change has only one such table, and it can begin so.
     func decide(forSuccessor nodes: [GraphNode]) -> Decision? {
         guard change.slice == nil, change.ids.count == 1, let table: Relation = fold.catalog[change.ids[0]],
-            table.mayTakeState, !lane.has(table.id), let schema: TableSchema = table.schema,
-            let topic: ControlState.Topic = fold.topics[schema.topic],
-            let own: ControlState.Topic.Table = topic.tables.first(where: { $0.schema.id == table.id }),
-            let former: TableSchema = topic.tables.first(where: { $0.schema.id == table.inheritance?.from })?.schema,
-            lane.has(former.id), lane.sources.read.contains(topic.frontierName), former.amendments == schema.amendments
+            !lane.has(table.id), let schema: TableSchema = table.schema
         else { return nil }
-        guard schema.primaryKey.isEmpty else { return backfill(nodes, of: table, fromRowsOf: former, topic) }
-        guard schema.agreesWithFormerVersion(below: lane.clock.frontier, in: topic) else { return nil }
-        var source = LaneSetup.Source(topic, tables: [own])
-        source.tables[0].predecessor = former.id
+        let succession = TableSuccession(table, lane, fold)
+        guard schema.primaryKey.isEmpty else {
+            return succession.flatMap { borrow(nodes, after: $0) } ?? backfill(nodes, of: table, after: succession)
+        }
+        guard let succession, succession.agrees(below: lane.clock.frontier), let source = source(after: succession)
+        else { return nil }
         return .install(LaneSetup(nodes: nodes, sources: [source]), reading: [:])
     }
 
-    /// A table with a key converts the former rows of the newest snapshot, and reads only the records behind that.
-    private func backfill(
-        _ nodes: [GraphNode], of table: Relation, fromRowsOf former: TableSchema, _ topic: ControlState.Topic
-    )
-        -> Decision?
-    {
-        // State that lies on disk may not fit into memory, where it would be converted.
-        guard let schema: TableSchema = table.schema, let snapshot: SnapshotManifest = fold.snapshots.last,
-            snapshot.cold == nil, snapshot.epoch <= lane.committed.epoch, queue.badSnapshots[table.id] == nil,
-            !lane.doubtedSnapshots.contains(snapshot.epoch),
-            let heir: Inheritance = fold.inheritance(of: table.id, from: snapshot),
-            let frontier: Frontier = fold.frontier(of: snapshot), lane.committed.frontier.covers(frontier),
-            topic.trimmed.allSatisfy({ frontier[TopicPartition(topic.frontierName, $0.key)] >= $0.value }),
-            schema.agreesWithFormerVersion(below: frontier, in: topic),
-            // The snapshot may have dead letters that were dismissed since.
-            schema.amendments?.contains(where: { $0.kind == .dismiss }) != true,
-            convertsRowsAsRecordsAreRead(table, after: former, topic)
+    /// Reads the topic for the new version, from where the former one is.
+    private func source(after succession: TableSuccession) -> LaneSetup.Source? {
+        guard let own = succession.topic.tables.first(where: { $0.schema.id == succession.table.id }) else {
+            return nil
+        }
+        var source = LaneSetup.Source(succession.topic, tables: [own])
+        source.tables[0].predecessor = succession.former.id
+        return source
+    }
+
+    // MARK: Tables with a key
+
+    /// With more records that have a field for an added column, converting all rows is no slower.
+    private static let rereadRecordsMax: Int64 = 1_000_000
+
+    /// The new version borrows the former one's rows. First it reads the newest records again, if some have a field for an added column.
+    private func borrow(_ nodes: [GraphNode], after succession: TableSuccession) -> Decision? {
+        guard succession.agrees(below: lane.clock.frontier), var source: LaneSetup.Source = source(after: succession),
+            let loan: StateLoan = StateLoans(lane: lane, fold: fold).loan(after: succession)
         else { return nil }
+        source.tables[0].loan = loan
+        switch succession.addedFields {
+        case .any: return nil
+        case .none: return .install(LaneSetup(nodes: nodes, sources: [source]), reading: [:])
+        case .behind(let reports):
+            // A version that is built again may have failed at just this.
+            guard case .deploy = change.change, loan.mayHaveOwnValues(fold),
+                lane.sources.reports.all(of: succession.former.id).recordCount - reports.recordCount
+                    <= Self.rereadRecordsMax
+            else { return nil }
+            for var report in reports {
+                let partition: Int = report.partition.partition
+                report.table = succession.table.id
+                report.unknownFields = report.unknownFields.map(succession.schema.unknown(among:))
+                source.tables[0].start[partition] = report.position
+                source.tables[0].known = (source.tables[0].known ?? [:]).merging([partition: report]) { $1 }
+            }
+            guard succession.topic.trimmed.allSatisfy({ $0.value <= source.tables[0].start[$0.key] ?? 0 }) else {
+                return nil
+            }
+            let setup = LaneSetup(nodes: nodes, sources: [source], .replay(LaneSetup.Replay()))
+            var backfill: Backfill = backfill(lane.replay(setup), of: succession.table)
+            backfill.hasCheckpoints = false
+            return .backfill(backfill)
+        }
+    }
+
+    /// With fewer records, reading them all again is quicker than a snapshot.
+    private static let recordsWorthSnapshot: Int64 = 100_000
+
+    /// The table begins with its rows in a snapshot, or with those of its former version, and reads only the records behind these.
+    private func backfill(_ nodes: [GraphNode], of table: Relation, after succession: TableSuccession?) -> Decision? {
+        guard let topic: ControlState.Topic = fold.topics(of: [table.id]).first,
+            succession != nil || topic.plan.origin.isStored,
+            // A snapshot may have dead letters that were dismissed since.
+            table.schema?.amendments?.contains(where: { $0.kind == .dismiss }) != true
+        else { return nil }
+        let planner = ResumePlanner(lane: lane, badSnapshots: queue.badSnapshots, fold: fold)
+        let snapshot: SnapshotManifest? = planner.snapshots(for: table.id).first { snapshot in
+            guard !lane.doubtedSnapshots.contains(snapshot.epoch), let frontier: Frontier = fold.frontier(of: snapshot),
+                topic.trimmed.allSatisfy({ frontier[TopicPartition(topic.frontierName, $0.key)] >= $0.value })
+            else { return false }
+            if snapshot.keeps(table) { return true }
+            guard let heir: Inheritance = fold.inheritance(of: table.id, from: snapshot) else { return false }
+            // State that lies on disk may not fit into memory, where values are computed.
+            return (snapshot.cold == nil || heir.columnOrigins != nil)
+                && succession?.hasOnlyConstants(below: frontier) == true
+        }
+        guard let snapshot else { return succession.map(awaitsSnapshot) == true ? .awaitSnapshot : nil }
         var replay: Replay
         do throws(Replay.Lost) {
             replay = try lane.replay(nodes, from: .snapshot(snapshot), own: [table.id], fold)
         } catch { return nil }
         var baseline = LaneSetup.Baseline(epoch: snapshot.epoch, cuts: [:])
-        baseline.heirs = [table.id: heir]
+        baseline.heirs = fold.heirs(among: [table.id], of: snapshot)
         replay.setup.replay?.start = .snapshot(baseline)
-        let moved: [Int] = heir.operators.filter { lane.spread.contains(OperatorID($0.value)) }.map(\.key)
-        replay.setup.place(asIn: Set(moved.map { OperatorID($0) }))
-        return .backfill(
-            Backfill(
-                replay, then: .adopt(tables: [table.id]), version: change.version, ids: [table.id],
-                nodes: Set(nodes.map(\.id)), shared: []))
+        let moved: [Int] = (baseline.heirs?[table.id]?.operators ?? [:]).filter {
+            lane.spread.contains(OperatorID($0.value))
+        }.map(\.key)
+        replay.setup.place(asIn: lane.spread.union(moved.map { OperatorID($0) }))
+        return .backfill(backfill(replay, of: table))
     }
 
-    /// A converted row gets the constant default in each added column. A replay would give it the same, unless its record has a
-    /// field of that name.
-    private func convertsRowsAsRecordsAreRead(_ table: Relation, after former: TableSchema, _ topic: ControlState.Topic)
-        -> Bool
-    {
-        guard let schema: TableSchema = table.schema, let same: [Int?] = table.inheritance?.sameColumns,
-            let values: [Expression] = table.inheritance?.values
-        else { return false }
-        let added: [Int] = schema.columns.indices.filter { same[$0] == nil }
-        guard !added.isEmpty else { return true }
-        guard added.allSatisfy({ values[$0].columns.isEmpty && !values[$0].readsClock }), former.countsAllUnknownFields
-        else { return false }
-        var seen: Set<String> = []
-        for partition in topic.partitions {
-            let fields: [String: Int64] = lane.sources.reports[former.id, partition]?.unknownFields ?? [:]
-            guard fields.count <= Self.countedFieldsMax else { return false }
-            seen.formUnion(fields.keys)
-        }
-        // A field that an earlier version had a column for was not unknown.
-        seen.formUnion((former.lineage?.eras ?? []).flatMap { $0.columns.map(\.name) + $0.fields.aliases.keys })
-        let names = Set(seen.map { $0.drop { $0 == Lineage.Era.unusedMark }.lowercased() })
-        let retired: [String] = schema.lineage?.retired ?? []
-        return added.map { schema.columns[$0].name }.allSatisfy {
-            retired.contains($0) || !names.contains($0.lowercased())
-        }
+    /// Whether the next snapshot will spare the new version many records.
+    private func awaitsSnapshot(for succession: TableSuccession) -> Bool {
+        getsSnapshots && lane.runs(succession.former.id)
+            && fold.snapshots.last?.controlVersion ?? .min < succession.table.sequence >> 16
+            && lane.sources.reports.all(of: succession.former.id).recordCount >= Self.recordsWorthSnapshot
+            && succession.hasOnlyConstants(below: lane.clock.frontier)
     }
 
-    /// A decoder counts only the first 32 names. With fewer than half as many in its report, none is missing.
-    private static let countedFieldsMax: Int = 16
-}
-
-extension TableSchema {
-    /// Whether its former version has judged all records below the frontier. Behind the first border, the two may differ.
-    fileprivate func agreesWithFormerVersion(below frontier: Frontier, in topic: ControlState.Topic) -> Bool {
-        guard let border: [Int: Int64] = borders.first else { return true }
-        return topic.partitions.allSatisfy { frontier[$0] <= border[$0.partition] ?? 0 }
-    }
-
-    /// The first reading rules count no fields, and neither does a replay of the archive's columns. Releases before 0.7.0 did
-    /// not count those in the records of former versions.
-    fileprivate var countsAllUnknownFields: Bool {
-        !isArchived
-            && (rules >= ReadingRules.unambiguous || rules >= ReadingRules.lenient && lineage?.eras.isEmpty != false)
+    private func backfill(_ replay: Replay, of table: Relation) -> Backfill {
+        Backfill(
+            replay, then: .adopt(tables: [table.id]), version: change.version, ids: [table.id],
+            nodes: Set(replay.setup.nodes.map(\.id)), shared: [])
     }
 }
 

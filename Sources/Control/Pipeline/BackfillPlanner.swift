@@ -15,6 +15,8 @@ struct BackfillPlanner {
         case twinsFirst(Backfill)
         /// For state that only the next snapshot will have.
         case awaitSnapshot
+        /// It reads these tables, which only borrow their rows so far.
+        case endLoans(Set<RelationID>)
         /// These go together. The others follow in a change of their own.
         case first(Set<RelationID>)
         /// The others were suspended, dropped or built meanwhile.
@@ -89,10 +91,13 @@ struct BackfillPlanner {
     }
 
     /// nil if the main lane has all inputs.
-    private func decide(lacking inputs: GraphInputs) -> Decision? {
-        if let id: RelationID = inputs.tables.union(inputs.views.keys).filter({ !lane.runs($0) }).min() {
+    private func decide(lacking inputs: GraphInputs, tablesMayBorrow: Bool = false) -> Decision? {
+        let missing: Set<RelationID> = inputs.tables.filter { !lane.has($0) }
+        if let id: RelationID = missing.union(inputs.views.keys.filter { !lane.runs($0) }).min() {
             return (queue.failed[id] ?? fold.suspension(of: id)).map(Decision.failWithInput) ?? .wait
         }
+        let borrowers: Set<RelationID> = tablesMayBorrow ? [] : inputs.tables.filter { !lane.runs($0) }
+        guard borrowers.isEmpty else { return .endLoans(borrowers) }
         return inputs.shared.isSubset(of: lane.nodes) ? nil : .wait
     }
 
@@ -252,6 +257,7 @@ struct BackfillPlanner {
         guard let first: Relation = relations.first, relations.count == change.ids.count else {
             return .only(Set(relations.map(\.id)))
         }
+        if let decision: Decision = decide(forPausedLoansOf: relations) { return decision }
         if relations.count == 1, first.history != nil, change.departed == nil,
             let handover: SinkHandover = sinks.handover(to: first.id, coming: queue.coming(lane), lane, fold)
         {
@@ -292,9 +298,11 @@ struct BackfillPlanner {
         else { return nil }
         guard !lane.backfills.values.contains(where: { $0.ids.contains(first.id) }) else { return .wait }
         let new: [GraphNode] = withOrphans(own)
-        if let decision: Decision = decide(lacking: GraphInputs(of: new, change.catalog)) { return decision }
+        let inputs = GraphInputs(of: new, change.catalog)
+        if let decision: Decision = decide(lacking: inputs, tablesMayBorrow: true) { return decision }
+        if !first.inheritsSomeState, let decision: Decision = decide(lendingTo: relations) { return decision }
+        if let decision: Decision = decide(lacking: inputs) { return decision }
         guard first.inheritsSomeState else {
-            if let decision: Decision = decide(lendingTo: relations) { return decision }
             let waits: Bool =
                 getsSnapshots
                 && planner.awaitsSnapshot(first, fold.feeders(of: first), has: planner.baseline(of: first))
@@ -312,6 +320,13 @@ struct BackfillPlanner {
         guard case .backfill(var backfill) = backfill(twins, on: way, then: .adoptTwins) else { return nil }
         backfill.hasCheckpoints = false
         return .twinsFirst(backfill)
+    }
+
+    /// Views that have borrowed until their tables had to be built go on with that, if these still have the lenders' rows.
+    private func decide(forPausedLoansOf relations: [Relation]) -> Decision? {
+        let tables: [RelationID] = relations.compactMap { lane.pausedLoans[$0.id] }.flatMap(\.tables.values)
+        guard !tables.isEmpty else { return nil }
+        return queue.coming(lane).isDisjoint(with: tables) ? decide(lendingTo: relations) : .wait
     }
 
     /// nil if none of the views can borrow the rows of its former version.

@@ -92,6 +92,7 @@ struct GraphChanges: Sendable {
         var position: Int = 0
         awaitsSnapshot = false
         while position < queue.waiting.count {
+            guard lane.leaving.isEmpty else { return .look(.none) }
             let change: Activation = queue.waiting[position]
             let next: Pipeline.Next? =
                 change.isDrop ? drop(change, &lane, &pass) : add(change, &sinks, &lane, &pass)
@@ -121,6 +122,9 @@ struct GraphChanges: Sendable {
         case .awaitSnapshot:
             awaitsSnapshot = true
             return nil
+        case .endLoans(let tables):
+            endLoans(of: tables, &lane, fold)
+            return nil
         case .twinsFirst(let backfill):
             lane.spread.formUnion(backfill.setup.spread ?? [])
             lane.begin(backfill, &pass)
@@ -134,8 +138,9 @@ struct GraphChanges: Sendable {
                 lane.spread.subtract(setup.nodes.map(\.id))
             }
             let ids = Set(change.ids)
-            // Tables keep no rows, so they are correct at once.
-            underway = .add(ids, reading: views, ends: change.tables == ids ? change.version : nil)
+            // Tables keep no rows, so they are correct at once. One that borrows waits for its views.
+            let isDone: Bool = change.tables == ids && setup.sources.flatMap(\.tables).allSatisfy { $0.loan == nil }
+            underway = .add(ids, reading: views, ends: isDone ? change.version : nil)
             lane.install(setup, &pass)
             return .changing
         case .backfill(let backfill):
@@ -227,7 +232,13 @@ struct GraphChanges: Sendable {
         switch underway.take() {
         case .add(let ids, let views, let version):
             lane.activate(ids, reading: views, atOnce: version != nil)
-            for id in ids { queue.badSnapshots[id] = nil }
+            for id in ids {
+                queue.badSnapshots[id] = nil
+                guard let table: Relation = pass.fold.catalog[id], table.mayTakeState,
+                    let former: RelationID = table.inheritance?.from
+                else { continue }
+                lane.sources.sightings.copy(from: former, to: id)
+            }
             ended = version
         case .drop(let version): ended = version
         case nil: break
@@ -259,24 +270,50 @@ struct GraphChanges: Sendable {
                 !formerSinks.contains($0.owner)
             }
             let loans = StateLoans(lane: lane, fold: fold)
-            for ids in [serving, loans.withRelatives([first])] {
+            let tables: Set<RelationID> = serving.filter { lane.loans[$0]?.rows != nil }
+            for ids in tables.isEmpty ? [serving, loans.withRelatives([first])] : [serving] {
                 guard let (setup, reversed) = loans.reversal(of: ids, besides: leaving) else { continue }
+                // A table that gives up some of its columns can answer queries only until the next epoch.
+                if reversed.values.contains(where: { $0.rows != nil && $0.rows?.columns == nil }),
+                    switches.awaits(anyOf: coming.filter { fold.catalog[$0]?.kind != .sink })
+                {
+                    continue
+                }
                 lane.reverseLoans(by: setup, to: reversed, &pass)
                 return true
             }
-            endLoans(of: [first], &lane, fold)
+            endLoans(of: tables.isEmpty ? [first] : tables, &lane, fold)
             return reverseLoans(sinks, &lane, &pass)
         }
         if !queue.waiting.isEmpty { endLoans(of: StateLoans(lane: lane, fold: fold).needed(by: queue), &lane, fold) }
         return false
     }
 
-    /// The borrowers are built like views that have lost their operators.
-    mutating func endLoans(of given: Set<RelationID>, _ lane: inout MainLane, _ fold: ControlState) {
+    /// No snapshot has a table that borrows and has values of its own, and a retention waits for that. In microseconds.
+    private static let ownValuesTimeMax: Int64 = 60_000_000
+
+    /// An epoch is committed. Ends the loans that cannot go on.
+    mutating func reviewLoans(_ lane: inout MainLane, _ pass: Pass) {
+        let loans = StateLoans(lane: lane, fold: pass.fold)
+        var since: [RelationID: Instant] = [:]
+        for (id, loan) in lane.loans where loans.hasOwnValues(id, loan) {
+            since[id] = lane.ownValuesSince[id] ?? pass.now
+        }
+        let ended: Set<RelationID> = loans.outdated.union(
+            since.filter { pass.now - $0.value > Self.ownValuesTimeMax }.keys)
+        lane.ownValuesSince = since
+        endLoans(of: ended, &lane, pass.fold)
+    }
+
+    /// The borrowers are built like relations that have lost their operators. The views over a table borrow again afterwards.
+    private mutating func endLoans(of given: Set<RelationID>, _ lane: inout MainLane, _ fold: ControlState) {
         guard !given.isEmpty else { return }
-        let ids: Set<RelationID> = StateLoans(lane: lane, fold: fold).withRelatives(given)
-        lane.endLoans(of: ids)
+        let loans = StateLoans(lane: lane, fold: fold)
+        let ids: Set<RelationID> = loans.withRelatives(given)
+        let paused: Set<RelationID> = loans.borrowers(over: ids).subtracting(ids)
+        lane.endLoans(of: ids, pausing: paused, fold)
         queue.backfillEach(of: ids.filter { fold.catalog[$0] != nil }, beside: fold.idle, fold)
+        queue.backfill(paused.filter { fold.catalog[$0] != nil }, beside: fold.idle, fold)
         lane.isForced = true
     }
 

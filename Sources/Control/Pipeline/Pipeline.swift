@@ -218,9 +218,7 @@ struct Pipeline: Sendable {
         _ reports: [StepReport], after before: EpochDriver.Committed, _ lane: inout MainLane, _ pass: inout Pass
     ) {
         let partial: Set<RelationID> = slices.views
-        if !lane.loans.isEmpty {
-            changes.endLoans(of: StateLoans(lane: lane, fold: pass.fold).outdated, &lane, pass.fold)
-        }
+        if !lane.loans.isEmpty { changes.reviewLoans(&lane, pass) }
         lane.holds = holds.review(
             reports, after: before, lane, partial: partial, isSwitching: changes.switches.isUnderway, pass.fold)
         lane.holds += failureHolds.review(reports, lane, isSwitching: changes.switches.isUnderway, pass.fold)

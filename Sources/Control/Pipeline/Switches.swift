@@ -18,6 +18,11 @@ struct Switches: Sendable {
 
     func isRelease(_ version: Int64) -> Bool { changes[version]?.versions != nil }
 
+    /// Whether names can switch only once one of these relations has its rows.
+    func awaits(anyOf ids: Set<RelationID>) -> Bool {
+        changes.values.contains { !ids.isDisjoint(with: $0.ids + ($0.versions.map { Array($0.values) } ?? [])) }
+    }
+
     mutating func accept(_ change: Activation, _ queue: inout ChangeQueue) {
         if change.replaced == nil {
             dropReplaced(reading: change.removed, &queue)

@@ -157,6 +157,8 @@ extension SnapshotContent {
     /// What it says of a former version also holds for this one.
     fileprivate mutating func add(_ heir: Inheritance, as id: RelationID) {
         spread += heir.operators.filter { spread.contains(OperatorID($0.value)) }.keys.map { OperatorID($0) }
+        // A table that has borrowed its rows has judged its records itself.
+        guard heir.rows == nil || !reports.contains(where: { $0.table == id }) else { return }
         for var report in reports where report.table == heir.from {
             report.table = id
             if !heir.keepsTimes, heir.keepsTimeRules != true { (report.highestEventTime, report.origins) = (nil, nil) }

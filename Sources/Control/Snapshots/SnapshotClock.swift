@@ -155,13 +155,8 @@ package struct SnapshotClock: Sendable {
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
             controlVersion: fold.version, without: (without + stopped).map(\.sequence), files: chain.files)
         manifest.coldSince = chain.coldSince
-        var loans: [RelationID: Inheritance] = [:]
-        for (id, loan) in lane.loans {
-            guard let lender: Relation = fold.catalog[loan.lender], manifest.has(lender) else { continue }
-            var heir = Inheritance(from: lender.id, sequence: lender.sequence)
-            for (own, twin) in loan.twins { heir.operators[own.rawValue] = twin.rawValue }
-            loans[id] = heir
-        }
+        let loans: [RelationID: Inheritance] = StateLoans(lane: lane, fold: fold).inheritances(
+            fromSnapshotThat: manifest.has)
         if !loans.isEmpty { manifest.loans = loans }
         if !chain.earlier.isEmpty { manifest.earlier = chain.earlier }
         if !lane.checkpoints.saved.isEmpty { manifest.checkpoints = lane.checkpoints.saved }

@@ -25,7 +25,7 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var earlier: [Run]?
     /// How far backfills were. These files stay only while it is the newest snapshot. nil for none.
     package var checkpoints: [Checkpoint]?
-    /// The views that it lacks because they borrowed the rows of their other versions, and how each gets its state from that
+    /// The views and tables that it lacks because they borrowed the rows of their other versions, and how each gets its state from that
     /// version. nil for none.
     package var loans: [RelationID: Inheritance]?
 

@@ -4,27 +4,6 @@ internal import Dataflow
 internal import Log
 
 extension CatalogChanges {
-    /// With fewer records, reading them all again is quicker than a snapshot.
-    private static let recordsWorthSnapshot: Int64 = 100_000
-
-    /// The next version of a table with a key converts the former rows of the newest snapshot. Makes one if that lacks them.
-    func snapshotFormerRows(for operations: [CatalogOperation]) async throws(CoordinationError) {
-        guard context.configuration.snapshots?.interval != nil else { return }
-        let lacksRows: Bool = operations.deployments.map(\.relation).contains { new in
-            guard !new.key.isEmpty, let heir: Inheritance = new.inheritance, heir.sameColumns != nil,
-                let former: Relation = state.catalog[heir.from], state.snapshots.last?.has(former) != true,
-                let topic: ControlState.Topic = new.schema.flatMap({ state.topics[$0.topic] })
-            else { return false }
-            let frontier: Frontier = generation.progress.committed.frontier
-            return topic.partitions.reduce(0) { $0 + frontier[$1] } >= Self.recordsWorthSnapshot
-        }
-        guard lacksRows else { return }
-        do throws(CoordinationError) { _ = try await snapshots.make() } catch {
-            // Without a snapshot, the log gives the same rows.
-            if Task.isCancelled { throw error }
-        }
-    }
-
     /// Notes where the versions with a ``Succession`` begin or cease to serve. A staged one gets an era without an end.
     func noteBorders(in change: inout ControlRecord.Change) async throws(CoordinationError) {
         var borders: [RelationID: [Int: Int64]] = [:]

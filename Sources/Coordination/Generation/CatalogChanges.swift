@@ -136,7 +136,6 @@ internal import Log
         await outside.noteExpiry(under: deployments)
         try checkVersion(request.after)
         try await keepHistory(through: request.operations)
-        try await snapshotFormerRows(for: request.operations)
         var change: ControlRecord.Change = record(of: request)
         try await noteKeyChanges(in: &change)
         try await beginTimeRules(in: &change)

@@ -229,6 +229,7 @@ extension Reports {
                     if let report = epochs.reports[name, partition] {
                         counters += report.counters
                         unknown.merge(report.unknownFields ?? [:], uniquingKeysWith: +)
+                        unknown[SourceReport.uncountedMark] = nil
                     }
                 }
                 sources[state.catalog.name(of: name)] = PipelineStatus.Source(

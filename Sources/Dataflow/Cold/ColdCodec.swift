@@ -6,7 +6,32 @@ struct ColdCodec: Sendable {
     /// The columns of each list that has had rows.
     var shapes: [Int: [DataType]] = [:]
 
+    /// Only of a table whose columns have changed: how the rows of each earlier list get the present columns. Its new rows go into
+    /// the list behind these, and all rows count as those of the first list.
+    var earlier: [ColumnOrigins] = []
+
     static let listsMax: Int = 128
+    static let earlierMax: Int = 63
+
+    /// The columns of the first list, as it is read. nil if it has had no rows.
+    var firstShape: [DataType]? { earlier.first?.types ?? shapes[0] }
+
+    /// From now on, the rows of a table have other columns. The stored ones get them when they are read.
+    mutating func reshape(_ origins: ColumnOrigins) {
+        let hasRows: Bool = shapes[earlier.count] != nil
+        earlier = earlier.map { $0.followed(by: origins) } + (hasRows ? [origins] : [])
+    }
+
+    /// Whether the entries of both can lie in one store.
+    func canJoin(_ other: ColdCodec) -> Bool {
+        shapes.isEmpty || other.shapes.isEmpty
+            || earlier == other.earlier && earlier.indices.allSatisfy { shapes[$0] == other.shapes[$0] }
+    }
+
+    mutating func join(_ other: ColdCodec) {
+        if shapes.isEmpty { earlier = other.earlier }
+        shapes.merge(other.shapes) { own, _ in own }
+    }
 
     /// The same hashes by which an exchange places rows.
     static func hashes(_ columns: [Column], count: Int) -> [UInt64] {
@@ -22,7 +47,8 @@ struct ColdCodec: Sendable {
 
     static func keys(_ columns: [Column]) -> [UInt64] { keys(hashes(columns, count: columns[0].count)) }
 
-    mutating func encode(_ rows: Delta, list: Int, hashes: [UInt64], to batch: inout ColdBatch) {
+    mutating func encode(_ rows: Delta, list given: Int, hashes: [UInt64], to batch: inout ColdBatch) {
+        let list: Int = given + earlier.count
         WorkCount.add(rows.count)
         if shapes[list] == nil { shapes[list] = rows.columns.map(\.type) }
         func encode(_ columns: [Column]) -> EncodedKeys {
@@ -66,7 +92,13 @@ struct ColdCodec: Sendable {
         while start < entries.count {
             let own: Int = tag(entries[start])
             let part: ArraySlice<ColdEntry> = entries[start...].prefix(Delta.rowsMax).prefix { tag($0) == own }
-            DecimalScratch.scoped { body(own / 2, part.withUnsafeBufferPointer { rows($0, tag: own, needed) }) }
+            let origins: ColumnOrigins? = own / 2 < earlier.count ? earlier[own / 2] : nil
+            DecimalScratch.scoped {
+                let stored: Delta = part.withUnsafeBufferPointer {
+                    rows($0, tag: own, origins?.origins(of: needed) ?? needed)
+                }
+                body(max(own / 2 - earlier.count, 0), origins?.apply(stored) ?? stored)
+            }
             start = part.endIndex
         }
         withExtendedLifetime(batch) {}

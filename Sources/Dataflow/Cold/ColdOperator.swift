@@ -50,6 +50,17 @@ final class ColdOperator: Operator {
         if (other as? UpsertOperator)?.isAnnouncing == true { announceRows() }
     }
 
+    /// The operator of a table whose rows are in this store.
+    init(_ store: ColdStore, _ shape: ColdShape) {
+        self.shape = shape
+        disk = store.disk
+        hot = nil
+        stores = [store]
+    }
+
+    /// From now on, a row that is added with a negative weight cancels the stored one.
+    func storeWithPresentColumns() { stores = stores.map { $0.withPresentColumns() } }
+
     // MARK: Epochs
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {

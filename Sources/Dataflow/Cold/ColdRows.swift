@@ -34,6 +34,20 @@ package final class ColdRows {
         history.reverse()
     }
 
+    /// The rows and the history of another version of the table, in other columns.
+    init(_ store: ColdStore, after former: ColdRows, _ origins: ColumnOrigins) {
+        self.store = store
+        types = origins.types
+        slotBits = former.slotBits
+        for change in former.history {
+            var before: ColdVersion = change.before
+            before.codec.reshape(origins)
+            history.append(Change(epoch: change.epoch, before: before))
+            for rows in change.rows { note(origins.apply(rows)) }
+            change.others?.version.forEachList(on: store.disk) { note(origins.apply($1)) }
+        }
+    }
+
     /// Call it before the store changes.
     func willChange(in epoch: Int64) {
         guard history.last?.epoch != epoch else { return }

@@ -43,6 +43,26 @@ package final class ColdStore {
         return other
     }
 
+    /// Another store with the same files, whose rows have other columns. `key` is the same key among these.
+    func reshaped(_ origins: ColumnOrigins, key: [Int]) -> ColdStore {
+        let other = ColdStore(key: key, on: disk)
+        other.isOfTable = isOfTable
+        other.attach((codec.earlier.count < ColdCodec.earlierMax ? self : withPresentColumns()).version)
+        other.codec.reshape(origins)
+        return other
+    }
+
+    /// A store in which equal rows have equal entries. It is a copy if some rows were stored with earlier columns.
+    func withPresentColumns() -> ColdStore {
+        guard !codec.earlier.isEmpty else { return self }
+        let copy: ColdStore = fork(nil)
+        version.forEachList(on: disk) { copy.add($1, list: $0) }
+        return copy
+    }
+
+    /// Whether ``attach(_:vnodes:)`` can take this version.
+    func canAttach(_ version: ColdVersion) -> Bool { codec.canJoin(version.codec) }
+
     /// The sum of the rows' weights, and that of the vnode with the most.
     var rowCount: Int { Int(counts.reduce(0, &+)) }
     var vnodeRowsMax: Int { Int(counts.max() ?? 0) }
@@ -114,7 +134,7 @@ package final class ColdStore {
 
     /// Takes over the runs of a version, or of some of its vnodes. The store must not have reset any of their keys.
     func attach(_ version: ColdVersion, vnodes: [Bool]? = nil) {
-        codec.shapes.merge(version.codec.shapes) { own, _ in own }
+        codec.join(version.codec)
         for vnode in counts.indices where vnodes?[vnode] != false { counts[vnode] += version.counts[vnode] }
         let parts: [ColdPart] = version.parts.map { part in
             guard let vnodes else { return part }

@@ -79,6 +79,7 @@ package struct ColdVersion: Sendable {
 
     /// What a snapshot's file says of it, by list. List 0 has the runs' names, and for each a text with a 1 for the
     /// vnodes that count; an empty one stands for all. List 1 has the counts. List 2 + *n* has the columns of list *n*.
+    /// The lists from 130 on have ``ColdCodec/earlier``.
     package var lists: [Int: Delta] {
         let (names, vnodes): (ColumnBuilder, ColumnBuilder) = (ColumnBuilder(type: .text), ColumnBuilder(type: .text))
         for part in parts {
@@ -92,8 +93,11 @@ package struct ColdVersion: Sendable {
         for (list, types) in codec.shapes {
             lists[list + 2] = Delta(columns: types.map { ColumnBuilder(type: $0).finish() }, count: 0)
         }
+        for (list, origins) in codec.earlier.enumerated() { lists[Self.firstOrigins + list] = origins.row }
         return lists
     }
+
+    private static let firstOrigins: Int = 2 + ColdCodec.listsMax
 }
 
 extension ColdVersion {
@@ -103,7 +107,14 @@ extension ColdVersion {
             sums.type == .bigint, sums.count == VNode.count
         else { return nil }
         self.init(parts: [], codec: ColdCodec(), counts: sums.withValues(as: Int64.self) { Array($0) })
-        for (list, rows) in lists where list >= 2 { codec.shapes[list - 2] = rows.columns.map(\.type) }
+        for (list, rows) in lists where (2..<Self.firstOrigins).contains(list) {
+            codec.shapes[list - 2] = rows.columns.map(\.type)
+        }
+        while let row: Delta = lists[Self.firstOrigins + codec.earlier.count] {
+            guard let origins = ColumnOrigins(row: row), codec.shapes[codec.earlier.count].map(origins.fits) == true
+            else { return nil }
+            codec.earlier.append(origins)
+        }
         for row in 0..<files.count {
             guard case .text(let name) = files.columns[0].datum(at: row),
                 case .text(let vnodes) = files.columns[1].datum(at: row), [0, VNode.count].contains(vnodes.count)

@@ -160,6 +160,7 @@ extension Worker {
     func joinCold(_ slice: Operator, _ sieves: [SliceSieve], with rest: Node) -> Operator? {
         guard let cold: ColdOperator = slice as? ColdOperator ?? rest.operation as? ColdOperator else { return nil }
         let joined: ColdOperator = ColdOperator(rest.operation, cold.shape, on: cold.disk)
+        joined.storeWithPresentColumns()
         for (store, (table, sieve)) in zip(joined.stores, zip(slice.tables, sieves)) {
             store.version.forEachList(on: cold.disk) { store.add(sieve.rows(of: $1).negated(), list: $0) }
             store.add(all: table)

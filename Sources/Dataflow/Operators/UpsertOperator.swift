@@ -25,6 +25,8 @@ final class UpsertOperator: Operator {
     weak var reader: TableRows?
     /// Queries read it after its worker has stopped, so it must not change again.
     var isLent: Bool = false
+    /// Set once another version of its table has taken the rows. A snapshot that has begun before still reads them here.
+    private var successor: (operation: UpsertOperator, columns: FormerColumns)?
 
     private static let untouched: Int32 = -2
 
@@ -32,11 +34,35 @@ final class UpsertOperator: Operator {
     init(key: [Int], newestBy: Int? = nil, types: [DataType], hasRecords: Bool = false) {
         self.key = key
         self.newestBy = newestBy
-        let metadata: [DataType] = TableSchema.metadataColumns.map(\.type)
-        let first: Int = types.count - metadata.count - (types.last == .integer ? 1 : 0)
-        partitionColumn = hasRecords && first > 0 && types[first...].starts(with: metadata) ? first : nil
+        partitionColumn = hasRecords ? Self.partitionColumn(among: types) : nil
         keys = KeyTable(encoder: KeyEncoder(types: key.map { types[$0] }, equality: .sql))
         rows = RowStore(types: types)
+    }
+
+    /// Where the rows of a source have their records' partitions. The offsets follow.
+    static func partitionColumn(among types: [DataType]) -> Int? {
+        let metadata: [DataType] = TableSchema.metadataColumns.map(\.type)
+        let first: Int = types.count - metadata.count - (types.last == .integer ? 1 : 0)
+        return first > 0 && types[first...].starts(with: metadata) ? first : nil
+    }
+
+    private init(key: [Int], newestBy: Int?, keys: KeyTable, rows: RowStore) {
+        self.key = key
+        self.newestBy = newestBy
+        self.keys = keys
+        self.rows = rows
+        partitionColumn = Self.partitionColumn(among: rows.types)
+    }
+
+    /// Between two epochs: gives its keys and rows to a new operator with other columns, and takes no more rows itself.
+    func handOver(as origins: ColumnOrigins, key: [Int], newestBy: Int?) -> (UpsertOperator, back: FormerColumns) {
+        let (store, unused): (RowStore, RowStore?) = rows.reshaped(origins)
+        let next = UpsertOperator(key: key, newestBy: newestBy, keys: keys, rows: store)
+        swap(&next.current, &current)
+        swap(&next.before, &before)
+        let back = FormerColumns(origins: origins.inverse(to: rows.types), dropped: unused)
+        successor = (next, back)
+        return (next, back)
     }
 
     /// An operator with the same keys in the same slots, as if the other had flushed. It only reads the other one.
@@ -276,14 +302,24 @@ final class UpsertOperator: Operator {
     override func showAll(_ emit: (Delta) -> Void) { tables[0].showAll(emit) }
 
     override var tables: [StateTable] {
-        var table = StateTable(rows, keys: keys, key: key, of: self, drop: drop) { [self] slot, add in
-            add(current[slot], 1)
-        }
+        var table = StateTable(
+            keys: keys, key: key, types: rows.types, write: { [self] slots, body in write(slots) { body(0, $1) } },
+            read: { [self] rows, _ in takeBack(rows) })
+        table.drop = drop
+        table.store = rows
         table.removeKeys = { [self] slots in
             for slot in slots { set(slot, to: -1) }
             flushParts { _ in }
         }
         return [table]
+    }
+
+    /// Passes on the rows of some keys in batches, each with the rows' numbers.
+    private func write(_ slots: UnsafeBufferPointer<Int32>, _ body: (UnsafeBufferPointer<Int32>, Delta) -> Void) {
+        guard let (next, columns) = successor else {
+            return rows.batches({ add in for slot in slots { add(current[Int(slot)], 1) } }, body)
+        }
+        next.write(slots) { numbers, rows in body(numbers, columns.restore(rows, numbers: numbers)) }
     }
 
     override func takeBack(_ rows: Delta) {

@@ -45,10 +45,37 @@ final class VersionsOperator: Operator {
     /// The versions to emit: the rows with their values and with their records' places, and the two last columns.
     private var made: (values: [Int32], records: [Int32], since: [Int64], isLive: [Bool]) = ([], [], [], [])
 
-    init(_ spec: OperatorKind.Versions, types: [DataType]) {
+    /// Set once an operator over another version of the table has taken the state. A snapshot that has begun before still reads it here.
+    private var successor: (operation: VersionsOperator, columns: FormerColumns)?
+
+    convenience init(_ spec: OperatorKind.Versions, types: [DataType]) {
+        let encoder = KeyEncoder(types: spec.key.map { types[$0] }, equality: .sql)
+        self.init(spec, keys: KeyTable(encoder: encoder), rows: RowStore(types: types))
+    }
+
+    private init(_ spec: OperatorKind.Versions, keys: KeyTable, rows: RowStore) {
         self.spec = spec
-        keys = KeyTable(encoder: KeyEncoder(types: spec.key.map { types[$0] }, equality: .sql))
-        rows = RowStore(types: types)
+        self.keys = keys
+        self.rows = rows
+    }
+
+    /// Between two epochs: gives its state to a new operator whose rows have other columns, and takes no more rows itself.
+    func handOver(to spec: OperatorKind.Versions, as origins: ColumnOrigins) -> VersionsOperator {
+        let (store, unused): (RowStore, RowStore?) = rows.reshaped(origins)
+        let next = VersionsOperator(spec, keys: keys, rows: store)
+        next.states = exchange(&states, with: [])
+        successor = (next, FormerColumns(origins: origins.inverse(to: rows.types), dropped: unused))
+        return next
+    }
+
+    /// The states of some keys, and their last rows.
+    private func state(of slots: [Int32]) -> (states: [State], rows: Delta) {
+        guard let (next, columns) = successor else {
+            let own: [State] = slots.map { states[Int($0)] }
+            return (own, Delta(columns: own.map(\.row).withUnsafeBufferPointer { rows.gather($0) }, count: own.count))
+        }
+        let (own, last): ([State], Delta) = next.state(of: slots)
+        return (own, own.map(\.row).withUnsafeBufferPointer { columns.restore(last, numbers: $0) })
     }
 
     private var timeColumn: Int { spec.time?.column ?? spec.width + 2 }
@@ -191,10 +218,9 @@ final class VersionsOperator: Operator {
             keys: keys, key: spec.key, types: rows.types,
             write: { [self] slots, body in
                 for start in stride(from: 0, to: slots.count, by: Delta.rowsMax) {
-                    let part: [State] = slots[start...].prefix(Delta.rowsMax).map { states[Int($0)] }
+                    let (part, last): ([State], Delta) = state(of: Array(slots[start...].prefix(Delta.rowsMax)))
                     let rest: [[Int64]] = [part.map { $0.isLive ? 1 : 0 }, part.map(\.newest), part.map(\.deleted)]
-                    let columns: [Column] = part.map(\.row).withUnsafeBufferPointer { rows.gather($0) }
-                    body(0, Delta(columns: columns + rest.map { Column.bigints($0) }, count: part.count))
+                    body(0, Delta(columns: last.columns + rest.map { Column.bigints($0) }, count: part.count))
                 }
             }, read: { [self] (delta, _) throws(StateError) in try read(delta) })
         table.drop = { [self] slot in

@@ -15,6 +15,8 @@ package final class StateLoader {
     private var formerOwners: [Int32] = []
     /// Asked between the parts of a long block.
     package var isOver: () -> Bool = { false }
+    /// Set if the files have the rows of another version of a table. The loader then has only that one table.
+    package var origins: ColumnOrigins?
 
     /// A table, and what has been read of it.
     private final class Entry {
@@ -174,7 +176,21 @@ package final class StateLoader {
     }
 
     /// - Throws: if the rows are not the table's. Then nothing that was taken is of use.
-    package func take(_ block: StateBlock) throws(StateError) {
+    package func take(_ stored: StateBlock) throws(StateError) {
+        var block: StateBlock = stored
+        if let origins {
+            let types: [DataType]? =
+                block.kind.hasRows ? block.rows.columns.map(\.type) : block.cold?.codec.firstShape
+            guard types.map(origins.fits) != false else {
+                throw StateError("rows of \(block.table) have other columns")
+            }
+            if block.kind.hasRows { block.rows = origins.apply(block.rows) }
+            block.cold?.codec.reshape(origins)
+        }
+        try take(converted: block)
+    }
+
+    private func take(converted block: StateBlock) throws(StateError) {
         guard let entry = entries[block.table], wants(block.table, block.vnodes) else { return }
         switch block.kind {
         case .whole: entry.isWholeHere = true
@@ -212,8 +228,10 @@ package final class StateLoader {
 
     /// A store takes over the files themselves, if all their rows are for it or their hashes tell which.
     private func take(_ version: ColdVersion, of block: StateBlock, _ entry: Entry) throws(StateError) {
-        if let store: ColdStore = entry.table.cold {
-            guard version.codec.shapes[0]?.starts(with: entry.table.types) != false else {
+        if let store: ColdStore = entry.table.cold, store.canAttach(version),
+            version.codec.earlier.count <= ColdCodec.earlierMax
+        {
+            guard version.codec.firstShape?.starts(with: entry.table.types) != false else {
                 throw StateError("rows of \(block.table) have other columns")
             }
             if entry.table.place == .everywhere || isSame && !placesAnew && entry.missing == nil && former == worker {
@@ -230,7 +248,9 @@ package final class StateLoader {
         try version.scan { batch in
             version.codec.decode(batch) { list, rows in
                 do throws(StateError) {
-                    try take(StateBlock(table: block.table, kind: .added, list: list, vnodes: block.vnodes, rows: rows))
+                    try take(
+                        converted: StateBlock(
+                            table: block.table, kind: .added, list: list, vnodes: block.vnodes, rows: rows))
                 } catch { failure = error }
             }
             if isOver() { failure = StateError("it is no longer needed") }

@@ -366,6 +366,8 @@ package final class RowIndexes {
     /// Drops all but those with these orders.
     package func clear(except kept: [[SortKey]] = []) { all.removeAll { !kept.contains($0.keys) } }
 
+    func keep(where isKept: ([SortKey]) -> Bool) { all.removeAll { !isKept($0.keys) } }
+
     /// `column` gives a column of the slots' rows.
     func add(_ slots: UnsafeBufferPointer<Int32>, _ column: (Int) -> Column) {
         for index in all { index.add(slots, keys: index.keys.map { column($0.column) }) }

@@ -7,21 +7,21 @@ import Glibc
 package final class RowStore {
     package let types: [DataType]
     /// The number of rows.
-    package private(set) var count = 0
+    package internal(set) var count = 0
     /// One past the highest number ever used.
-    package private(set) var rowEnd: Int32 = 0
-    private var capacity = 0
-    private var columns: [Storage]
-    private(set) var free: [Int32] = []
+    package internal(set) var rowEnd: Int32 = 0
+    var capacity = 0
+    var columns: [Storage]
+    var free: [Int32] = []
     /// What a removal must look at: the columns with a heap, and whether any column ever had a wide number.
     private let heapColumns: [Int]
-    private var hasWides = false
+    var hasWides = false
     /// See ``StateTable/prepareMove(isLeaving:)``.
     var isLeaving: Bool = false
 
     /// One column: the values by row number, a byte per row that says whether it is a value, and a heap for types of no
     /// fixed size.
-    private struct Storage {
+    struct Storage {
         let type: DataType
         var stride: Int
         var values: UnsafeMutableRawPointer

@@ -5,7 +5,7 @@
 package final class TableRows: ShardRows {
     package let types: [DataType]
     package let key: [Int]
-    package let indexes: RowIndexes = RowIndexes()
+    package private(set) var indexes = RowIndexes()
     package var findsByKey: Bool { true }
     package var layout: Int { 64 * moves + (cold?.slotBits ?? 0) }
     private var moves: Int = 0
@@ -19,6 +19,8 @@ package final class TableRows: ShardRows {
     private var history: [Change] = []
     private var unread: [UnreadColumn]
     private weak var held: Hold?
+    /// See ``reading(with:_:)``.
+    private var appended: RowStore?
 
     /// While it lives, replaced rows stay in the store.
     final class Hold {}
@@ -71,6 +73,29 @@ package final class TableRows: ShardRows {
         }
         follow(UpsertOperator(key: key, types: types))
         (next.reader, cold) = (self, ColdRows(next.stores[0], types: types, past: past))
+    }
+
+    /// Goes on with an operator that has taken the rows of another version of the table. Earlier epochs stay readable, and so do
+    /// the indexes whose columns keep their places. The other version has no rows afterwards.
+    func follow(_ next: UpsertOperator, after other: TableRows, _ origins: ColumnOrigins) {
+        follow(UpsertOperator(key: key, types: types))
+        swap(&lives, &other.lives)
+        swap(&pages, &other.pages)
+        swap(&history, &other.history)
+        swap(&indexes, &other.indexes)
+        indexes.keep { keys in keys.allSatisfy { $0.column < types.count && origins.origin(of: $0.column) == $0.column }
+        }
+        moves = other.moves
+        upsert = next
+        next.reader = self
+        other.follow(UpsertOperator(key: other.key, types: other.types))
+    }
+
+    /// The same for rows on disk. The other version still has them as they are now.
+    func follow(_ next: ColdOperator, after other: TableRows, _ origins: ColumnOrigins) {
+        follow(next, keepsHistory: false)
+        moves = other.moves
+        cold = other.cold.map { ColdRows(next.stores[0], after: $0, origins) } ?? cold
     }
 
     func willChangeCold() { cold?.willChange(in: epochOfChange()) }
@@ -231,9 +256,17 @@ package final class TableRows: ShardRows {
                         ? unread[column].column(count: rows.count) : upsert.rows.gather(column: column, rows)
                 }
             }
-            made.append(Delta(columns: columns, count: piece.count))
+            let more: [Column] = rows[piece].withUnsafeBufferPointer { appended?.gather($0) ?? [] }
+            made.append(Delta(columns: more.isEmpty ? columns : columns + more, count: piece.count))
         }
         return made
+    }
+
+    /// Within `read`, each row also has the columns that another store keeps under its number.
+    func reading(with store: RowStore?, _ read: () -> [Delta]) -> [Delta] {
+        appended = store
+        defer { appended = nil }
+        return read()
     }
 
     static func forEachBatch(of rows: [Int32], _ body: (UnsafeBufferPointer<Int32>) -> Void) {

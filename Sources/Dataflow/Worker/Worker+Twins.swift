@@ -4,10 +4,12 @@ extension Worker {
     ///
     /// - Parameters:
     ///   - twins: for each new operator with state, the running one that does the same. Pairs of views are left to their shards.
+    ///   - reshapings: see ``TwinTerms/Reshaping/columns``, by new operator.
     ///   - tables: for each table that only the twins read, the version that the new operators read.
     ///   - owners: the relations of all new operators.
     package func moveState(
-        from twins: [OperatorID: OperatorID], tables: [RelationID: RelationID], into owners: Set<RelationID>
+        from twins: [OperatorID: OperatorID], reshapings: [OperatorID: [Int?]], tables: [RelationID: RelationID],
+        into owners: Set<RelationID>
     ) throws(GraphError) {
         for node in owners.flatMap({ owned[$0] ?? [] }).sorted(by: { $0.rank < $1.rank }) {
             // The twins have got the constant rows long ago.
@@ -16,7 +18,13 @@ extension Worker {
             guard let twin: Node = nodes[id], !twin.stop.isSet else {
                 throw GraphError("operator \(id.rawValue), whose state was to move, has stopped")
             }
-            let operation: Operator = exchange(&twin.operation, with: PassOperator())
+            var operation: Operator = exchange(&twin.operation, with: PassOperator())
+            if let columns: [Int?] = reshapings[node.id] {
+                guard case .versions(let spec) = node.spec.kind, let versions = operation as? VersionsOperator else {
+                    throw GraphError("the state of operator \(id.rawValue) cannot get other columns")
+                }
+                operation = versions.handOver(to: spec, as: ColumnOrigins(columns, types: node.spec.types))
+            }
             let known: [RelationID: RelationID] =
                 operation.presentTables
                 ?? Dictionary(uniqueKeysWithValues: twin.spec.kind.expiryTables.map { ($0, $0) })

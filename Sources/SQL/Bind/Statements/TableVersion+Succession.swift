@@ -46,28 +46,9 @@ extension TableVersion {
         !isAltered && origins[index].map { was.columns[$0].defaultValue != new.columns[index].defaultValue } == true
     }
 
-    /// Whether each version may accept a record that the other one refuses. Equal counts of accepted records would then not show
-    /// that the two have the same rows.
-    private var acceptsBothMoreAndLess: Bool {
-        func isRequired(_ column: ColumnSchema) -> Bool { !column.isNullable && column.defaultValue == nil }
-        var acceptsMore: Bool = was.columns.indices.contains { !origins.contains($0) }
-        var acceptsLess: Bool = false
-        for (column, origin) in zip(new.columns, origins) {
-            guard let former: ColumnSchema = origin.map({ was.columns[$0] }) else {
-                acceptsLess = true
-                continue
-            }
-            if column.isNullable && !former.isNullable || isRequired(former) && !isRequired(column) {
-                acceptsMore = true
-            }
-            if isRequired(column) && !isRequired(former) { acceptsLess = true }
-        }
-        return acceptsMore && acceptsLess
-    }
-
     /// See ``Inheritance/sameColumns``.
     var sameColumns: [Int?]? {
-        guard keepsVerdicts, keepsTimes, !acceptsBothMoreAndLess, was.rules == new.rules,
+        guard keepsVerdicts, keepsTimes, was.rules == new.rules,
             was.hasPlaces == new.hasPlaces,
             was.connector == new.connector, was.formatName == new.formatName,
             ReadingOptions(was.options) == ReadingOptions(new.options),
@@ -82,7 +63,8 @@ extension TableVersion {
         let retired: [String] = lineage.retired
         lineage.eras = (was.lineage?.eras ?? []).map { extend($0, retired: retired) }
         guard new.columns != was.columns || origins != was.columns.indices.map({ $0 }) else { return }
-        let last: Lineage.Era = extend(was.presentEra, retired: retired)
+        var last: Lineage.Era = extend(was.presentEra, retired: retired)
+        last.countsFields = true
         lineage.eras.append(last)
         lineage.succession = Succession(era: last)
     }
