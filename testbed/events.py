@@ -1,4 +1,4 @@
-"""Reads the server-sent events of `GET /views/{view}/changes`."""
+"""Reads the server-sent events of `GET /views/{view}/changes`, and of a SUBSCRIBE that is sent to `POST /sql`."""
 
 import http.client
 import json
@@ -22,8 +22,10 @@ class Events:
 
     def __init__(self, node: Node, view: str, query: str = "", *, token: str | None = None, rows: Counter | None = None,
                  timeout: float = 120, window: int | None = None) -> None:
-        """`window` is the most bytes that the socket takes while nobody reads."""
+        """`view` may also be a SUBSCRIBE statement. `window` is the most bytes that the socket takes while nobody reads."""
         self.token, self.rows, self.epoch = token, Counter(rows), 0
+        # How many events have told the client to forget its rows.
+        self.resets = 0
         self.connection = http.client.HTTPConnection(node.host, node.port)
         self.connection.sock = socket.socket()
         headers = ({"Last-Event-ID": token} if token else {}) | ({"Authorization": f"Bearer {node.token}"} if node.token else {})
@@ -32,7 +34,10 @@ class Events:
                 self.connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, window)
             self.connection.sock.settimeout(timeout)
             self.connection.sock.connect((node.host, node.port))
-            self.connection.request("GET", f"/views/{view}/changes?{query}", headers=headers)
+            if "SUBSCRIBE " in view:
+                self.connection.request("POST", f"/sql?{query}", view.encode(), headers)
+            else:
+                self.connection.request("GET", f"/views/{view}/changes?{query}", headers=headers)
             self.answer = self.connection.getresponse()
             if self.answer.status != 200:
                 raise Refused(self.answer.status, self.answer.read())
@@ -50,7 +55,7 @@ class Events:
         self.connection.close()
 
     def read(self) -> list[dict[str, Any]] | None:
-        """The changes of the next event, or None for a heartbeat. An event that is cut off raises OSError, and does not count."""
+        """The changes of the next event, or None for a comment. An event that is cut off raises OSError, and does not count."""
         fields: dict[str, str] = {}
         while (line := self.line()) != "":
             name, _, value = line.partition(": ")
@@ -61,9 +66,11 @@ class Events:
         if fields.get("event") == "error":
             raise Ended(data)
         self.token, self.epoch = fields["id"], data["epoch"]
+        rows = Counter() if data.get("reset") else self.rows.copy()
+        self.resets += data.get("reset", False)
         for change in data["changes"]:
-            self.rows[tuple(json.dumps(value) if isinstance(value, dict | list) else value for value in change["row"].values())] += change["diff"]
-        self.rows = Counter({row: count for row, count in self.rows.items() if count})
+            rows[tuple(json.dumps(value) if isinstance(value, dict | list) else value for value in change["row"].values())] += change["diff"]
+        self.rows = Counter({row: count for row, count in rows.items() if count})
         return data["changes"]
 
     def line(self) -> str:
@@ -76,7 +83,7 @@ class Events:
         return line[:-1].decode()
 
     def next(self) -> list[tuple[int, ...]]:
-        """The changes of the next event that is no heartbeat, each as its diff and its values."""
+        """The changes of the next event that is no comment, each as its diff and its values."""
         while (changes := self.read()) is None:
             pass
         return [(change["diff"], *change["row"].values()) for change in changes]

@@ -301,7 +301,7 @@ extension CatalogState: Hashable {
         first.nextOperator == second.nextOperator && (first.ordered == second.ordered || first.byID == second.byID)
             && first.nodes == second.nodes
             && first.namespaces == second.namespaces && first.connections == second.connections
-            && first.releases == second.releases
+            && first.releases == second.releases && first.former == second.former
     }
 
     package func hash(into hasher: inout Hasher) {

@@ -54,9 +54,6 @@ extension SQLSession {
             hint: "\"\(schema.name)\" has changed since the transaction's first query. Run the transaction again.")
     }
 
-    /// Set while a query repeats what its client is known to have read at the epoch of `as_of`.
-    @TaskLocal package static var repeatsFormerRead: Bool = false
-
     static let rightsAreNewer: String = "your rights on a relation have changed"
 
     /// The catalog without the relations whose former rows the session would read, although its client may not.
@@ -76,10 +73,7 @@ extension SQLSession {
 
     /// Says why the client may not read a relation at the session's epoch. nil if that is the newest one.
     private func lackForFormerRows(in limited: Catalog) -> (@Sendable (RelationID) -> String?)? {
-        if settings.asOf != nil {
-            guard !Self.repeatsFormerRead else { return nil }
-            return { limited.refusal?(.history, $0) }
-        }
+        if settings.asOf != nil { return { limited.refusal?(.history, $0) } }
         guard let first: Policy = transaction?.firstPolicy, let rights, first !== rights.policy else { return nil }
         let former: Rights? = first.rights(ofClient: platform.caller.client, now: WallClock.microseconds)
         // The pinned epoch may have rows that were blanked or moved before the client got its present rights.

@@ -127,6 +127,9 @@ extension SQLSession {
         // The parameters in the text of a PREPARE belong to what it prepares.
         let count: Int = statement.command == nil ? statement.parameterCount : 0
         let types: [ColumnSchema?] = declared + repeatElement(nil, count: max(count - declared.count, 0))
+        if statement.own is any SubscribingStatement {
+            return try await prepare(subscription: statement, text, declared: types)
+        }
         guard statement.isPlanned else {
             return PreparedStatement(
                 text, statement, parameters: types.map { $0 ?? Self.anyText },

@@ -315,13 +315,17 @@ class Player(Node):
         return [f"status: {status}", *(sorted(answer.decode().splitlines()) if status == 200 else [])]
 
     def resumes(self, view: str, token: str, rows: list[str]) -> None:
-        """The changes after a subscription's token lead from the rows that it had to those of the view, which are others."""
+        """The changes after a subscription's token lead from the rows that it had to those of the view. Or error 72000 tells the client to begin again."""
         had, wanted = (collections.Counter(json.dumps(json.loads(row)) for row in some) for some in (rows, self.rows(f"TABLE {view}")))
-        for _, changes in self.events(view, token):
-            for change in changes:
-                had[json.dumps(change["row"])] += change["diff"]
-            if had == wanted:
-                return
+        try:
+            for _, changes in self.events(view, token):
+                for change in changes:
+                    had[json.dumps(change["row"])] += change["diff"]
+                if had == wanted:
+                    return
+        except Mismatch as refusal:
+            if "72000" not in str(refusal):
+                raise
 
     def write(self, name: str, ids: list[int]) -> None:
         self.sides[name].write(ids)

@@ -25,6 +25,7 @@ SCRIPTS = [
     script("alerts", 5, "Tests/Alerts/run"),
     script("hostile-text", 30, "Tests/HostileText/run"),
     script("leaks", 60, "chaos/leaks --seed 1 --histories 2"),
+    script("live", 30, "chaos/live --seed 1 --histories 1 --steps 60"),
     script("changes", 30, "chaos/changes --seed 1 --histories 1 --steps 10"),
     script("slow-and-greedy-clients", 45, "Tests/Clients/run"),
     script("demo", 45, "scripts/demo --once --data {folder}/demo --http 0", UP),

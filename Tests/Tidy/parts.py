@@ -35,7 +35,7 @@ ORDER = [
     "PastReads",  # the rows of earlier epochs, and pinned epochs
     "Verifications",  # computes views anew, and compares their rows
     "TokenKey",  # the secret that signs the tokens of subscriptions
-    "Subscriptions",  # hands each epoch's changes to subscribers
+    "Subscriptions",  # pins the epochs of live queries, and fetches the changes between them
     "Sinks",  # runs the sinks, on the driver
     "OutsideRetention",  # has snapshots cover what Kafka deletes of external tables
     "CatalogChanges",  # `CREATE`, `DROP` and `ALTER`

@@ -127,6 +127,6 @@ def judge(events, with_mutants):
     if model.parts(events):
         counted = {"post": "posts", "kept": "looks at the retention", "restore": "backups restored", "suspended": "suspensions",
                    "rescue": "acts on a full disk", "changes": "events of subscribers", "past": "reads of earlier epochs",
-                   "too old": "of both too old", "release": "steps of releases"}
+                   "begun again": "subscribers that began again", "too old": "epochs too old", "release": "steps of releases"}
         print("chaos: also " + ", ".join(f"{len(select(events, f))} {words}" for f, words in counted.items()))
     return PASSED

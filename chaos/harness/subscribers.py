@@ -45,7 +45,7 @@ class Subscribers:
                         self.reached[name] = frontier_of(token, model.SUBSCRIBED[name])
             except (OSError, Refused, Ended) as error:
                 if is_too_old(error):
-                    self.history.add("too old", node=member.name, name=name, error=str(error))
+                    self.history.add("begun again", node=member.name, name=name, error=str(error))
                     token = None
                 else:
                     self.history.add("changes", "fail", node=member.name, name=name, **trouble(error))

@@ -353,10 +353,11 @@ class History:
         for path in ("/status", "/readyz"):
             self.look("errors of connectors", USERS[-1], "", path)
 
-    def follow(self, user: str, name: str, token: str | None = None, rows: Counter | None = None) -> Follower | None:
-        self.say(f"{user} subscribes to {name}" + (f" after {token}" if token else ""))
+    def follow(self, user: str, name: str, token: str | None = None, rows: Counter | None = None, way: str | None = None) -> Follower | None:
+        way = self.random.choice(Follower.WAYS) if way is None else way
+        self.say(f"{user} subscribes to {name} by '{way}'" + (f" after {token}" if token else ""))
         try:
-            return Follower(self.site, user, name, token, rows)
+            return Follower(self.site, user, name, token, rows, way)
         except Refused as refusal:
             self.say(f"  -> {refusal.body.decode().strip()[:150]}")
             self.judge("errors", f"{user}'s subscription to {name}", marks(refusal.body.decode()), self.known[user])
@@ -384,13 +385,13 @@ class History:
         self.leave(former := self.random.choice(self.followers))
         self.random.choice([self.writes, self.writes, self.tick, self.membership, self.policy, self.right])()
         self.watch()
-        if follower := self.follow(former.user, former.relation, former.events.token, former.events.rows):
+        if follower := self.follow(former.user, former.relation, former.events.token, former.events.rows, former.way):
             self.followers.append(follower)
             self.counts["resumed subscriptions"] += len(follower.seen)
 
     @step(2)
     def borrow_token(self) -> None:
-        """Resumes with any former token: whole, or with the filter and the signature of another one."""
+        """Resumes with any former token: whole, or with the checksum and the signature of another one."""
         name = self.random.choice(["tickets", "board"])
         administrator = Follower(self.site, "admin", name)
         administrator.close()

@@ -45,13 +45,21 @@ def marks(text: str) -> set[str]:
 
 
 class Follower(threading.Thread):
-    """A subscription that takes its changes as they come."""
+    """A subscription that takes its changes as they come. Each of the `WAYS` follows all rows that the user may read."""
 
-    def __init__(self, site: "Site", user: str, relation: str, token: str | None = None, rows: Counter | None = None) -> None:
+    # The parameters of the relation's route, or a query for SUBSCRIBE.
+    WAYS = ("", "reset=true", "reset=true&where=id+IS+NOT+NULL", "SELECT * FROM {}", "SELECT * FROM {} ORDER BY id LIMIT 1000",
+            "SELECT DISTINCT a.* FROM {0} a JOIN {0} b USING (id)")
+
+    def __init__(self, site: "Site", user: str, relation: str, token: str | None = None, rows: Counter | None = None, way: str = "") -> None:
         super().__init__(daemon=True)
-        self.user, self.relation = user, relation
+        self.user, self.relation, self.way = user, relation, way
         self.seen: set[str] = set()
-        self.events = Events(SimpleNamespace(host=site.node.host, port=site.node.port, token=site.tokens[user]), relation, token=token, rows=rows)
+        login = SimpleNamespace(host=site.node.host, port=site.node.port, token=site.tokens[user])
+        if way.startswith("SELECT"):
+            self.events = Events(login, f"SUBSCRIBE TO ({way.format(relation)}) AFTER '{token or ''}' WITH (reset = true)", rows=rows)
+        else:
+            self.events = Events(login, relation, way, token=token, rows=rows)
         self.socket = self.events.connection.sock
         self.note(self.events.next())
         self.start()

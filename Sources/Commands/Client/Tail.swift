@@ -95,6 +95,11 @@ final class Tail {
         let path: String = "/views/\(NodeClient.escaped(name))/changes?rows=false&after=\(NodeClient.escaped(token))"
         return try await node.exchange("GET", path) { response in
             if response.status == .notFound, !hasBegun { return false }
+            if response.status == .unprocessableEntity, !token.isEmpty {
+                token = ""
+                complain("(the node no longer knows the changes that came meanwhile)")
+                return true
+            }
             if response.status != .ok { _ = try await NodeClient.Answer(response).checked() }
             if !hasBegun { try await showFirst(hasOffsets) }
             isAway = false

@@ -265,7 +265,7 @@ extension Coordinator {
     }
 
     /// All rows of one view at a committed moment. It may leave out those that `fragment` does.
-    func rows(of view: RelationID, at moment: Moment, through fragment: QueryFragment? = nil)
+    func rows(of view: RelationID, at moment: Moment, through fragment: QueryFragment?, allowsReplay: Bool)
         async throws(CoordinationError) -> [Delta]
     {
         // Shards keep a version that a release has dropped for a while. Later generations never had it.
@@ -285,6 +285,9 @@ extension Coordinator {
             } catch {
                 guard error.code == .superseded else { throw error }
             }
+        }
+        guard allowsReplay else {
+            throw CoordinationError(.superseded, "the shards no longer have epoch \(moment.epoch)")
         }
         let result: ReplayWorkers = try await replay([view], at: moment)
         let tables: [TableSchema] = Lineage(of: [view], state).topics.flatMap(\.tables).map(\.schema)

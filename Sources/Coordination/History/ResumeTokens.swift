@@ -1,17 +1,15 @@
 internal import Actors
 internal import Cluster
 internal import Dataflow
-internal import Log
+package import Log
 
 /// Writes and reads the tokens of one view's subscriptions: `s3.EPOCH.CLOCK.OFFSETS.SUM`. They need nothing that a node keeps.
 ///
 /// The offsets are those of the clock and of the view's partitions, in order and without names. If they do not fit, `_`
 /// and a hash take their place, and the epoch's record has them. `s1` has the text of a frontier there.
 ///
-/// Unless the subscriber is an administrator, `~FILTER~SIGNATURE` follows. The filter is empty if no policy hides rows.
-/// Otherwise it is the digest of the ``RowFilter``, and `-` and its clock if it has one. The signature is that of a
-/// ``TokenSigner``. `s1` and `s2` do not say which rows were hidden.
-struct ResumeTokens: Sendable {
+/// What follows a `~` says which rows the subscriber has, and who got the token. This type ignores it.
+package struct ResumeTokens: Sendable {
     let lineage: Lineage
     /// Tells the view from all others, also from those of other logs.
     private let identity: UInt64
@@ -19,7 +17,7 @@ struct ResumeTokens: Sendable {
     private let format: String
 
     /// What a token says.
-    enum Reading {
+    private enum Reading {
         case moment(Moment)
         /// The hash is that of the moment's input.
         case epoch(Epoch, clock: Int64?, hash: Substring)
@@ -37,14 +35,22 @@ struct ResumeTokens: Sendable {
         format = state.member(below: WireVersions.filteredTokens) == nil ? "s3" : "s2"
     }
 
-    func token(of moment: Moment) -> String {
+    package func token(of moment: Moment) -> String {
         let part: Moment = lineage.part(of: moment)
         let offsets: String = offsets(of: part.frontier) ?? hash(of: part.frontier)
         return signed("\(format).\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
     }
 
-    /// Whether the token of a moment needs its epoch's record.
-    func needsRecord(_ moment: Moment) -> Bool { offsets(of: lineage.part(of: moment).frontier) == nil }
+    /// The epoch of a token, and whether the view has had no input between that and `now`. nil unless it is a token of this view.
+    package func place(of token: String, now: Moment) -> (epoch: Epoch, isCurrent: Bool)? {
+        let part: Moment = lineage.part(of: now)
+        switch read(token) {
+        case nil: return nil
+        case .moment(let moment): return (moment.epoch, moment.hasInput(of: part))
+        case .epoch(let epoch, let clock, let known):
+            return (epoch, clock == part.clock && known == hash(of: part.frontier))
+        }
+    }
 
     /// nil if they do not fit.
     private func offsets(of frontier: Frontier) -> String? {
@@ -54,29 +60,15 @@ struct ResumeTokens: Sendable {
     }
 
     /// Of the offsets that matter to the view.
-    func hash(of frontier: Frontier) -> String {
+    private func hash(of frontier: Frontier) -> String {
         let own: Frontier = lineage.part(of: Moment(epoch: 0, frontier: frontier)).frontier
         // The sum does not depend on the order.
         let sum: UInt64 = own.offsets.reduce(0) { $0 &+ "\($1.value) \($1.key)".fnv1a(from: identity) }
         return "_" + String(sum, radix: 36)
     }
 
-    /// The token for a subscriber with this filter, before it is signed.
-    static func marked(_ token: String, by filter: RowFilter?) -> String {
-        "\(token)~\(filter?.digest ?? "")" + (filter?.clock.map { "-" + String($0, radix: 36) } ?? "")
-    }
-
-    /// The digest and the clock of the filter under which a token was given.
-    static func mark(of token: String) -> (digest: String?, clock: Int64?) {
-        // In the first format, `~` is part of the frontier.
-        guard !token.hasPrefix("s1") else { return (nil, nil) }
-        let fields: [Substring] = token.split(separator: "~", omittingEmptySubsequences: false)
-        let mark: [Substring] = fields.count > 1 ? fields[1].split(separator: "-") : []
-        return (mark.first.map(String.init), mark.dropFirst().first.flatMap { Int64($0, radix: 36) })
-    }
-
     /// nil unless it is a token of this view.
-    func read(_ whole: String) -> Reading? {
+    private func read(_ whole: String) -> Reading? {
         let token: String = whole.hasPrefix("s1") ? whole : String(whole.prefix { $0 != "~" })
         guard let end: String.Index = token.lastIndex(of: "."), signed(String(token[..<end])) == token else {
             return nil

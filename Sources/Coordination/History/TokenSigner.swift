@@ -8,7 +8,7 @@ internal import Log
 /// a node gave this token to this user, who therefore could read these rows then.
 package struct TokenSigner: Sendable {
     /// Names the user and the role of its session. A later user with the same name has another text.
-    let holder: String
+    package let holder: String
     private let key: [UInt8]
 
     private static let separator: Character = "~"
@@ -20,16 +20,15 @@ package struct TokenSigner: Sendable {
         self.key = key
     }
 
-    /// - Parameter subject: what the token is a token of, if its own text does not say that.
-    package func signed(_ token: String, of subject: String = "") -> String {
-        let code: [UInt8] = SHA256.code(of: Array("\(holder)\0\(token)\0\(subject)".utf8), key: key)
+    package func signed(_ token: String) -> String {
+        let code: [UInt8] = SHA256.code(of: Array("\(holder)\0\(token)\0".utf8), key: key)
         let digits: [UInt8] = code.prefix(Self.signatureBytes).flatMap { [$0 >> 4, $0 & 15] }
         return token + [Self.separator] + String(decoding: digits.map { $0 + ($0 < 10 ? 48 : 87) }, as: UTF8.self)
     }
 
-    package func hasSigned(_ token: String, of subject: String = "") -> Bool {
+    package func hasSigned(_ token: String) -> Bool {
         guard let end: String.Index = token.lastIndex(of: Self.separator) else { return false }
-        let expected: String = signed(String(token[..<end]), of: subject)
+        let expected: String = signed(String(token[..<end]))
         // The time of the comparison must not tell how many digits are right.
         return expected.utf8.count == token.utf8.count
             && zip(expected.utf8, token.utf8).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0

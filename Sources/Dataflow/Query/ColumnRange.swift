@@ -244,7 +244,7 @@ struct RangeFinder {
     }
 
     /// The value of an expression that is the same for all rows.
-    private func constant(_ expression: Expression) -> Column? {
+    func constant(_ expression: Expression) -> Column? {
         if let number: Int = expression.constantNumber { return constants[number] }
         if case .literal(let value, let type) = expression { return Column.repeating(value, type: type, count: 1) }
         func isConstant(_ part: Expression) -> Bool {

@@ -5,12 +5,20 @@ internal import Session
 internal import Synchronization
 
 /// Answers with the rows of a view or a query, and then with their changes, without an end.
-struct Subscribe: RowStatement {
-    static let form: String = "SUBSCRIBE [TO] {name | (query)} [AFTER 'token'] [WITH (rows = false, budget = '64MB')]"
+struct Subscribe: SubscribingStatement {
+    static let form: String =
+        "SUBSCRIBE [TO] {name | (query)} [AFTER 'token'] [WITH (rows = false, reset = true, position = true, budget = '64MB')]"
 
     private enum Subject {
         case relation(NameSyntax)
-        case query(QuerySyntax, text: String)
+        case query(QuerySyntax, text: String, arguments: [String?])
+    }
+
+    private struct SubscribeOptions {
+        var hasRows: Bool = true
+        var acceptsReset: Bool = false
+        var showsPosition: Bool = false
+        var budget: Int = LiveRequest.budgetDefault
     }
 
     private let subject: Subject
@@ -22,7 +30,7 @@ struct Subscribe: RowStatement {
         if ["(", "SELECT", "WITH", "TABLE"].contains(where: parser.sees) {
             let isBracketed: Bool = parser.take("(")
             let start: Int = parser.location
-            subject = .query(try parser.query(), text: parser.text(from: start))
+            subject = .query(try parser.query(), text: parser.text(from: start), arguments: parser.givenArguments)
             if isBracketed { try parser.expect(")") }
         } else {
             subject = .relation(try parser.name())
@@ -32,83 +40,83 @@ struct Subscribe: RowStatement {
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        let options: Subscription.Options = try self.options()
+        let showsPosition: Bool = try options().showsPosition
+        let columns: [ColumnSchema]
+        var needs: [Demand] = []
         switch subject {
         case .relation(let name):
-            let view: Relation = try Self.checked(try binder.relation(name), at: name.location)
-            return .action(
-                Self.action(view.columns, needs: [.readSome(view.id, column: nil)]) { context in
-                    ViewFeed(try await Subscription(to: view, options, for: context.caller.client, context.sessions))
-                })
-        case .query(let query, let text):
-            guard case .query(let plan, let read) = try binder.query(query), plan.locks == nil
+            let view: Relation = try binder.relation(name)
+            guard view.hasShards else {
+                throw Failure(
+                    .wrongObjectType, "\"\(view.name)\" is neither a materialized view nor a table with a key",
+                    at: name.location, hint: "Subscribe to a query of its rows, as in SUBSCRIBE TO (SELECT …).")
+            }
+            columns = view.columns
+            needs = [.readSome(view.id, column: nil)]
+        case .query(let query, _, _):
+            guard case .query(let plan, _) = try binder.query(query), plan.locks == nil
             else { throw .unsupported("SUBSCRIBE to a query with FOR UPDATE", at: nil) }
-            let relations: [Relation] = try read.map { id throws(Failure) in
-                guard let relation: Relation = binder.catalog[id] else {
-                    throw .unsupported("SUBSCRIBE to dead letters", at: nil)
-                }
-                return try Self.checked(relation, at: nil)
-            }
-            let settings = Mutex(SessionSettings())
-            var action: Action = Self.action(plan.columns, needs: []) { context in
-                if context.rights?.mayDoAll != false, relations.count == 1, plan.readsSystem != true,
-                    let each = RowByRow(plan, over: relations[0]), await !each.mayBeHeld(context.platform)
-                {
-                    return ViewFeed(
-                        try await Subscription(to: relations[0], options, for: context.caller.client, context.sessions),
-                        (each, context.platform))
-                }
-                return try await QueryFeed(text, plan, over: relations, options, settings.withLock { $0 }, context)
-            }
-            action.onSession = { session in
-                let own: SessionSettings = session.settings
-                settings.withLock { $0 = own }
-            }
-            return .action(action)
+            columns = plan.columns
         }
-    }
-
-    private static func checked(_ relation: Relation, at location: Int?) throws(Failure) -> Relation {
-        guard relation.hasShards else {
-            throw Failure(
-                .wrongObjectType, "\"\(relation.name)\" is neither a materialized view nor a table with a key",
-                at: location, hint: "Create a materialized view of its rows, and subscribe to that.")
-        }
-        return relation
-    }
-
-    private static func action(
-        _ columns: [ColumnSchema], needs: [Demand],
-        _ begin: @escaping @Sendable (Action.Context) async throws -> any Feed
-    ) -> Action {
+        let request = Mutex(try self.request(SessionSettings(), binder.catalog))
+        let first: [ColumnSchema] = ChangeRows.columns(showsPosition: showsPosition)
         var action = Action(name: "SUBSCRIBE", needs: needs, isReadOnly: true) { context in
-            let rows = ChangeRows(try await begin(context))
-            let stream = Rows(ChangeRows.columns + columns, hasNews: { rows.hasNews }) {
+            let subscription = try await Subscription(
+                request.withLock { $0 }, for: context.caller.client, context.sessions)
+            let rows = ChangeRows(subscription, showsPosition: showsPosition)
+            let stream = Rows(first + subscription.columns, hasNews: { rows.hasNews }) {
                 () async throws(SessionError) in
                 try await rows.next()
             }
             return StatementResult(.rows(stream, of: .select))
         }
-        action.columns = ChangeRows.columns + columns
-        return action
+        action.columns = first + columns
+        action.onSession = { session in
+            let settings: SessionSettings = session.settingsForSubscription
+            request.withLock { $0.settings = settings }
+        }
+        return .action(action)
     }
 
-    private func options() throws(Failure) -> Subscription.Options {
-        var options: Subscription.Options = Subscription.Options()
+    func request(_ settings: SessionSettings, _ catalog: Catalog) throws(Failure) -> LiveRequest {
+        var request: LiveRequest
+        switch subject {
+        case .relation(let name):
+            guard let view: Relation = catalog[name] else {
+                throw Failure(.undefinedTable, "relation \"\(name.text)\" does not exist", at: name.location)
+            }
+            request = LiveRequest(.relation(view, rows: nil), settings)
+        case .query(_, let text, let arguments): request = LiveRequest(.query(text, arguments: arguments), settings)
+        }
+        let options: SubscribeOptions = try options()
+        request.start = options.hasRows ? .rows : .nothing
+        // So that a client can pass its last token, or NULL if it has none yet.
+        if let token, !token.isEmpty { request.start = .after(token) }
+        request.acceptsReset = options.acceptsReset
+        request.budget = options.budget
+        return request
+    }
+
+    private func options() throws(Failure) -> SubscribeOptions {
+        var options = SubscribeOptions()
         for option in given {
             let word: String = option.value.lowercased()
-            if option.name == "rows", ["true", "on", "1", "false", "off", "0"].contains(word) {
-                options.start = ["true", "on", "1"].contains(word) ? .rows : .nothing
+            let isOn: Bool? = ["true": true, "on": true, "1": true, "false": false, "off": false, "0": false][word]
+            if option.name == "rows", let isOn {
+                options.hasRows = isOn
+            } else if option.name == "reset", let isOn {
+                options.acceptsReset = isOn
+            } else if option.name == "position", let isOn {
+                options.showsPosition = isOn
             } else if option.name == "budget", let bytes: Int = ByteSize.bytes(option.value) {
                 options.budget = bytes
             } else {
                 throw Failure(
                     .invalidParameterValue, "invalid option of SUBSCRIBE: \(option.name) = '\(option.value)'",
-                    at: option.location, hint: "The options are rows = false and budget = '64MB'.")
+                    at: option.location,
+                    hint: "The options are rows = false, reset = true, position = true and budget = '64MB'.")
             }
         }
-        // So that a client can pass its last token, or NULL if it has none yet.
-        if let token, !token.isEmpty { options.start = .after(token) }
         return options
     }
 }

@@ -1,3 +1,4 @@
+internal import HTTPTypes
 internal import Hummingbird
 
 /// Counts requests and their durations by route and status. There are few routes, whatever paths clients ask for.
@@ -33,7 +34,7 @@ struct RequestMetricsMiddleware: RouterMiddleware {
         var response = try await next(request, context)
         let status = response.status.code
         // An answer of known length is complete by now, and events have no end.
-        guard response.body.contentLength == nil, context.endpointPath != ChangeRoutes.path else {
+        guard response.body.contentLength == nil, response.headers[.contentType] != "text/event-stream" else {
             metrics.record(context.endpointPath, status, ContinuousClock.now - began)
             return response
         }

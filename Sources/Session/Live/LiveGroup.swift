@@ -5,32 +5,63 @@ package import Dataflow
 ///
 /// The group follows the client's rights. It ends when the log-in expires or is revoked, when it is closed, and when it is released.
 package final class LiveGroup: Sendable {
-    private static let unavailable = SessionError(.statement, .featureNotSupported, "live queries are not available")
+    package static let subscriptionsMax: Int = 1_000
 
-    package init(for client: Client, _ sessions: Sessions) {}
+    private let outbox: LiveOutbox
+    private let sessions: Sessions
+    /// Only the first subscription needs it. From then on, the node knows the group's present client.
+    private let firstClient: Client
+
+    package init(for client: Client, _ sessions: Sessions) {
+        self.sessions = sessions
+        firstClient = client
+        outbox = LiveOutbox { [live = sessions.live] outbox, serial in Task { await live.remove(serial, from: outbox) }
+        }
+    }
+
+    deinit { close(SessionError(CoordinationError(.stopped, "the client has gone"))) }
 
     /// Begins a subscription, and returns its columns. Its first rows come with a batch, which may be there before this returns.
     package func add(_ request: LiveRequest, as id: Int) async throws(SessionError) -> [ColumnSchema] {
-        throw Self.unavailable
+        let serial: Int = try outbox.open(id, countMax: Self.subscriptionsMax)
+        do {
+            return try await sessions.live.add(request, id: id, serial: serial, to: outbox, of: firstClient, sessions)
+        } catch {
+            outbox.remove(id, serial: serial)
+            throw error
+        }
     }
 
     /// Ends a subscription. No batch that is taken afterwards has an update of it.
-    package func remove(_ id: Int) {}
+    package func remove(_ id: Int) {
+        guard let serial: Int = outbox.remove(id) else { return }
+        Task { [live = sessions.live, outbox] in await live.remove(serial, from: outbox) }
+    }
 
     /// Gives the group other credentials. Each subscription gets the difference to the rows that these allow, or fails.
-    package func change(to client: Client) async throws(SessionError) { throw Self.unavailable }
+    package func change(to client: Client) async throws(SessionError) {
+        try await sessions.live.change(outbox, to: client, sessions)
+    }
+
+    /// Waits for the writes that `settings` name. Then all changes that they have made are ready for ``take(upTo:)``.
+    package func catchUp(_ settings: SessionSettings) async throws(SessionError) {
+        try await sessions.live.catchUp(outbox, settings)
+    }
 
     /// From now on, `listener` is called on any thread when there may be news. It must return at once.
-    package func listen(_ listener: @escaping @Sendable () -> Void) {}
+    package func listen(_ listener: @escaping @Sendable () -> Void) { outbox.listen(listener) }
 
     /// Whether ``take(upTo:)`` has a batch or an error.
-    package var hasNews: Bool { true }
+    package var hasNews: Bool { outbox.hasNews }
 
     /// The next batch. nil if there is none yet, or if its rows have more than `bytesMax` bytes. It never waits.
     ///
     /// - Throws: why the whole group has ended, at each call.
-    package func take(upTo bytesMax: Int = .max) throws(SessionError) -> LiveBatch? { throw Self.unavailable }
+    package func take(upTo bytesMax: Int = .max) throws(SessionError) -> LiveBatch? { try outbox.take(upTo: bytesMax) }
 
     /// Ends all subscriptions, and drops what waits. ``take(upTo:)`` throws this error from now on.
-    package func close(_ error: SessionError) {}
+    package func close(_ error: SessionError) {
+        outbox.close(error)
+        Task { [live = sessions.live, outbox] in await live.close(outbox, error) }
+    }
 }

@@ -1,8 +1,197 @@
+internal import Actors
 internal import Coordination
+internal import Dataflow
+internal import Log
 
 /// Keeps all live queries of a node current.
+///
+/// One loop goes from epoch to epoch. At each step, it fetches the changes of the relations that are followed, finds the
+/// queries whose probes cover them, and has these catch up. Nothing else is woken.
 actor LiveQueries {
-    private let coordinator: Coordinator
+    /// The most subscriptions of a node.
+    static let subscribersMax: Int = 100_000
+    /// How long subscribers wait for a node or a relation that is not ready. Then they can try another node.
+    static let patience: Duration = .seconds(30)
+    /// The seconds between two heartbeats of a client.
+    static let beatSeconds: Int = 10
 
-    init(_ coordinator: Coordinator) { self.coordinator = coordinator }
+    let coordinator: Coordinator
+    let memory: MemoryBudget
+    let turnstile = Turnstile()
+    /// Set while the loop runs. The sessions refer to this actor, so it must not keep them longer.
+    var sessions: Sessions?
+    /// The newest step. All changes up to it have been routed.
+    var step: LiveStep?
+    /// The rights that all groups were last checked against.
+    var policy: Policy?
+    var groups: [ObjectIdentifier: SubscriberGroup] = [:]
+    /// The groups by their slots.
+    var slots: [[ObjectIdentifier: SubscriberGroup]] = Array(repeating: [:], count: LiveQueries.beatSeconds)
+    var queries: [SharedQuery.QueryKey: SharedQuery] = [:]
+    var followed: [RelationID: FollowedRelation] = [:]
+    /// The queries that have a backlog, and that no round has taken.
+    var due: [ObjectIdentifier: SharedQuery] = [:]
+    /// The queries whose rows can change without any write, each with the seconds between its runs.
+    var timed: [ObjectIdentifier: (query: SharedQuery, seconds: Int)] = [:]
+    /// The subscribers that have a baseline, and no task yet that moves them.
+    var toReview: [Subscriber] = []
+    var former = FormerResults()
+    var hasSlowRound: Bool = false
+    /// When the first log-in expires, in microseconds since 1970.
+    var firstExpiry: Int64 = .max
+    var figures = LiveFigures()
+    /// Those who wait for a step that begins after now.
+    private var awaitingStep: [CheckedContinuation<Result<Void, SessionError>, Never>] = []
+    private var seconds: Int = 0
+
+    init(_ coordinator: Coordinator) {
+        self.coordinator = coordinator
+        memory = coordinator.memory
+    }
+
+    /// Begins the loop, unless it runs. It ends when there is no group and no followed relation.
+    func run(_ given: Sessions) {
+        guard sessions == nil else { return }
+        sessions = given
+        Task { await follow() }
+    }
+
+    /// Returns once ``step`` has all that this node serves now, and all groups are checked against the present rights.
+    func synchronize() async throws(SessionError) -> LiveStep {
+        guard sessions != nil else { throw .cancelled }
+        try await withCheckedContinuation { continuation in
+            awaitingStep.append(continuation)
+            coordinator.commitBell.ring()
+        }.get()
+        guard let step else { throw .cancelled }
+        return step
+    }
+
+    private func follow() async {
+        var well: ContinuousClock.Instant = .now
+        var nextSecond: ContinuousClock.Instant = .now + .seconds(1)
+        while !groups.isEmpty || !followed.isEmpty || !awaitingStep.isEmpty {
+            let waiting = exchange(&awaitingStep, with: [])
+            var outcome: Result<Void, SessionError> = .success(())
+            var pause: Duration = .seconds(1)
+            do throws(CoordinationError) {
+                try await advance()
+                well = .now
+            } catch {
+                let failure = SessionError(error)
+                outcome = .failure(failure)
+                checkRights()
+                if !failure.mayPass || .now - well > Self.patience { endAll(failure) }
+                pause = .milliseconds(100)
+            }
+            for continuation in waiting { continuation.resume(returning: outcome) }
+            if .now >= nextSecond {
+                nextSecond = .now + .seconds(1)
+                await passSecond()
+            }
+            beginReviews()
+            if await runRounds() { continue }
+            await coordinator.commitBell.wait(atMost: max(.milliseconds(1), min(pause, nextSecond - .now)))
+        }
+        sessions = nil
+        step = nil
+        policy = nil
+        former = FormerResults()
+    }
+
+    /// Goes to the newest epoch.
+    private func advance() async throws(CoordinationError) {
+        var asked: [RelationID] = Array(followed.keys)
+        var next: EpochChanges = try await coordinator.changes(of: asked, after: step?.pin, upTo: nil)
+        // A query may have begun at the former step meanwhile.
+        while case let more = followed.keys.filter({ !asked.contains($0) }), !more.isEmpty {
+            asked += more
+            next = try await coordinator.changes(of: more, after: step?.pin, upTo: next)
+        }
+        // From here on, nothing is awaited. Until `step` moves, a baseline has the rows from before these changes.
+        let now = LiveStep(next)
+        checkRights()
+        if let last: LiveStep = step {
+            checkDefinitions(from: last.catalog, to: now.catalog)
+            if last.pin.holds != now.pin.holds {
+                for query in queries.values where query.heldEpochs(at: last) != query.heldEpochs(at: now) {
+                    retire(query)
+                }
+            }
+            for (id, change) in next.changes { route(change, of: id, from: last, to: now) }
+        }
+        step = now
+    }
+
+    private func route(_ change: EpochChanges.RelationChange, of id: RelationID, from last: LiveStep, to now: LiveStep)
+    {
+        guard let relation: FollowedRelation = followed[id] else { return }
+        switch change {
+        case .rows(let all):
+            let batches: [Delta] = all.filter { $0.count > 0 }
+            guard !batches.isEmpty else { return }
+            relation.recent.add(batches, after: last.epoch, upTo: now.epoch)
+            for batch in batches {
+                relation.index.forEachReader(of: batch) { query, rows in note(rows, of: id, for: query, since: last) }
+            }
+        case .unknown:
+            relation.recent.forget(upTo: now.epoch)
+            for query in relation.readers.values { note(nil, of: id, for: query, since: last) }
+        case .failed(let error):
+            relation.recent.forget(upTo: now.epoch)
+            for query in relation.readers.values { retire(query, after: SessionError(error)) }
+        }
+    }
+
+    /// Gives a query a backlog, because these rows of a relation have changed. nil stands for any rows.
+    ///
+    /// - Parameter id: nil if only the time has changed.
+    func note(_ rows: Delta?, of id: RelationID?, for query: SharedQuery, since last: LiveStep) {
+        guard !query.isRunning, !query.isRetired else { return }
+        let isOwnRelation: Bool = id != nil && query.rowByRow?.relation == id
+        // The end of the hold brings these changes.
+        if isOwnRelation, query.hold(at: last) != nil { return }
+        if query.backlog == nil {
+            query.backlog = SharedQuery.Backlog(since: last)
+            due[ObjectIdentifier(query)] = query
+        }
+        guard isOwnRelation else {
+            query.backlog?.needsRun = true
+            return
+        }
+        guard let rows else { return retire(query) }
+        query.backlog?.changes.append(rows)
+        // A client's time may have ended before these rows were written.
+        if query.prepared.readsClock { query.backlog?.needsRun = true }
+    }
+
+    private func passSecond() async {
+        seconds += 1
+        former.forgetOld()
+        for (id, relation) in followed {
+            relation.recent.forgetOld()
+            if !relation.readers.isEmpty { relation.wanted = .now }
+            if .now - relation.wanted > RecentChanges.time { followed[id] = nil }
+        }
+        guard let step else { return }
+        // A heartbeat comes at its own time, whatever has happened. So it tells nothing of the rows of others.
+        let beating: [SubscriberGroup] = slots[seconds % Self.beatSeconds].values.filter(\.outbox.isIdle)
+        for group in beating {
+            group.wantsTokensSince = group.wantsTokensSince ?? .now - .seconds(Self.beatSeconds / 2)
+        }
+        await deliver(to: beating, at: step)
+        for (query, period) in timed.values where seconds % period == 0 { note(nil, of: nil, for: query, since: step) }
+    }
+
+    private func endAll(_ error: SessionError) {
+        for group in groups.values { close(group.outbox, error) }
+        for query in queries.values { retire(query, after: error) }
+        followed = [:]
+        step = nil
+    }
+}
+
+extension SessionError {
+    /// Whether the same work may succeed a moment later.
+    var mayPass: Bool { [.node(.notReady), .node(.superseded), .node(.logBusy), .overload].contains(origin) }
 }

@@ -31,16 +31,14 @@ final class Listening: Sendable {
     fileprivate init(_ subscription: Subscription, _ channel: String, _ connection: OpenSession) {
         task = Task {
             do throws(SessionError) {
-                while !Task.isCancelled {
-                    guard let changes: ViewChanges = try subscription.take() else {
-                        await subscription.subscriber.wait()
-                        continue
-                    }
-                    if changes.rows.contains(where: { $0.count > 0 }) {
-                        connection.ask(.notification(channel: channel, payload: changes.token))
+                while true {
+                    let update: LiveUpdate = try await subscription.next().update
+                    if !update.changes.isEmpty {
+                        connection.ask(.notification(channel: channel, payload: update.token))
                     }
                 }
             } catch {
+                guard !Task.isCancelled else { return }
                 connection.ask(.notice("LISTEN \(channel) has ended: \(error.message)"))
                 connection.ask(.notification(channel: channel, payload: ""))
             }
@@ -62,10 +60,9 @@ extension SQLSession {
                 .statement, .programLimitExceeded, "the session listens to \(Listening.countMax) views already",
                 hint: "UNLISTEN some.")
         }
-        var options: Subscription.Options = Subscription.Options()
-        options.start = .nothing
-        let subscription = try await Subscription(
-            to: view, options, for: platform.caller.client, platform.sessions)
+        var request = LiveRequest(.relation(view, rows: nil), settingsForSubscription)
+        request.start = .nothing
+        let subscription = try await Subscription(request, for: platform.caller.client, platform.sessions)
         if channels.updateValue(Listening(subscription, channel, connection), forKey: channel) == nil {
             transaction?.endings.append { session, isCommitted in if !isCommitted { session.channels[channel] = nil } }
         }

@@ -199,7 +199,7 @@ extension OwnState {
             .count("most_waiting") { $0.part.waitingBytesMax },
         ]
     ) { context in
-        let lines: [SubscriptionLine] = await context.coordinator.subscriptionLines()
+        let lines: [SubscriptionLine] = await context.platform.sessions.subscriptionLines()
         return each(context) { relation in lines.filter { $0.view == relation.id } }
     }
 }

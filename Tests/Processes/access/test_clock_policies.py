@@ -98,19 +98,17 @@ def test_rows_are_taken_back_although_nothing_is_written(bare, folder, place):
         assert (row[1], row[3]) == (-1, "in time")
 
 
-def test_a_token_resumes_at_its_own_time_and_no_other(bare, folder):
+def test_a_resume_takes_back_the_rows_whose_time_has_ended(bare, folder):
     site = Site(bare, folder, CONDITIONS["in the row"])
     site.admin.sql("GRANT HISTORY ON tasks TO guest")
     with Events(bare, "tasks") as events:
         events.change()
-    bare.kill()
     site.clock.shift(2 * DAY)
-    bare.start()
+    until("the subscription's end", lambda: not site.admin.sql("TABLE dataprism.subscriptions"))
     with Events(bare, "tasks", token=events.token) as resumed:
         assert [change[:2] for change in resumed.change()] == [(-1, "in time")]
-    head, mark, signature = resumed.token.split("~")
-    with pytest.raises(Refused, match="not given to you"):
-        Events(bare, "tasks", token=f"{head}~{mark.split('-')[0]}-1~{signature}")
+    with pytest.raises(Refused, match="72000"):
+        Events(bare, "tasks", token=events.token.rpartition("~")[0])
     assert "only its present rows" in site.guest.refusal(f"SET as_of = '{events.epoch}'; TABLE tasks")
 
 

@@ -104,11 +104,9 @@ def test_a_subscriber_resumes_only_with_its_own_token(site):
     with site.subscribe(site.ada) as events, site.subscribe(site.bob) as others:
         assert sorted(events.next()) == sorted(others.next())
     site.admin.sql("UPDATE tickets SET body = 'later' WHERE id = 1; TABLE tickets")
-    site.node.kill()
-    site.node.start()
     with site.subscribe(site.ada, token=events.token) as resumed:
         assert resumed.change() == [(-1, 1, "ada", "blank"), (1, 1, "ada", "later")]
-    _, _, signature = events.token.partition("~")
+    signature = events.token.rpartition("~")[2]
     for token in (site.token, f"{site.token}~{signature}", others.token):
         with pytest.raises(Refused, match="this token was not given to you"):
             site.subscribe(site.ada, token=token)
@@ -118,7 +116,7 @@ def test_a_subscriber_resumes_only_with_its_own_token(site):
 
 
 def test_a_forged_token_of_a_query_shows_no_value_in_an_error(site):
-    with site.connect("ada") as db, pytest.raises(Denied, match="HISTORY"):
+    with site.connect("ada") as db, pytest.raises(psycopg.Error, match="not given to you"):
         db.execute(f"BEGIN; DECLARE c CURSOR FOR SUBSCRIBE (SELECT body::int FROM tickets WHERE body LIKE 'the%') AFTER '{site.epoch}-0'; FETCH 1 c", prepare=False)
 
 

@@ -185,7 +185,7 @@ def test_other_versions_are_closed_to_readers(admin, bare, schema):
     with Events(bare, other) as events:
         events.next()
     bare.token = guest.authorization.split()[1]
-    with pytest.raises(Refused, match="only its owner may read its former rows"):
+    with pytest.raises(Refused, match="72000"):
         Events(bare, "directory", f"after={events.token}")
 
 

@@ -149,7 +149,7 @@ class History:
                 return
             token, rows = self.away.pop(role, (None, None))
             self.seen["resumed"] += token is not None
-            self.subscribers[role] = self.stack.enter_context(Events(self.logins[role], "docs", token=token, rows=rows, timeout=PATIENCE_SECONDS))
+            self.subscribers[role] = self.stack.enter_context(Events(self.logins[role], "docs", "reset=true", token=token, rows=rows, timeout=PATIENCE_SECONDS))
             self.subscribers[role].next()
         events = self.subscribers[role]
         try:

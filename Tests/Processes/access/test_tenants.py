@@ -113,8 +113,8 @@ def test_only_a_token_that_the_user_got_gives_former_rows(admin, db):
     ids, later = changes(db)
     assert ids == [-1, 2]
     db.execute("COMMIT")
-    for forged in (later.split("~")[0] + "~" + token.split("~")[1], later.split("~")[0]):
-        with pytest.raises(psycopg.Error, match="policies give you other rows"), db.transaction():
+    for forged in (later.split("~")[0] + "~" + token.partition("~")[2], later.split("~")[0]):
+        with pytest.raises(psycopg.Error, match="not given to you"), db.transaction():
             db.execute(f"DECLARE c CURSOR FOR SUBSCRIBE orders AFTER '{forged}'; FETCH 1 c", prepare=False)
 
 
@@ -212,5 +212,5 @@ def test_a_query_resumes_only_with_the_rows_of_its_token(admin, db):
     db.execute(declare.format(later), prepare=False)
     assert changes(db)[0] == [4]
     db.execute("COMMIT")
-    with pytest.raises(psycopg.Error, match="no longer gives the rows"):
+    with pytest.raises(psycopg.Error, match="no longer knows how"):
         db.execute(declare.format(token) + "; FETCH 1 c", prepare=False)

@@ -248,8 +248,10 @@ def test_subscription_resumes_from_a_kept_token_and_ends(client: Client, bare: B
     assert next(news).changes == []
     assert bare.stop() == 0
     bare.start()
-    client.push("t", ids(1))
     resumed = client.subscribe("v", after=first.token)
+    assert next(resumed).changes == []
+    until("both subscribers", lambda: client.query("SELECT subscribers FROM dataprism.subscriptions") == [{"subscribers": 2}])
+    client.push("t", ids(1))
     assert next(resumed).changes == next(news).changes == [(-1, {"id": 0, "n": 1}), (1, {"id": 0, "n": 2})]
     threading.Timer(0.05, news.close).start()
     assert list(news) == []

@@ -63,23 +63,19 @@ def test_events_have_the_rows_and_then_each_epoch(bare):
         assert (len(items.next()), later.next()) == (2, [])
         sell(bare, tea=4)
         assert totals.change() == later.change() == [(-1, "tea", 1), (1, "tea", 5)]
-        assert (totals.token, totals.epoch) == (later.token, int(bare.request("GET", "/views/totals")[1]["dataprism-epoch"]))
+        assert (later.epoch, totals.epoch) == (totals.epoch, int(bare.request("GET", "/views/totals")[1]["dataprism-epoch"]))
         bare.append("sales", [{"item": "a\nb", "amount": 1}] * 3)
         assert items.change() == [(1, "tea")]
         assert sum(diff for diff, item in items.change() if item == "a\nb") == 3
         assert totals.change() == [(1, "a\nb", 3)]
-        # A record that changes nothing moves the token on. Then only heartbeats come.
-        before = totals.token
-        sell(bare, tea=0)
-        assert totals.next() == [] and totals.token != before
-        assert totals.read() is None
 
     assert refusal(bare, "nothing")[0] == refusal(bare, "sales")[0] == 404
-    for query in ("budget=much", "rows=2", "limit=1", "after=f1", f"after={totals.token[:-1]}", f"after={items.token}"):
+    for query in ("budget=much", "rows=2", "limit=1", "after=f1", f"after={totals.token[:-1]}", "key=a&key=b", "where=nothing"):
         assert refusal(bare, "totals", query)[0] == 400, query
+    assert refusal(bare, "totals", f"after={items.token}")[1]["code"] == "72000"
     assert bare.request("HEAD", "/views/totals/changes")[0] == 200
-    with pytest.raises(Refused, match="GET /views/.view./changes"):
-        bare.sql("SUBSCRIBE TO totals")
+    with pytest.raises(Refused, match="must be the last statement"):
+        bare.sql("SUBSCRIBE TO totals; SELECT 1")
 
     bare.sql("CREATE TABLE documents (body json); CREATE MATERIALIZED VIEW bodies AS SELECT body::text::json AS body FROM documents")
     with Events(bare, "bodies") as bodies, Events(bare, "totals") as totals:
@@ -146,7 +142,7 @@ def test_quick_resume_needs_neither_a_snapshot_nor_the_log(bare):
             assert sorted(again.next()) == [(-1, "tea", total), (1, "jam", 1), (1, "tea", 6)]
 
 
-def test_token_resumes_after_a_pause_and_a_kill_until_its_records_are_gone(bare):
+def test_token_resumes_after_a_pause_and_gets_a_reset_after_a_kill(bare):
     bare.start().sql(SHOP)
     sell(bare, tea=1, jam=2)
     with Events(bare, "totals") as events:
@@ -164,27 +160,19 @@ def test_token_resumes_after_a_pause_and_a_kill_until_its_records_are_gone(bare)
     sell(bare, bun=1)
     missed, second = resumed(first)
     assert missed == [(-1, "tea", 1), (1, "bun", 8), (1, "tea", 3)]
+    bare.kill()
+    assert bare.start() and resumed(second)[0] == []
     sell(bare, jam=1)
     bare.kill()
-    bare.start()
-    assert resumed(second)[0] == [(-1, "jam", 2), (1, "jam", 3)]
+    sell(bare.start(), jam=1)
+    status, error = refusal(bare, "totals", token=second)
+    assert (status, error["code"]) == (422, "72000") and "without a token" in error["hint"]
     # The header counts before the parameter, as a browser needs it.
-    with Events(bare, "totals", f"after={second}", token=first, rows=events.rows) as events:
+    with Events(bare, "totals", "after=nonsense&reset=true", token=first, rows=events.rows) as events:
         events.next()
         sell(bare, egg=1)
         assert events.change() == [(1, "egg", 1)]
-        assert events.rows == rows(bare, "totals")
-
-    for _ in range(4):
-        admin(bare, "snapshots/create")
-    admin(bare, "topics/sales/trim?partition=0&below=7")
-    sell(bare, egg=1)
-    # The node still has the rows that it has computed for the first token.
-    bare.kill()
-    sell(bare.start(), egg=1)
-    status, error = refusal(bare, "totals", token=first)
-    assert (status, error["code"]) == (422, "72000") and "without a token" in error["hint"]
-    assert resumed(events.token)[0] == [(-1, "egg", 1), (1, "egg", 3)]
+        assert (events.resets, events.rows) == (1, rows(bare, "totals"))
 
 
 @pytest.mark.seconds(30)
@@ -201,7 +189,7 @@ def test_subscribers_go_on_when_a_node_dies_and_resume_on_another(cluster):
         a.kill()
         until("a sale", lambda: b.append("sales", [{"item": "last", "amount": 1}], key="last"))
         cluster.settle()
-        with Events(c, "totals", token=lost.token, rows=lost.rows) as moved:
+        with Events(c, "totals", "reset=true", token=lost.token, rows=lost.rows) as moved:
             for events in (kept, moved):
                 while ("last", 1) not in events.rows:
                     events.next()
@@ -317,7 +305,7 @@ def test_cursors_and_copy(db, bare):
 
     db.execute("RESET statement_timeout; CREATE VIEW plain AS SELECT 1 AS one")
     for text, code in {"SUBSCRIBE TO totals": "42P01", "SUBSCRIBE TO sales": "42809", "SUBSCRIBE TO plain": "42809",
-                       "SUBSCRIBE TO (SELECT * FROM sales)": "42809", "SUBSCRIBE TO items AFTER 'x'": "22023", "SUBSCRIBE": "42601",
+                       "SUBSCRIBE TO (TABLE sales.dead)": "0A000", "SUBSCRIBE TO items AFTER 'x'": "22023", "SUBSCRIBE": "42601",
                        "SUBSCRIBE TO items WITH (rows = 7)": "22023", "SET as_of = 1; SUBSCRIBE TO items": "25006"}.items():
         with pytest.raises(psycopg.Error) as caught:
             db.execute(text)
@@ -334,8 +322,7 @@ def test_table_with_a_key(bare):
         assert events.change() == [(-1, "tea", 1), (1, "tea", 3)]
         bare.append("prices", [{"item": "jam", "_deleted": True}])
         assert events.change() == [(-1, "jam", 2)]
-    bare.kill()
-    with Events(bare.start(), "prices", token=token) as events:
+    with Events(bare, "prices", token=token) as events:
         assert sorted(events.next()) == [(-1, "jam", 2), (-1, "tea", 1), (1, "tea", 3)]
 
 
@@ -354,7 +341,7 @@ def test_suspended_view_ends_its_subscription_until_it_is_resumed(bare):
     assert "is suspended" in refusal(bare, "items", token=events.token)[1]["message"]
     bare.sql("ALTER MATERIALIZED VIEW items RESET (memory); ALTER MATERIALIZED VIEW items RESUME")
     sell(bare, last=1)
-    with Events(bare, "items", token=events.token, rows=events.rows) as again:
+    with Events(bare, "items", "reset=true", token=events.token, rows=events.rows) as again:
         again.next()
         assert again.rows == rows(bare, "items")
 

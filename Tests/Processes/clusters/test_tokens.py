@@ -87,9 +87,11 @@ def test_a_subscription_resumes_from_a_short_token_after_a_restart(bare, partiti
         assert again.next() == []
     for first in range(2000, 42000, 2000):
         push(first)
-    bare.kill()
-    with Events(bare.start(), "v", token=events.token) as again:
+    with Events(bare, "v", token=events.token) as again:
         assert again.next() == [(-1, 2000), (1, 42000)]
+    bare.kill()
+    with Events(bare.start(), "v", token=again.token) as last:
+        assert last.next() == []
 
 
 def test_dropped_tables_leave_the_frontier_and_come_back_with_their_records(bare):

@@ -92,12 +92,10 @@ def test_a_subscription_to_a_plain_view_is_held(bare, db):
         changes = late.cursor(row_factory=psycopg.rows.dict_row).stream(subscribe)
         assert next(changes)["amount"] == 5
         db.execute("INSERT INTO orders VALUES (2, -100)")
-        with pytest.raises(psycopg.Error, match="a new expectation can hold"):
-            for change in before:
-                assert change["amount"] is None
         db.execute("UPDATE orders SET amount = 2 WHERE id = 2")
-        assert next(change for change in changes if change["amount"] is not None)["amount"] == 2
-        changes.close()
+        for stream in (before, changes):
+            assert next(change for change in stream if change["amount"] is not None)["amount"] == 2
+            stream.close()
 
 
 def test_a_case_cannot_expect_the_rows_of_a_held_view(folder):

@@ -623,13 +623,12 @@ def test_a_subscriber_that_was_away_does_not_keep_an_erased_row(bare, db):
     before = token()
     db.execute("ERASE FROM t WHERE id = 1 CONFIRM")
     after = token()
-    db.execute("INSERT INTO t VALUES (3)")
     bare.stop()
     bare.start()
     with pytest.raises(Refused, match="72000"):
         Events(bare, "t", token=before)
     with Events(bare, "t", token=after) as events:
-        assert [change["row"] for change in events.read()] == [{"id": 3}]
+        assert events.read() == []
 
 
 def test_a_view_of_another_owner_follows_twice_in_one_transaction(bare):

@@ -45,7 +45,8 @@ def test_under_pushes_a_subscriber_a_sink_and_a_kill(bare, folder, kill_at):
                 bare.kill()
                 with contextlib.suppress(OSError):
                     replanning.result()
-                events = stack.enter_context(Events(bare.start(), "v", token=events.token, rows=events.rows))
+                events = stack.enter_context(Events(bare.start(), "v", "reset=true", token=events.token, rows=events.rows))
+                events.next()
                 replanning = pool.submit(until, "a new plan", lambda: bare.sql("REPLAN v"))
         assert replanning.result() == [{"view": "v", "plan": "new"}] or kill_at
     assert Counter(row["plan"] for row in bare.sql("REPLAN ALL")) == {"same": 2}
@@ -64,5 +65,5 @@ def test_a_token_from_before_the_new_plan_resumes(bare):
     bare.sql("INSERT INTO a VALUES (0, 1, 1)")
     assert bare.sql("REPLAN v") == [{"view": "v", "plan": "new"}]
     until("the old version's end", lambda: len(bare.sql("TABLE dataprism.views")) == 2)
-    with Events(bare, "total", token=events.token, rows=events.rows) as later:
-        assert sorted(later.change()) == [(-1, 1500), (1, 1501)]
+    with Events(bare, "total", "reset=true", token=events.token, rows=events.rows) as later:
+        assert later.change() and later.rows == {(1501,): 1}

@@ -88,7 +88,7 @@ def test_switch_and_rollback_under_reads(rounds, cluster, broker, folder):
                 early = events.token, events.rows.copy()
                 b.sql("SWITCH RELEASE")
                 check(2, events)
-                with Events(a, "sums", token=early[0], rows=early[1]) as resumed:
+                with Events(a, "sums", "reset=true", token=early[0], rows=early[1]) as resumed:
                     check(2, resumed)
                 a.sql("ROLLBACK RELEASE")
                 check(1, events)
@@ -223,8 +223,9 @@ def test_cursor_and_tasks_follow_a_replaced_view(cluster, folder):
         a.sql(f"CREATE OR REPLACE {view.format('BETWEEN 1 AND 3')}")
         assert epoch(db)[0] == [(-1, 0, 0), (1, 3, 3)]
     with connect(a) as db, db.transaction():
-        db.execute(f"DECLARE changes CURSOR FOR SUBSCRIBE sums AFTER '{token}'")
-        assert epoch(db)[0] == [(-1, 0, 0), (1, 3, 3)]
+        db.execute(f"DECLARE changes CURSOR FOR SUBSCRIBE sums AFTER '{token}' WITH (reset = true)")
+        assert db.execute("FETCH 1 FROM changes").fetchone()[1] is None
+        assert epoch(db)[0] == [(1, 1, 1), (1, 2, 2), (1, 3, 3)]
     last = rows(a, a.append("t", [{"k": 2, "v": 5}])["token"])
     until("the difference", lambda: folded(in_files(folder, "files"), "k") == last)
     assert len(in_files(folder, "files")) == 3 + 2 + 1

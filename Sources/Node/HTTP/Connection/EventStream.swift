@@ -2,6 +2,8 @@ internal import Actors
 internal import Commands
 internal import Coordination
 internal import Dataflow
+internal import HTTPTypes
+internal import Hummingbird
 internal import Log
 internal import NIOCore
 internal import NIOHTTP1
@@ -16,10 +18,10 @@ internal import Synchronization
 // SAFETY: only the connection's event loop touches the variables.
 final class EventStream: @unchecked Sendable {
     /// For each event loop, the streams that have news. One job serves them all.
-    final class Loops: Sendable {
+    private final class Loops: Sendable {
         private let lines: Mutex<[ObjectIdentifier: Line]> = Mutex([:])
 
-        fileprivate func line(of loop: any EventLoop) -> Line {
+        func line(of loop: any EventLoop) -> Line {
             lines.withLock { lines in
                 let line: Line = lines[ObjectIdentifier(loop)] ?? Line(loop)
                 lines[ObjectIdentifier(loop)] = line
@@ -28,7 +30,9 @@ final class EventStream: @unchecked Sendable {
         }
     }
 
-    fileprivate final class Line: Sendable {
+    private final class Line: Sendable {
+        private static let turnMax: Int = 128
+
         private let loop: any EventLoop
         private let due: Mutex<[EventStream]> = Mutex([])
 
@@ -39,14 +43,33 @@ final class EventStream: @unchecked Sendable {
                 due.append(stream)
                 return due.count == 1
             }
-            guard isFirst else { return }
-            loop.execute {
-                for stream in self.due.withLock({ exchange(&$0, with: []) }) { stream.deliver() }
-            }
+            if isFirst { loop.execute { self.deliver(self.due.withLock { exchange(&$0, with: []) }[...]) } }
+        }
+
+        /// The loop's other connections get their turn in between.
+        private func deliver(_ streams: ArraySlice<EventStream>) {
+            for stream in streams.prefix(Self.turnMax) { stream.deliver() }
+            guard streams.count > Self.turnMax else { return }
+            loop.scheduleTask(in: .microseconds(1)) { self.deliver(streams.dropFirst(Self.turnMax)) }
         }
     }
 
-    private struct Event: Sendable {
+    /// Tells when the client has closed its side of the connection.
+    private final class InputWatch: ChannelInboundHandler {
+        typealias InboundIn = NIOAny
+
+        private let didClose: () -> Void
+
+        init(didClose: @escaping () -> Void) { self.didClose = didClose }
+
+        func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+            if event as? ChannelEvent == .inputClosed { didClose() }
+            context.fireUserInboundEventTriggered(event)
+        }
+    }
+
+    /// The rows of a small change, as all its subscribers get them.
+    private struct RowsText: Sendable {
         let bytes: ByteBuffer
     }
 
@@ -78,35 +101,49 @@ final class EventStream: @unchecked Sendable {
 
     /// Larger changes are written piece by piece.
     private static let sharedBytesMax: Int = 256 << 10
-    /// A wake-up without news sends a comment after such a silence, so that proxies and clients know that it lives.
-    private static let silenceMax: TimeAmount = .seconds(4)
+    private static let loops = Loops()
+    /// Asks nginx to pass events on at once.
+    private static let buffering: HTTPField.Name? = HTTPField.Name("X-Accel-Buffering")
 
     private let subscription: Subscription
     private let channel: any Channel
     private let line: Line
-    private let names: [String]
     /// Rings when the task must take over.
     private let bell: Doorbell = Doorbell()
     /// Where the body's chunks are written: past the encoder, which would frame them anew for each client.
     private var outlet: ChannelHandlerContext?
     /// Whether the event loop writes, and not the task.
     private var isDirect: Bool = false
-    private var written: NIODeadline = .now()
 
-    init(_ subscription: Subscription, to channel: any Channel, _ loops: Loops) {
-        (self.subscription, self.channel, line) = (subscription, channel, loops.line(of: channel.eventLoop))
-        names = subscription.view.columns.map(\.name)
+    private init(_ subscription: Subscription, to channel: any Channel) {
+        self.subscription = subscription
+        self.channel = channel
+        line = Self.loops.line(of: channel.eventLoop)
+    }
+
+    /// The answer that sends a subscription's events over a request's connection.
+    static func response(_ subscription: Subscription, to channel: any Channel) -> Response {
+        var headers: HTTPFields = [.contentType: "text/event-stream", .cacheControl: "no-store"]
+        if let buffering { headers[buffering] = "no" }
+        let stream = EventStream(subscription, to: channel)
+        return Response(
+            status: .ok, headers: headers,
+            body: ResponseBody { writer in
+                try await stream.run()
+                try await writer.finish(nil)
+            })
     }
 
     /// Call it once the answer's header is written. It returns after the event that says why the subscription has ended.
-    func run() async throws {
+    private func run() async throws {
         subscription.listen { [weak self] in if let self { line.add(self) } }
+        channel.eventLoop.execute { self.watchInput() }
         channel.closeFuture.whenComplete { [bell] _ in bell.ring() }
         try await withTaskCancellationHandler {
             try await withGracefulShutdownHandler {
                 try await follow()
             } onGracefulShutdown: { [self] in
-                subscription.subscriber.close(CoordinationError(.stopped, "the node is stopping"))
+                subscription.close(SessionError(CoordinationError(.stopped, "the node is stopping")))
                 // A client that does not read must not hold up the stop.
                 channel.eventLoop.scheduleTask(in: .seconds(1)) { [channel] in channel.close(promise: nil) }
             }
@@ -117,14 +154,14 @@ final class EventStream: @unchecked Sendable {
 
     private func follow() async throws {
         while channel.isActive, !Task.isCancelled {
-            let changes: ViewChanges?
+            let event: Subscription.LiveEvent?
             do throws(SessionError) {
-                changes = try subscription.take()
+                event = try subscription.take()
             } catch {
                 return try await send(Self.chunk("event: error\ndata: \(Failure(error).json.text)\n\n".utf8))
             }
-            if let changes {
-                try await send(changes)
+            if let event {
+                try await send(event)
                 continue
             }
             channel.eventLoop.execute {
@@ -136,22 +173,22 @@ final class EventStream: @unchecked Sendable {
         throw ChannelError.ioOnClosedChannel
     }
 
-    private func send(_ changes: ViewChanges) async throws {
+    private func send(_ event: Subscription.LiveEvent) async throws {
+        let changes: LiveChanges = event.update.changes
         guard changes.byteCount > Self.sharedBytesMax else {
-            let (shared, own): (ByteBuffer, ByteBuffer?) = event(changes)
-            try await send(shared)
-            if let own { try await send(own) }
+            for bytes in Self.chunks(of: event) { try await send(bytes) }
             return
         }
+        try await send(Self.chunk(Self.start(of: event)))
         let pieces: Pieces = changes.shared { _ in Pieces() }
         for number in changes.rows.indices {
             let piece: Piece = pieces.piece(number) {
-                Piece(Self.chunk(Self.text(changes, number..<number + 1, names)), in: changes.budget)
+                Piece(Self.chunk(Self.text(changes, number..<number + 1)), in: changes.budget)
             }
             defer { withExtendedLifetime(piece) {} }
             try await send(piece.bytes)
         }
-        try await send(Self.chunk(Self.end(of: changes)))
+        try await send(Self.chunk(Self.end(of: event)))
     }
 
     /// Returns when the socket has taken it.
@@ -166,20 +203,31 @@ final class EventStream: @unchecked Sendable {
 
     // MARK: On the event loop
 
+    /// A client that has gone looks like one that only sends no more. A comment tells them apart, because it fails for the first.
+    private func watchInput() {
+        let watch = InputWatch { [weak self] in
+            guard let self, isDirect else { return }
+            write(Self.chunk(":\n\n".utf8), nil)
+            outlet?.flush()
+        }
+        do {
+            let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
+            try pipeline.addHandler(watch, position: .after(try pipeline.handler(type: ConnectionWatch.self)))
+        } catch {
+            // The connection has ended already.
+        }
+    }
+
     private func deliver() {
         guard isDirect else { return }
         defer { outlet?.flush() }
         do throws(SessionError) {
-            while channel.isWritable, let changes: ViewChanges = try subscription.take(upTo: Self.sharedBytesMax) {
-                let (shared, own): (ByteBuffer, ByteBuffer?) = event(changes)
-                write(shared, nil)
-                if let own { write(own, nil) }
-                if !subscription.subscriber.hasNews { return }
+            while channel.isWritable,
+                let event: Subscription.LiveEvent = try subscription.take(upTo: Self.sharedBytesMax)
+            {
+                for bytes in Self.chunks(of: event) { write(bytes, nil) }
             }
-            guard subscription.subscriber.hasNews else {
-                if channel.isWritable, .now() - written > Self.silenceMax { write(Self.chunk(":\n\n".utf8), nil) }
-                return
-            }
+            guard subscription.hasNews else { return }
         } catch {
             // The task gets the same error.
         }
@@ -192,7 +240,7 @@ final class EventStream: @unchecked Sendable {
             guard channel.isActive else { throw ChannelError.ioOnClosedChannel }
             let outlet: ChannelHandlerContext =
                 try outlet ?? channel.pipeline.syncOperations.context(handlerType: HTTPResponseEncoder.self)
-            (self.outlet, written) = (outlet, .now())
+            self.outlet = outlet
             outlet.write(NIOAny(bytes), promise: promise)
         } catch {
             outlet = nil
@@ -202,25 +250,25 @@ final class EventStream: @unchecked Sendable {
 
     // MARK: Events
 
-    /// An event without its end, for the subscribers that have tokens of their own.
-    private struct EventData: Sendable {
-        let bytes: ByteBuffer
+    /// A small event. Its rows are shared with other subscribers, and what surrounds them is its own.
+    private static func chunks(of event: Subscription.LiveEvent) -> [ByteBuffer] {
+        let changes: LiveChanges = event.update.changes
+        guard !changes.isEmpty else { return [chunk(start(of: event) + end(of: event))] }
+        let rows: RowsText = changes.shared { RowsText(bytes: chunk(text($0, $0.rows.indices))) }
+        return [chunk(start(of: event)), rows.bytes, chunk(end(of: event))]
     }
 
-    /// The bytes that subscribers share, and those that follow them for this subscriber alone.
-    private func event(_ changes: ViewChanges) -> (shared: ByteBuffer, own: ByteBuffer?) {
-        guard changes.original == nil else {
-            let data = changes.shared { [names] in EventData(bytes: Self.chunk(Self.text($0, $0.rows.indices, names))) }
-            return (data.bytes, Self.chunk(Self.end(of: changes)))
-        }
-        let event = changes.shared { [names] in
-            Event(bytes: Self.chunk(Self.text($0, $0.rows.indices, names) + Self.end(of: $0)))
-        }
-        return (event.bytes, nil)
+    /// An event's data is one JSON object, with a line for each row.
+    private static func start(of event: Subscription.LiveEvent) -> [UInt8] {
+        let reset: String = event.update.isReset ? "\"reset\":true," : ""
+        let position: String = event.position.map { "\"position\":\(JSON($0).text)," } ?? ""
+        return Array("data: {\"epoch\":\(event.epoch),\(reset)\(position)\"changes\":[".utf8)
     }
 
     /// The token comes last.
-    private static func end(of changes: ViewChanges) -> [UInt8] { Array("id: \(changes.token)\n\n".utf8) }
+    private static func end(of event: Subscription.LiveEvent) -> [UInt8] {
+        Array("]}\nid: \(event.update.token)\n\n".utf8)
+    }
 
     /// The server sends every answer without a length in chunks.
     private static func chunk(_ bytes: some Collection<UInt8>) -> ByteBuffer {
@@ -230,10 +278,10 @@ final class EventStream: @unchecked Sendable {
         return chunk
     }
 
-    /// Some batches of an event. Its data is one JSON object, with a line for each row.
-    private static func text(_ changes: ViewChanges, _ batches: Range<Int>, _ names: [String]) -> [UInt8] {
+    /// Some batches of an event's rows.
+    private static func text(_ changes: LiveChanges, _ batches: Range<Int>) -> [UInt8] {
+        let names: [String] = changes.columns.map(\.name)
         var text: [UInt8] = []
-        if batches.lowerBound == 0 { text += "data: {\"epoch\":\(changes.epoch),\"changes\":[".utf8 }
         for index in batches {
             let rows: Delta = changes.rows[index]
             for row in 0..<rows.count {
@@ -248,7 +296,6 @@ final class EventStream: @unchecked Sendable {
                 text.append(UInt8(ascii: "}"))
             }
         }
-        if batches.upperBound == changes.rows.count { text += "]}\n".utf8 }
         return text
     }
 }

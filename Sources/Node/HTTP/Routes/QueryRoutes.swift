@@ -6,6 +6,7 @@ internal import Hummingbird
 internal import Log
 internal import SQL
 internal import Session
+internal import Synchronization
 
 /// `/sql`, `/queries` and `/views`.
 struct QueryRoutes {
@@ -42,7 +43,8 @@ struct QueryRoutes {
         {
             return response
         }
-        return try await answer(request, parameters, context, first) { session, answer in
+        let subscription = Mutex<Subscription?>(nil)
+        let response: Response = try await answer(request, parameters, context, first) { session, answer in
             // A text with arguments will come again.
             let arguments: [String] = parameters.getAll("arg")
             var results =
@@ -51,11 +53,15 @@ struct QueryRoutes {
             guard !results.isEmpty else {
                 throw Failure(.statement(SQLState.syntaxError.text, 400), "the text has no statement")
             }
-            while let result = try await results.next() {
+            while true {
+                if await !session.isInTransaction, let begun: Subscription = try await results.subscription() {
+                    return subscription.withLock { $0 = begun }
+                }
+                guard let result = try await results.next() else { break }
                 guard result.rows?.isEndless != true else {
                     throw Failure(
-                        .statement(SQLState.featureNotSupported.text, 400), "SUBSCRIBE is not supported over HTTP",
-                        hint: "Use GET /views/{view}/changes, or a client of PostgreSQL.")
+                        .statement(SQLState.featureNotSupported.text, 400),
+                        "over HTTP, SUBSCRIBE must be the last statement, and stand outside of a transaction")
                 }
                 answer.add(result)
             }
@@ -66,6 +72,7 @@ struct QueryRoutes {
                     hint: "Each request is its own session. Send BEGIN, the statements and COMMIT as one text.")
             }
         }
+        return subscription.withLock { $0 }.map { EventStream.response($0, to: context.channel) } ?? response
     }
 
     private func namedQuery(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
@@ -132,7 +139,7 @@ struct QueryRoutes {
     }
 
     /// The columns that identify a row, with the values given for them.
-    private static func key(
+    static func key(
         _ values: [String], of name: String, _ relation: Relation?
     ) throws(Failure) -> [(column: String, value: String)] {
         guard !values.isEmpty else { return [] }

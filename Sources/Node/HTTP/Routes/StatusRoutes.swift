@@ -100,8 +100,14 @@ struct StatusRoutes {
         certificates?.append(to: &metrics)
         checklist.append(to: &metrics)
         metrics.gauge("postgres_sessions", "Open sessions of PostgreSQL's clients.", sessions.connected.all.count)
-        let subscribers: Int = await coordinator.subscriptionLines().reduce(0) { $0 + $1.subscribers }
-        metrics.gauge("subscribers", "Open subscriptions on this node.", subscribers)
+        let live: LiveFigures = await sessions.liveFigures()
+        metrics.gauge("subscribers", "Open subscriptions on this node.", live.subscribers)
+        metrics.gauge("live_queries", "The distinct queries that this node's subscribers follow.", live.queries)
+        metrics.family(
+            "live_runs_total", "counter", "How often a live query has run, or was applied to changes.",
+            [("", "\(live.runs)")])
+        metrics.family(
+            "live_events_total", "counter", "Events for subscribers, including heartbeats.", [("", "\(live.events)")])
         requests.append(to: &metrics)
         queries.append(to: &metrics, running: sessions.running.count, sessions.plans.counts)
         if let link, let figures = await coordinator.clusterFigures() {

@@ -173,15 +173,17 @@ class Client:
         """A new connection of psycopg in autocommit mode, for `transaction()`, `COPY` and cursors. Close it yourself."""
         return self._nodes.retry(lambda node: open_connection(self._caught_up(node)))
 
-    def subscribe(self, view: str, *, after: str | None = None, rows: bool = True, wait_for: str | None = None) -> Subscription:
+    def subscribe(self, view: str, *, after: str | None = None, rows: bool = True, wait_for: str | None = None, keep_rows: bool = True) -> Subscription:
         """Follows a materialized view or a table with a key. Once it has begun, it waits for failed nodes without a limit.
 
         after: the token of an update. The first update then has the net change since.
         rows: without `after`, whether the first update has the present rows.
         wait_for: a token or a position, such as an LSN, that the first update must cover besides this client's pushes.
+        keep_rows: whether a subscription that begins with all rows keeps them in memory. It then also goes on where no node knows
+            the changes that it has missed, as after a restart. Any other subscription raises error 72000 there.
         """
         writes = set(self._pusher.tokens) | ({wait_for} if wait_for else set())
-        subscription = Subscription(Reader(self._nodes, view, after, rows, writes))
+        subscription = Subscription(Reader(self._nodes, view, after, rows, writes, keep_rows))
         with self._lock:
             self._subscriptions.add(subscription)
         return subscription

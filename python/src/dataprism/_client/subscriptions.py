@@ -32,11 +32,22 @@ class Update(NamedTuple):
     token: str
 
 
+def add(changes: list[Change], rows: dict[str, Change]) -> None:
+    for diff, row in changes:
+        text = repr(list(row.values()))
+        # The caller may alter the row that it is given.
+        count, own = rows.pop(text, None) or (0, dict(row))
+        if count + diff:
+            rows[text] = Change(count + diff, own)
+
+
 class Reader:
     """The thread's side of a subscription. `pushes` are the tokens that the first update must cover."""
 
-    def __init__(self, nodes: Nodes, view: str, token: str | None, rows: bool, pushes: set[str]) -> None:
+    def __init__(self, nodes: Nodes, view: str, token: str | None, rows: bool, pushes: set[str], keeps_rows: bool) -> None:
         self.nodes, self.view, self.token, self.rows, self.pushes = nodes, view, token, rows, pushes
+        # All rows with their counts, by the text of their values. With them, a reset becomes the changes that were missed.
+        self.kept: dict[str, Change] | None = {} if keeps_rows and rows and not token else None
         self.session: Session | None = None
         self.has_begun = False
         self.stop = threading.Event()
@@ -59,19 +70,23 @@ class Reader:
         self.session = session = Session(node)
         has_got_on = False
         changes: list[Change] = []
+        is_reset = False
         try:
             session.cover(self.pushes)
-            session.run(sql.SQL("BEGIN; DECLARE changes CURSOR FOR SUBSCRIBE TO {} AFTER {} WITH (rows = {})").format(
-                sql.Identifier(*self.view.split(".", 1)), self.token or "", self.rows or bool(self.token)))
+            session.run(sql.SQL("BEGIN; DECLARE changes CURSOR FOR SUBSCRIBE TO {} AFTER {} WITH (rows = {}{})").format(
+                sql.Identifier(*self.view.split(".", 1)), self.token or "", self.rows or bool(self.token),
+                sql.SQL(", reset = true" if self.token and self.kept is not None else "")))
             while not self.stop.is_set():
                 result = session.run(FETCH)
                 names = [column.name for column in result.columns[3:]]
                 for epoch, diff, token, *values in result.rows:
-                    if diff:
+                    if diff is None:
+                        is_reset = True
+                    elif diff:
                         changes.append(Change(diff, dict(zip(names, values))))
                     else:
-                        self.hand_over(Update(epoch, changes, token))
-                        changes, has_got_on = [], True
+                        self.hand_over(Update(epoch, self.apply(changes, is_reset), token))
+                        changes, is_reset, has_got_on = [], False, True
         except Error as error:
             if not (has_got_on and (isinstance(error, UnavailableError) or error.sqlstate == OVER_BUDGET)):
                 raise
@@ -79,6 +94,20 @@ class Reader:
                 log.warning('%s; resuming the subscription to "%s"', error.message, self.view)
         finally:
             session.close()
+
+    def apply(self, changes: list[Change], is_reset: bool) -> list[Change]:
+        """Brings the kept rows up to date, and returns how they have changed."""
+        if self.kept is None:
+            return changes
+        former = self.kept
+        if is_reset:
+            self.kept = {}
+        add(changes, self.kept)
+        if not is_reset:
+            return changes
+        net = {text: Change(-diff, row) for text, (diff, row) in former.items()}
+        add(changes, net)
+        return sorted(net.values(), key=lambda change: change.diff > 0)
 
     def hand_over(self, update: Update) -> None:
         with self.news:

@@ -1,7 +1,7 @@
 internal import Dataflow
 internal import Log
 
-/// A view's changes of the last seconds. With them, a subscriber that comes back soon needs no replay.
+/// A relation's changes of the last seconds. They serve subscribers that come back soon, and runs that began at an earlier epoch.
 struct RecentChanges {
     /// How long changes are kept, and how long they are followed after the last subscriber has gone.
     static let time: Duration = .seconds(30)
@@ -22,10 +22,18 @@ struct RecentChanges {
 
     init(after epoch: Epoch, in budget: MemoryBudget) { (floor, memory) = (epoch, budget.share(.answers)) }
 
-    mutating func add(_ changes: ViewChanges, after epoch: Epoch) {
-        entries.append(Entry(after: epoch, upTo: changes.epoch, rows: changes.rows, bytes: changes.byteCount))
-        memory.set(memory.bytes + changes.byteCount)
+    mutating func add(_ rows: [Delta], after epoch: Epoch, upTo end: Epoch) {
+        let bytes: Int = rows.reduce(0) { $0 + $1.byteCount }
+        entries.append(Entry(after: epoch, upTo: end, rows: rows, bytes: bytes))
+        memory.set(memory.bytes + bytes)
         forgetOld()
+    }
+
+    /// The changes up to this epoch are not known.
+    mutating func forget(upTo epoch: Epoch) {
+        floor = epoch
+        entries = []
+        memory.set(0)
     }
 
     mutating func forgetOld() {
@@ -40,9 +48,11 @@ struct RecentChanges {
         }
     }
 
-    /// nil if they are forgotten, or were fetched together with earlier ones.
-    func rows(after epoch: Epoch) -> [Delta]? {
-        let later: ArraySlice<Entry> = entries.drop { $0.upTo <= epoch }
-        return epoch >= floor && later.first?.after ?? .max >= epoch ? later.flatMap(\.rows) : nil
+    /// nil if they are forgotten, or were fetched together with others.
+    func rows(after epoch: Epoch, upTo end: Epoch = .max) -> [Delta]? {
+        let count: Int = entries.reversed().prefix { $0.upTo > epoch }.count
+        let wanted: ArraySlice<Entry> = entries.suffix(count).prefix { $0.after < end }
+        guard epoch >= floor, wanted.first?.after ?? .max >= epoch, wanted.last?.upTo ?? .min <= end else { return nil }
+        return wanted.flatMap(\.rows)
     }
 }

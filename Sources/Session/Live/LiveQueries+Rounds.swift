@@ -1,0 +1,306 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+
+/// Has queries catch up, and hands their changes to the groups.
+///
+/// A round brings some queries to one step. The loop waits for a quick round of the cheapest ones. The others go to a slow round
+/// beside it, which then rests for as long as it took. So a dear query delays only its own subscribers, and skips epochs.
+extension LiveQueries {
+    /// The queries of a round that no task has begun yet.
+    private final class QueryRound {
+        let step: LiveStep
+        var open: [SharedQuery]
+        var taskCount: Int = 0
+
+        init(_ queries: [SharedQuery], at step: LiveStep) {
+            self.step = step
+            open = queries.reversed()
+        }
+    }
+
+    /// What one run has found.
+    struct RunOutcome: Sendable {
+        var content: SharedQuery.QueryContent
+        /// nil if they are the same as before.
+        var probes: [ShardProbe]?
+        var changes: LiveChanges?
+        /// Whether the sub-queries of a query that goes row by row have other results now.
+        var isOtherQuery: Bool = false
+    }
+
+    /// How long the queries of a quick round have taken the last time, all together.
+    private static let quickCostMax: Duration = .milliseconds(25)
+    /// How long the loop waits for a quick round that has turned out slow.
+    private static let quickWaitMax: Duration = .milliseconds(100)
+
+    /// Returns whether cheap queries are left.
+    func runRounds() async -> Bool {
+        guard let step, !due.isEmpty else { return false }
+        let all: [SharedQuery] = due.values.sorted { $0.cost < $1.cost }
+        var cost: Duration = .zero
+        let quick: ArraySlice<SharedQuery> = all.prefix { query in
+            cost += query.cost
+            return cost < Self.quickCostMax
+        }
+        let rest: ArraySlice<SharedQuery> = all[quick.endIndex...]
+        let takesRest: Bool = !rest.isEmpty && !hasSlowRound
+        if takesRest {
+            hasSlowRound = true
+            let began: ContinuousClock.Instant = .now
+            let done: Doorbell = begin(QueryRound(Array(rest), at: step), tasks: 2)
+            Task {
+                await done.wait()
+                await Doorbell().wait(atMost: .now - began)
+                hasSlowRound = false
+                coordinator.commitBell.ring()
+            }
+        }
+        guard !quick.isEmpty else { return false }
+        await begin(QueryRound(Array(quick), at: step), tasks: 4).wait(atMost: Self.quickWaitMax)
+        return !takesRest && rest.first?.cost ?? Self.quickCostMax < Self.quickCostMax
+    }
+
+    /// Returns the bell that rings at the round's end.
+    private func begin(_ round: QueryRound, tasks: Int) -> Doorbell {
+        for query in round.open {
+            due[ObjectIdentifier(query)] = nil
+            query.isRunning = true
+        }
+        let done = Doorbell()
+        round.taskCount = min(tasks, round.open.count)
+        for _ in 0..<round.taskCount {
+            Task {
+                while let query: SharedQuery = round.open.popLast() { await run(query, at: round.step) }
+                round.taskCount -= 1
+                if round.taskCount == 0 { done.ring() }
+            }
+        }
+        return done
+    }
+
+    /// Brings a query to a step. This is also its first run.
+    func run(_ query: SharedQuery, at step: LiveStep) async {
+        guard !query.isRetired, let sessions, let backlog: SharedQuery.Backlog = query.backlog else { return }
+        let began: ContinuousClock.Instant = .now
+        figures.runs += 1
+        let outcome: RunOutcome
+        do {
+            outcome = try await Self.outcome(
+                of: query.prepared, query.key, from: query.content, backlog.changes, needsRun: backlog.needsRun,
+                at: step.pin, step.catalog, sessions)
+        } catch { return retire(query, after: error) }
+        guard !query.isRetired else { return }
+        guard !outcome.isOtherQuery else { return retire(query) }
+        query.cost = .now - began
+        if let probes: [ShardProbe] = outcome.probes { index(probes, of: query) }
+        if case .rows(let rows)? = query.content, outcome.changes?.isEmpty == false { remember(rows, of: query) }
+        query.content = outcome.content
+        query.backlog = nil
+        query.isRunning = false
+        if let changes: LiveChanges = outcome.changes {
+            publish(QueryUpdate(after: backlog.since.epoch, epoch: step.epoch, changes: changes), of: query)
+        }
+        if step !== self.step { noteChanges(since: step, for: query) }
+        query.wakeWaiting()
+        let concerned: [SubscriberGroup] = query.listeners.values.compactMap { $0.subscriber?.group }
+        await deliver(to: concerned, at: step)
+        if let newest: LiveStep = self.step, newest !== step { await deliver(to: concerned, at: newest) }
+    }
+
+    @concurrent private static func outcome(
+        of prepared: PreparedQuery, _ key: SharedQuery.QueryKey, from content: SharedQuery.QueryContent?,
+        _ changes: [Delta],
+        needsRun: Bool, at pin: PinnedEpoch, _ catalog: CatalogState, _ sessions: Sessions
+    ) async throws(SessionError) -> RunOutcome {
+        let memory: MemoryBudget = sessions.coordinator.memory
+        // No row of the epoch was written after this time. A tick for each query would burden the log.
+        let clock: Int64 = WallClock.microseconds
+        var rowByRow: RowByRowQuery?
+        var before: ResultRows?
+        switch content {
+        case .rowByRow(let query)?: rowByRow = query
+        case .rows(let rows)?: before = rows
+        case nil: rowByRow = key.isOrdered ? nil : prepared.rowByRow(over: key.subject, catalog)
+        }
+        guard var query: RowByRowQuery = rowByRow else {
+            let run: PreparedQuery.Run = try await prepared.run(among: sessions, at: pin, clock: clock)
+            let rows = ResultRows(run.rows, isOrdered: key.isOrdered, in: memory)
+            guard rows.fits else { throw SessionError(rows.memory.queryError) }
+            let changes: LiveChanges? = before.map { .between($0, rows, prepared.columns, in: memory) }
+            return RunOutcome(content: .rows(rows), probes: run.probes, changes: changes)
+        }
+        var probes: [ShardProbe]?
+        if needsRun {
+            var results: [RelationID: [Delta]] = [:]
+            var read: [ShardProbe] = []
+            for (name, part) in query.parts {
+                let run: PreparedQuery.Run = try await prepared.replacing(part.plan, relations: part.relations)
+                    .run(among: sessions, at: pin, clock: clock)
+                results[name] = run.rows
+                read += run.probes
+            }
+            guard content == nil || query.knows(results) else {
+                return RunOutcome(content: .rowByRow(query), isOtherQuery: true)
+            }
+            query.known = results
+            probes = read + query.probes
+        }
+        let rows: [Delta] = try await query.results(of: changes, hidesRows: key.hidesRows)
+        return RunOutcome(
+            content: .rowByRow(query), probes: probes,
+            changes: content == nil ? nil : LiveChanges(adding: rows, prepared.columns, in: memory))
+    }
+
+    func index(_ probes: [ShardProbe], of query: SharedQuery) {
+        for entry in query.entries { followed[entry.relation]?.index.remove(entry) }
+        query.entries = probes.compactMap { followed[$0.relation]?.index.add($0, of: query) }
+    }
+
+    func remember(_ rows: ResultRows, of query: SharedQuery) {
+        former.add(.rows(rows), as: .rows(query: query.key.identity.hashValue, checksum: rows.checksum))
+    }
+
+    /// Looks at the changes that have come while a query ran at an earlier step.
+    private func noteChanges(since step: LiveStep, for query: SharedQuery) {
+        for id in query.prepared.relations {
+            guard let batches: [Delta] = followed[id]?.recent.rows(after: step.epoch) else {
+                note(nil, of: id, for: query, since: step)
+                continue
+            }
+            let probes: [ShardProbe] = query.entries.map(\.probe).filter { $0.relation == id }
+            for batch in batches {
+                let rows: Delta = batch.kept { row in probes.contains { $0.covers(batch.columns, row: row) } }
+                if rows.count > 0 { note(rows, of: id, for: query, since: step) }
+            }
+        }
+        if query.backlog != nil { coordinator.commitBell.ring() }
+    }
+
+    private func publish(_ update: QueryUpdate, of query: SharedQuery) {
+        if !update.changes.isEmpty {
+            query.version += 1
+            query.allRows = nil
+            query.readingAllRows = nil
+        }
+        for listener in query.listeners.values {
+            if listener.baseline == nil { listener.pending.append(update) } else { listener.withheld.append(update) }
+            if let subscriber: Subscriber = listener.subscriber,
+                let error: SessionError = excess(of: query, for: subscriber)
+            {
+                fail(subscriber, error)
+            }
+        }
+    }
+
+    /// The error of a subscription whose query keeps more rows than it allows.
+    func excess(of query: SharedQuery, for subscriber: Subscriber) -> SessionError? {
+        guard case .rows(let rows)? = query.content, rows.memory.bytes > subscriber.request.budget else { return nil }
+        return SessionError(
+            .statement, .programLimitExceeded,
+            "the query's rows take more than the subscription's budget of \(subscriber.request.budget) bytes",
+            hint: "Create a materialized view of it, and subscribe to that.")
+    }
+
+    // MARK: Batches
+
+    /// Gives each group its batch for a step, if the rows of all its subscriptions are known there.
+    func deliver(to groups: [SubscriberGroup], at step: LiveStep) async {
+        for (number, group) in groups.enumerated() {
+            let relations: [RelationID] = group.relations
+            if step.positions[relations] == nil {
+                step.positions[relations] = await coordinator.positions(coveredBy: step.pin.frontier, under: relations)
+            }
+            deliver(to: group, at: step, position: step.positions[relations]?.shown(to: group.rights).text)
+            if number % 256 == 255 { await Task.yield() }
+        }
+    }
+
+    private func deliver(to group: SubscriberGroup, at step: LiveStep, position: String?) {
+        guard step.epoch >= group.epoch, group.subscribers.allSatisfy({ $0.listener?.isKnown(at: step.epoch) != false })
+        else { return }
+        let now: ContinuousClock.Instant = .now
+        let wantsTokensSince: ContinuousClock.Instant? = group.wantsTokensSince.take()
+        var items: [LiveOutbox.QueuedItem] = []
+        var hasMoved = false
+        for subscriber in group.subscribers {
+            guard let listener: Listener = subscriber.listener else { continue }
+            let ready = Array(listener.pending.prefix { $0.epoch <= step.epoch })
+            listener.pending.removeFirst(ready.count)
+            let wantsToken: Bool = subscriber.lastSent.flatMap { sent in wantsTokensSince.map { sent <= $0 } } == true
+            guard wantsToken || ready.contains(where: { $0.isFirst || $0.isReset || !$0.changes.isEmpty }) else {
+                continue
+            }
+            let reset: Int? = ready.lastIndex(where: \.isReset)
+            let parts: [LiveChanges] = ready[(reset ?? 0)...].map(\.changes)
+            for update in ready where !update.isFirst {
+                subscriber.checksum = (update.isReset ? 0 : subscriber.checksum).map { $0 &+ update.changes.checksum }
+            }
+            let changes: LiveChanges = parts.isEmpty ? noChanges(of: listener.query) : .merged(parts)
+            let update = LiveUpdate(
+                id: subscriber.id, isReset: reset != nil, token: token(of: subscriber, listener.query, at: step, group),
+                changes: changes)
+            items.append(
+                LiveOutbox.QueuedItem(
+                    serial: subscriber.serial, id: subscriber.id, content: .update(update),
+                    budget: subscriber.request.budget,
+                    firstBytes: ready.last { $0.isFirst || $0.isReset }?.changes.byteCount))
+            subscriber.lastSent = now
+            hasMoved = hasMoved || ready.contains { $0.isMove && !$0.changes.isEmpty }
+        }
+        group.epoch = step.epoch
+        if !items.isEmpty {
+            figures.events += 1
+            group.outbox.add(
+                LiveOutbox.QueuedBatch(epoch: step.epoch, position: position, items: items), mergesAll: hasMoved)
+        }
+        for bell in exchange(&group.waiting, with: []) { bell.ring() }
+    }
+
+    func noChanges(of query: SharedQuery) -> LiveChanges {
+        LiveChanges(unchanged: query.prepared.columns, isOrdered: query.key.isOrdered, in: memory)
+    }
+
+    private func token(of subscriber: Subscriber, _ query: SharedQuery, at step: LiveStep, _ group: SubscriberGroup)
+        -> String
+    {
+        let moment: Moment = query.moment(at: step)
+        let rowByRow: RowByRowQuery? = query.rowByRow
+        var place: String?
+        if let id: RelationID = rowByRow?.relation, let tokens: ResumeTokens = followed[id]?.tokens {
+            if step.places[id]?.epoch != moment.epoch { step.places[id] = (moment.epoch, tokens.token(of: moment)) }
+            place = step.places[id]?.text
+        }
+        let text: String = LiveToken.text(
+            place: place ?? LiveToken.place(at: moment.epoch), isOfWholeRelation: rowByRow?.isWhole == true,
+            checksum: subscriber.checksum)
+        return group.signer?.signed(text) ?? text
+    }
+}
+
+extension PreparedQuery {
+    /// nil unless the query can be applied to the changes of one relation. That is `subject`, if there is one.
+    fileprivate func rowByRow(over subject: RelationID?, _ catalog: CatalogState) -> RowByRowQuery? {
+        let plan: QueryPlan = plan
+        return (subject.map { [$0] } ?? relations).lazy.filter { catalog[$0]?.hasShards == true }
+            .compactMap { RowByRowQuery(plan, over: $0, allowsAnyPart: subject != nil) }.first
+    }
+}
+
+extension RowByRowQuery {
+    /// What it makes of some batches. Other tasks get the thread in between.
+    @concurrent func results(of batches: [Delta], hidesRows: Bool) async throws(SessionError) -> [Delta] {
+        var results: [Delta] = []
+        for (number, batch) in batches.enumerated() {
+            if number > 0 { await Task.yield() }
+            do { results += try apply(batch) } catch {
+                // The error's own message may have a value of a hidden row.
+                guard hidesRows else { throw SessionError(error) }
+                throw SessionError(
+                    .execution, error.code, "the query or one of its policies fails for a row (\(error.code))")
+            }
+        }
+        return results
+    }
+}

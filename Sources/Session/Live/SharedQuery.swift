@@ -1,0 +1,236 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import Log
+
+/// A committed epoch at which ``LiveQueries`` has stopped. The shards keep the epoch while anything refers to this.
+final class LiveStep {
+    let pin: PinnedEpoch
+    let catalog: CatalogState
+    /// The first part of the tokens of this epoch, by the relation and the epoch of its rows.
+    var places: [RelationID: (epoch: Epoch, text: String)] = [:]
+    var positions: [[RelationID]: CoveredPositions] = [:]
+
+    init(_ changes: EpochChanges) {
+        pin = changes.pin
+        catalog = changes.catalog
+    }
+
+    var epoch: Epoch { pin.moment.epoch }
+}
+
+/// A query that one or more subscriptions follow. It runs once for all of them. Only ``LiveQueries`` touches it.
+final class SharedQuery {
+    /// Subscriptions with equal keys have equal rows.
+    struct QueryKey: Hashable {
+        let identity: PreparedQuery.Identity
+        let isOrdered: Bool
+        /// Whether a policy hides rows from the clients, so that no error may quote a row.
+        let hidesRows: Bool
+        /// The relation whose rows are followed. nil for a query's.
+        let subject: RelationID?
+        /// The subscription, if the rows depend on more of its session than the plan shows.
+        let owner: Int?
+    }
+
+    /// What the node keeps to find the changes of the rows.
+    enum QueryContent: Sendable {
+        /// The query runs again, and its rows are compared with these.
+        case rows(ResultRows)
+        /// The query is applied to the changes of its relation.
+        case rowByRow(RowByRowQuery)
+
+        var byteCount: Int {
+            switch self {
+            case .rows(let rows): rows.memory.bytes
+            case .rowByRow(let query): query.knownBytes
+            }
+        }
+    }
+
+    /// What has happened since the subscribers were last up to date.
+    struct Backlog {
+        let since: LiveStep
+        /// For a query that goes row by row: the changes of its relation that concern it.
+        var changes: [Delta] = []
+        /// Whether anything else that it has read may have changed.
+        var needsRun: Bool = false
+    }
+
+    let key: QueryKey
+    let prepared: PreparedQuery
+    /// The plain views and functions that it names. An expectation can hold these.
+    let inlined: [RelationID]
+    /// nil until its first run has ended.
+    var content: QueryContent?
+    var backlog: Backlog?
+    var entries: [ProbeIndex<SharedQuery>.ListedProbe] = []
+    /// Whether a round has taken it. Changes that come meanwhile are looked at afterwards.
+    var isRunning: Bool = false
+    /// How long it has taken the last time.
+    var cost: Duration = .zero
+    /// Set once it is no longer kept up to date. Its subscribers then move to another one.
+    var isRetired: Bool = false
+    var failure: SessionError?
+    var listeners: [ObjectIdentifier: Listener] = [:]
+    /// The bells of those who wait for it to begin or to catch up.
+    var waiting: [Doorbell] = []
+    /// How many subscriptions are about to listen.
+    var joiners: Int = 0
+    var firstRun: Task<Void, Never>?
+    /// How often its rows have changed.
+    var version: Int = 0
+    /// All its rows, for the next subscriber that begins before they change.
+    weak var allRows: LiveChanges?
+    var readingAllRows: Task<Result<LiveChanges, SessionError>, Never>?
+
+    init(_ key: QueryKey, _ prepared: PreparedQuery) {
+        self.key = key
+        self.prepared = prepared
+        inlined = prepared.plan.inlined?.views ?? []
+    }
+
+    var rowByRow: RowByRowQuery? { if case .rowByRow(let query)? = content { query } else { nil } }
+
+    /// The hold whose epoch its rows are of.
+    func hold(at step: LiveStep) -> ViewHold? {
+        guard !step.pin.holds.isEmpty else { return nil }
+        return step.pin.holds.oldest(over: (rowByRow.map { [$0.relation] } ?? prepared.relations) + inlined)
+    }
+
+    /// For each relation and plain view that it reads, the epoch at which that is held.
+    func heldEpochs(at step: LiveStep) -> [Epoch?] {
+        (prepared.relations + inlined).map { step.pin.holds.oldest(over: [$0])?.since.epoch }
+    }
+
+    func moment(at step: LiveStep) -> Moment { hold(at: step)?.moment ?? step.pin.moment }
+
+    func wakeWaiting() { for bell in exchange(&waiting, with: []) { bell.ring() } }
+}
+
+/// The changes of a query between two epochs.
+struct QueryUpdate {
+    /// Between these two epochs, its rows are not known.
+    let after: Epoch
+    let epoch: Epoch
+    var changes: LiveChanges
+    var isFirst: Bool = false
+    var isReset: Bool = false
+    /// Whether it leads to the rows of other rights or definitions.
+    var isMove: Bool = false
+}
+
+/// The rows that some subscribers had when they stopped following a query.
+final class LiveBaseline {
+    let query: SharedQuery
+    let content: SharedQuery.QueryContent
+    let step: LiveStep
+    /// See ``SharedQuery/version``.
+    let version: Int
+
+    init(_ query: SharedQuery, _ content: SharedQuery.QueryContent, at step: LiveStep) {
+        self.query = query
+        self.content = content
+        self.step = step
+        version = query.version
+    }
+}
+
+/// Connects one subscription with a query.
+final class Listener {
+    let query: SharedQuery
+    weak var subscriber: Subscriber?
+    /// The updates that wait until the other subscriptions of the group are as far.
+    var pending: [QueryUpdate] = []
+    /// Set while it is not known whether the client may get later updates of the query.
+    var baseline: LiveBaseline?
+    /// The updates behind the baseline.
+    var withheld: [QueryUpdate] = []
+
+    init(_ query: SharedQuery, _ subscriber: Subscriber) {
+        self.query = query
+        self.subscriber = subscriber
+    }
+
+    /// Whether the client can be given its rows of this epoch.
+    func isKnown(at epoch: Epoch) -> Bool {
+        (baseline?.step ?? query.backlog?.since)?.epoch ?? .max >= epoch
+            && !pending.contains { $0.after < epoch && epoch < $0.epoch || $0.isMove && epoch < $0.epoch }
+    }
+}
+
+/// One subscription, as ``LiveQueries`` sees it.
+final class Subscriber {
+    let id: Int
+    let serial: Int
+    weak var group: SubscriberGroup?
+    var request: LiveRequest
+    /// Those that the client was told. Empty before the first binding.
+    var columns: [ColumnSchema] = []
+    /// nil until it has begun.
+    var listener: Listener?
+    /// The listener that it will have once its first rows, or the difference to them, are known.
+    var joining: Listener?
+    /// Whether rights or definitions have changed since its query was bound.
+    var isOutdated: Bool = false
+    /// Whether a task is finding its query.
+    var isBusy: Bool = true
+    var isOver: Bool = false
+    /// That of the rows which the client has after all batches so far. nil if nobody has read them.
+    var checksum: UInt64?
+    /// When its last update was handed over. nil before the first.
+    var lastSent: ContinuousClock.Instant?
+
+    init(id: Int, serial: Int, _ request: LiveRequest, in group: SubscriberGroup) {
+        self.id = id
+        self.serial = serial
+        self.request = request
+        self.group = group
+    }
+}
+
+/// A ``LiveGroup``, as ``LiveQueries`` sees it.
+final class SubscriberGroup {
+    let outbox: LiveOutbox
+    var client: Client
+    /// nil if no rule holds for the client.
+    var rights: Rights?
+    var signer: TokenSigner?
+    /// The second of each period in which it gets its heartbeat.
+    let slot: Int
+    /// In the order in which they came.
+    var subscribers: [Subscriber] = []
+    /// The epoch of its last batch.
+    var epoch: Epoch = .min
+    /// The subscriptions whose last update is older get one with the next batch, even without changes.
+    var wantsTokensSince: ContinuousClock.Instant?
+    /// The bells of those who wait for its next batch.
+    var waiting: [Doorbell] = []
+
+    init(_ outbox: LiveOutbox, _ client: Client, slot: Int) {
+        self.outbox = outbox
+        self.client = client
+        self.slot = slot
+    }
+
+    /// All that its subscriptions read.
+    var relations: [RelationID] {
+        let lists: [[RelationID]] = subscribers.compactMap { $0.listener?.query.prepared.relations }
+        return lists.count == 1 ? lists[0] : Set(lists.joined()).sorted()
+    }
+}
+
+/// A relation whose changes the node fetches.
+final class FollowedRelation {
+    let tokens: ResumeTokens
+    let index: ProbeIndex<SharedQuery> = ProbeIndex()
+    var recent: RecentChanges
+    var readers: [ObjectIdentifier: SharedQuery] = [:]
+    /// When it last had a reader.
+    var wanted: ContinuousClock.Instant = .now
+
+    init(_ tokens: ResumeTokens, after epoch: Epoch, in budget: MemoryBudget) {
+        self.tokens = tokens
+        recent = RecentChanges(after: epoch, in: budget)
+    }
+}
