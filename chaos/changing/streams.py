@@ -48,9 +48,14 @@ class Logic:
     least: int
     first: int = 0
 
+    @property
+    def needs_customer(self) -> bool:
+        """Whether a view with a LEFT JOIN has a condition on the customer, which makes that join an inner one."""
+        return self.factor % 2 == 1
+
 
 HOUR = "tumble(events, {placed}, INTERVAL '1 hour')"
-# Our query, in which VALUE and TAKEN stand for the logic, and PostgreSQL's over the rows `e` that the logic gives.
+# Our query, in which VALUE, TAKEN and KNOWN stand for the logic, and PostgreSQL's over the rows `e` that the logic gives.
 SHAPES = {
     "large": ("SELECT {shop} AS shop, VALUE AS worth FROM events WHERE TAKEN", "SELECT shop, worth FROM e"),
     "totals": ("SELECT {shop} AS shop, sum(VALUE) AS total, count(*) AS n FROM events WHERE TAKEN GROUP BY 1",
@@ -65,6 +70,10 @@ SHAPES = {
     "best": ("SELECT VALUE AS worth FROM events WHERE TAKEN ORDER BY 1 DESC LIMIT 3", "SELECT worth FROM e ORDER BY 1 DESC LIMIT 3"),
     "joined": ("SELECT c.{label} AS label, sum(VALUE) AS total FROM events JOIN customers c ON c.{number} = events.{customer} WHERE TAKEN GROUP BY 1",
                "SELECT c.{label} AS label, sum(worth) AS total FROM e JOIN customers c ON c.{number} = e.customer GROUP BY 1"),
+    "left_joined": ("SELECT c.{label} AS label, sum(VALUE) AS total FROM events "
+                    "LEFT JOIN customers c ON c.{number} = events.{customer} WHERE TAKEN AND KNOWN GROUP BY 1",
+                    "SELECT c.{label} AS label, sum(worth) AS total FROM e LEFT JOIN customers c ON c.{number} = e.customer "
+                    "WHERE NOT needs_customer OR c.{label} <> 'x' GROUP BY 1"),
     "looked_up": ("SELECT c.{label} AS label, sum(VALUE) AS total FROM events "
                   "JOIN customers FOR SYSTEM_TIME AS OF events._append_time AS c ON c.{number} = events.{customer} WHERE TAKEN GROUP BY 1",
                   "SELECT _label AS label, sum(worth) AS total FROM e WHERE _label IS NOT NULL GROUP BY 1"),
@@ -108,13 +117,16 @@ class Streams:
 
     def our_view(self, name: str, logic: Logic) -> str:
         query = SHAPES[name][0].replace("VALUE", f"events.{{amount}} * {logic.factor}").replace("TAKEN", f"events.{{amount}} > {logic.least}")
+        query = query.replace("KNOWN", "c.{label} <> 'x'" if logic.needs_customer else "true")
         return f"CREATE MATERIALIZED VIEW {name} AS {query}"
 
     def real_view(self, name: str, logic: list[Logic]) -> str:
         value = " ".join(f"WHEN _offset >= {part.first} THEN {{amount}} * {part.factor}" for part in reversed(logic))
         taken = " ".join(f"WHEN _offset >= {part.first} THEN {{amount}} > {part.least}" for part in reversed(logic))
+        needs = " ".join(f"WHEN _offset >= {part.first} THEN {part.needs_customer}" for part in reversed(logic))
         return (f"CREATE OR REPLACE VIEW {name} AS WITH e AS (SELECT {{shop}} AS shop, {{customer}} AS customer, _label, CASE {value} END AS worth, "
-                f"date_trunc('hour', {{placed}}) AS window_start FROM events WHERE CASE {taken} END) {SHAPES[name][1]}")
+                f"CASE {needs} END AS needs_customer, date_trunc('hour', {{placed}}) AS window_start "
+                f"FROM events WHERE CASE {taken} END) {SHAPES[name][1]}")
 
     def write(self) -> None:
         self.write_customers()
