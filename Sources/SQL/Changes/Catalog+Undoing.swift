@@ -5,14 +5,17 @@ extension Catalog {
     /// The names of the relations whose loss a rollback of this release would undo, and nothing else could.
     package func undoableLosses(of release: Release) -> [String] {
         guard release.state == .switched, release.isKept, release.keep > 0 else { return [] }
+        func isGone(_ member: Release.Member) -> Bool { member.new?.id.map { self[$0] == nil } == true }
+        // Such a release is about to end, as when the next statement of its transaction has changed the same table.
+        guard !release.members.contains(where: { $0.change != .follows && isGone($0) }) else { return [] }
         let withoutHistory: [String] = release.losses(in: self)
         let accepted: [String] = (release.terms?.accepted ?? []).filter { id in
             ["rows:", "drop:", "values:"].contains(where: id.hasPrefix)
         }
         return release.members.filter { member in
-            guard let old: Relation = member.old?.id.flatMap({ self[$0] }), member.change != .renamed else {
-                return false
-            }
+            // A view that was dropped later has lost nothing by this release.
+            guard let old: Relation = member.old?.id.flatMap({ self[$0] }), member.change != .renamed, !isGone(member)
+            else { return false }
             // All rows of a table without a key are in the log.
             let hasRowsWithoutRecords: Bool = old.cut != nil && !old.key.isEmpty
             return withoutHistory.contains(member.name)

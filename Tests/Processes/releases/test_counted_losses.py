@@ -232,6 +232,14 @@ def test_a_drop_needs_consent_to_end_the_undo_of_another_views_loss(bare: Bare, 
     db.execute("DROP MATERIALIZED VIEW sums")
 
 
+def test_a_view_that_is_dropped_later_is_no_loss_of_a_release(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute(f"{TABLE.format('int')} CREATE {VIEW.format('')}; INSERT INTO t VALUES (2, 1)")
+    forget(bare, t=1)
+    for statement in ("ALTER TABLE t ADD note text", "DROP MATERIALIZED VIEW sums", "ALTER TABLE t ADD more text"):
+        db.execute(statement)
+    assert [column.name for column in db.execute("TABLE t").description] == ["id", "amount", "note", "more"]
+
+
 def test_a_loss_that_the_log_can_make_up_for_blocks_no_change(bare: Bare, db: psycopg.Connection) -> None:
     notices: list[str] = []
     db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
