@@ -68,19 +68,34 @@ package final class Policy: Sendable {
     /// nil until somebody asks for ``closedRelations``.
     private let knownClosedRelations: Mutex<[RelationID: String]?> = Mutex(nil)
 
-    package init(_ state: ControlState) {
-        (access, catalog, topics, hasUsers) = (state.access, state.catalog, state.topics, state.access.hasUsers)
+    package convenience init(_ state: ControlState) {
+        self.init(state.access, state.catalog, state.topics, state.connectors)
+    }
+
+    /// The policy that would hold after a change that leaves these rights and relations.
+    package func with(_ access: Access, _ catalog: CatalogState) -> Policy {
+        Policy(access, catalog, topics, connectors)
+    }
+
+    private init(
+        _ access: Access, _ catalog: CatalogState, _ topics: SortedMap<String, ControlState.Topic>,
+        _ connectors: ConnectorRegistry
+    ) {
+        self.access = access
+        self.catalog = catalog
+        self.topics = topics
+        hasUsers = access.hasUsers
         var passedOn: [String: Set<Grant>] = [:]
         var withColumnGrants: Set<String> = []
-        for name in state.access.roleNames {
-            for grant in state.access[role: name]?.grants ?? [] where grant.isFiner {
+        for name in access.roleNames {
+            for grant in access[role: name]?.grants ?? [] where grant.isFiner {
                 if grant.grantor != nil { passedOn[name, default: []].insert(grant.given(by: nil)) }
                 if grant.column != nil { withColumnGrants.insert(grant.object ?? "") }
             }
         }
         self.passedOn = passedOn
         self.withColumnGrants = withColumnGrants
-        connectors = state.connectors
+        self.connectors = connectors
     }
 
     /// The relations that go on getting rows although their owners lack a right for that, each with the reason. Only

@@ -47,6 +47,9 @@ extension Releaser {
                 step.exchange.set(formerRights: Self.undoing(exchange, from: access, to: before))
             }
         }
+        if let policy: Policy = services.lastPolicy {
+            step.effects += exchange.unreadableViews(under: policy, changingRights: step.access)
+        }
         step.effects = consent(to: exchange.release, isRollback: exchange.release.state != .switched).judge(
             step.effects)
         return step

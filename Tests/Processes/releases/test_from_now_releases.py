@@ -287,6 +287,25 @@ def test_a_start_over_a_view_shows_nothing_that_its_owner_may_not_read(bare: Bar
     ada.sql(change)
 
 
+def test_a_copy_does_not_close_a_view_to_its_owner_without_consent(bare: Bare) -> None:
+    """Neither statement names what the owner of `v` would have to read."""
+    bare.start().sql("CREATE USER ada")
+    admin = User.keeper(bare)
+    for statement in (*LAYERED.split(";")[:2], "GRANT CREATE ON SCHEMA public TO ada", "GRANT SELECT ON sums TO ada",
+                      "CREATE VIEW positive AS SELECT k, a FROM t WHERE a > 0", "INSERT INTO t VALUES (1, 1)"):
+        admin.sql(statement)
+    ada = admin.token("FOR ada")
+    ada.sql("CREATE MATERIALIZED VIEW v AS SELECT k, total FROM sums")
+    start = f"SET accept = 'from-now:v'; {NEGATED}"
+    assert re.search("lacks SELECT ON t.*unreadable:v", admin.refusal(start, 409))
+    admin.sql("GRANT SELECT ON t TO ada")
+    admin.sql(start)
+    below = "CREATE MATERIALIZED VIEW sums AS SELECT k, sum(a) AS total FROM positive GROUP BY k"
+    assert re.search("lacks SELECT ON positive.*unreadable:v", admin.refusal(below.replace("CREATE", "CREATE OR REPLACE"), 409))
+    admin.sql(f"APPLY RELEASE $${below}; GRANT SELECT ON positive TO ada$$ WITH (accept = 'grant:ada:positive')")
+    assert ada.sql("TABLE v") == [{"k": 1, "total": 1}]
+
+
 def test_a_chain_of_views_gets_its_offer(bare: Bare, db: psycopg.Connection) -> None:
     """To ask each view for the offers of all views below it would take 2**40 steps."""
     chain = [f"CREATE MATERIALIZED VIEW v{level + 1} AS SELECT k, total FROM v{level}" for level in range(40)]

@@ -1,0 +1,36 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+extension ReleaseExchange {
+    /// The effects on views with starts whose owners may read all their inputs before this change, but not after it.
+    ///
+    /// A view that has changed from now on may keep a copy of a materialized view, and then reads that view's inputs itself. Its
+    /// statement does not name them, so neither an administrator nor the owner of the copied view would expect that it closes.
+    func unreadableViews(under policy: Policy, changingRights changes: [AccessOperation]) -> [ReleaseEffect] {
+        let versions: [(old: Relation, new: Relation)] = release.members.compactMap { member in
+            let (leaving, coming): (Release.Version?, Release.Version?) = release.sides(of: member)
+            guard let new: Relation = coming?.id.flatMap({ catalog[$0] }), new.starts != nil, new.owner != nil,
+                let old: Relation = leaving?.id.flatMap({ before[$0] })
+            else { return nil }
+            return (old, new)
+        }
+        guard !versions.isEmpty else { return [] }
+        var access: Access = policy.access
+        access.follow(operations, before.state)
+        // The switch itself refuses changes of rights that do not apply.
+        do { try access.apply(changes, catalog.state, time: 0) } catch { return [] }
+        let next: Policy = policy.with(access, catalog.state)
+        return versions.compactMap { old, new in
+            guard policy.rights(ofOwnerOf: old)?.refusal(of: .read(old.id), in: before) == nil,
+                let owner: Rights = next.rights(ofOwnerOf: new),
+                let lack: String = catalog.state.inputs(of: new).compactMap({ owner.refusal(of: .read($0)) }).first
+            else { return nil }
+            return ReleaseEffect(
+                "unreadable:\(new.name)",
+                "the owner and the readers of \"\(new.name)\" could no longer read it, because \(lack). "
+                    + "A view that has changed from now on also needs the inputs of the materialized views that it reads. "
+                    + "Grant that right first", .blocked)
+        }
+    }
+}
