@@ -15,6 +15,10 @@ extension SQLSession {
                 "cannot alter table \"\(catalog.name(of: table.id))\" so, because this transaction has written rows to it",
                 hint: "COMMIT first.")
         }
+        if let work: TransactionWork = transaction?.work {
+            let tables: [TableSchema] = draft.statements.compactMap(\.replaces).compactMap { catalog[$0]?.schema }
+            try checkVersions(beforeAltering: tables, in: work, catalog)
+        }
         for check in draft.checks {
             let parsed: [ParsedStatement]
             do throws(SQLError) { parsed = try SQLCompiler.parse(check.query) } catch { throw SessionError(error) }

@@ -23,6 +23,17 @@ extension SQLSession {
         }
     }
 
+    /// Checks the waiting rows before a transaction alters a table for the first time. They may count as those of its own version
+    /// from then on, and COMMIT would miss what another session has changed since they were written.
+    func checkVersions(beforeAltering tables: [TableSchema], in work: TransactionWork, _ catalog: Catalog)
+        throws(SessionError)
+    {
+        for table in tables where work.created[table.id] == nil {
+            guard let rows: TransactionWork.Rows = work.topics[table.topic], !rows.isOfNewVersion else { continue }
+            try checkVersions(of: rows, table.topic, catalog)
+        }
+    }
+
     /// A version of the table that serves now, or is about to, must take the rows too.
     private func checkVersions(of rows: TransactionWork.Rows, _ topic: String, _ catalog: Catalog) throws(SessionError)
     {

@@ -53,3 +53,15 @@ def test_a_commit_fails_if_another_session_has_given_a_name_to_another_column(ba
         with pytest.raises(psycopg.errors.SerializationFailure):
             writer.execute("COMMIT")
     assert rows(db, "t") == []
+
+
+@pytest.mark.parametrize("other", ["ALTER TABLE t ALTER a SET NOT NULL", "BEGIN; ALTER TABLE t RENAME z TO old_z; ALTER TABLE t ADD z int; COMMIT"], ids=["refused", "reused"])
+def test_a_transaction_that_drops_a_column_still_notices_another_sessions_change(bare: Bare, db: psycopg.Connection, other: str) -> None:
+    db.execute("CREATE TABLE t (id int, a int, z int)")
+    with connect(bare) as writer:
+        writer.execute("BEGIN; INSERT INTO t VALUES (1, NULL, 10)")
+        db.execute(other)
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            writer.execute("ALTER TABLE t DROP id; COMMIT")
+    assert rows(db, "t") == []
+    assert db.execute("TABLE t.dead").fetchall() == []
