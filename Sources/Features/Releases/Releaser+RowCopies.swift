@@ -2,6 +2,7 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import Reading
 internal import SQL
 internal import Session
 
@@ -132,7 +133,7 @@ extension Releaser {
         return try await replacedRecords(of: change) > 0
     }
 
-    /// Whether the two versions differ now, in their rows or in the number of their dead letters.
+    /// Whether the two versions differ now: in their rows, in the number of their dead letters, or in what they know of a row's past.
     private func haveOtherRows(_ change: TableChange) async throws(SessionError) -> Bool {
         let serving: Relation = change.serving
         let next: Relation = change.next
@@ -142,6 +143,7 @@ extension Releaser {
         }
         if try await count(serving.deadRows) != count(next.deadRows) { return true }
         if try await hasOnlyCopies(change) { return false }
+        if try await hasUpdatedKeys(change) { return true }
         let names: [String: String] = serving.columnNames(in: next)
         var values: (serving: [String], next: [String]) = (["0"], ["0"])
         for column in serving.columns {
@@ -177,6 +179,28 @@ extension Releaser {
         }
         let counts: (serving: Int64, next: Int64) = try await rowCounts(of: change)
         return counts.serving == counts.next
+    }
+
+    /// Whether an UPDATE has changed the key of a row since either version began with copies. Its record names the former key by a
+    /// hash, which only the key that serves can match. Without new copies, an erasure could not find the row's earlier versions.
+    private func hasUpdatedKeys(_ change: TableChange) async throws(SessionError) -> Bool {
+        let table: TableSchema = change.servingSchema
+        let starts: [Int: Int64] = table.truncatedBelow.merging(change.nextSchema.truncatedBelow, uniquingKeysWith: max)
+        var isFound: Bool = false
+        do {
+            var ranges: [Int: [Range<Int64>]] = [:]
+            for (place, end) in try await services.end(of: table).offsets {
+                let start: Int64 = starts[place.partition] ?? 0
+                if start < end { ranges[place.partition] = [start..<end] }
+            }
+            try await services.forEachBatch(of: table.topic, at: OffsetSet(ranges)) { batch, partition in
+                guard !isFound, batch.records.lengths.contains(where: { $0.key > 0 }) else { return }
+                isFound = zip(batch.firstOffset..., batch.records.records).contains { offset, record in
+                    offset >= starts[partition] ?? 0 && FormerKey.hash(in: record.key) != nil
+                }
+            }
+        } catch { throw SessionError(reading: error) }
+        return isFound
     }
 
     /// The rows of both versions at one epoch.

@@ -5,6 +5,7 @@ from pathlib import Path
 import psycopg
 import pytest
 from test_erasing import NAME, copies
+from test_releases import step
 from test_sharing import restart, rows
 
 from testbed.support import Bare
@@ -48,6 +49,34 @@ def test_a_version_without_a_value_for_the_next_key_is_found(bare: Bare, db: psy
         db.execute(statement)
     db.execute("ERASE FROM t WHERE age BETWEEN 39 AND 40 CONFIRM")
     assert f"{NAME} I\"".encode() not in stored(bare)
+
+
+@pytest.mark.parametrize("moment", ["staged", "staged with copies", "kept"])
+def test_a_key_that_is_updated_beside_a_narrower_version_hides_no_record(bare: Bare, db: psycopg.Connection, moment: str) -> None:
+    wide, narrow = (f"CREATE TABLE t (id int, code int NOT NULL, name text, PRIMARY KEY ({key}))" for key in ("id, code", "id"))
+    is_kept = moment == "kept"
+    db.execute(narrow if is_kept else wide)
+    db.execute(f"INSERT INTO t VALUES (1, 10, '{NAME}'), (2, 20, 'Neighbour')")
+    if moment == "staged with copies":
+        db.execute("UPDATE t SET name = name WHERE id = 2")
+    step(bare, "apply" if is_kept else "stage", wide if is_kept else narrow)
+    db.execute("UPDATE t SET id = 7, name = 'Renamed' WHERE id = 1")
+    step(bare, "rollback" if is_kept else "switch")
+    db.execute("ERASE FROM t WHERE id = 7 CONFIRM")
+    assert copies(Path(bare.data)) == []
+    assert rows(db, "t") == [(2, 20, "Neighbour")]
+
+
+def test_the_history_loses_the_text_of_an_updated_row_and_only_the_messages_that_name_it(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int, name text); INSERT INTO t VALUES (1, 'Ada'), (2, 'Bob')")
+    for condition, message in [("name <> ''Ada''", "Leave Ada out"), ("id > 0", "Add Canada")]:
+        db.execute(f"APPLY RELEASE 'CREATE MATERIALIZED VIEW v AS SELECT id FROM t WHERE {condition}' WITH (message = '{message}')")
+    db.execute("FINISH RELEASE")
+    db.execute("UPDATE t SET id = 7 WHERE id = 1")
+    db.execute("ERASE FROM t WHERE id = 7 CONFIRM")
+    changes = db.execute("SELECT message, sql_before, sql_after FROM dataprism.changes WHERE message IS NOT NULL ORDER BY change").fetchall()
+    assert [change[0] for change in changes] == ["[erased]", "Add Canada"]
+    assert "Ada" not in str(changes)
 
 
 def test_the_history_of_changes_loses_the_texts_that_only_the_erased_rows_have(bare: Bare, db: psycopg.Connection) -> None:

@@ -53,7 +53,7 @@ extension Erasure {
                 erase(&record.definitions[index].after)
             }
             if let message: String = record.origin?.message?.lowercased(),
-                texts.contains(where: { message.contains($0) })
+                texts.contains(where: { RecordSearch.has(word: $0, message) })
             {
                 record.origin?.message = DefinitionChange.erasedText
             }

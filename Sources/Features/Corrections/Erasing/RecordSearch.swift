@@ -227,7 +227,8 @@ struct RecordSearch: Sendable {
         async throws -> Set<String>
     {
         guard !texts.isEmpty else { return [] }
-        let (going, column): (OffsetSet, Int) = (found.all, table.columns.count + 1)
+        let going: OffsetSet = table.withReplaced(found.all)
+        let column: Int = table.columns.count + 1
         var own: Set<String> = texts
         try await scanAll(services, below: frontier) { batch, partition, _ in
             own.subtract(batch.rows.kept { !going.contains(Self.number(batch.rows, column, $0), in: partition) }.texts)
@@ -324,7 +325,7 @@ struct RecordSearch: Sendable {
     }
 
     /// "Ann" is not in "Anna".
-    private static func has(word: String, _ record: String) -> Bool {
+    static func has(word: String, _ record: String) -> Bool {
         record.ranges(of: word).contains { place in
             [record[..<place.lowerBound].last, record[place.upperBound...].first].allSatisfy {
                 $0?.isLetter != true && $0?.isNumber != true && $0 != "_"
