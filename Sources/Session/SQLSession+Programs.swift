@@ -3,6 +3,7 @@ internal import Coordination
 package import Dataflow
 internal import Log
 internal import SQL
+internal import Synchronization
 
 /// Prepared queries that run as a ``QueryProgram``. As a rule, they do so from beginning to end on the connection's thread.
 ///
@@ -68,6 +69,7 @@ extension SQLSession {
         }
         guard let plan else { return nil }
         if !hasDeclined, let result: StatementResult = try await run(plan, values, catalog) { return result }
+        plan.hasRunLarge.store(true, ordering: .relaxed)
         lend(plan, to: kept, arguments(of: plan, values), catalog)
         return nil
     }

@@ -35,7 +35,9 @@ extension SQLSession {
         guard sharesPlans, text.utf8.count <= SharedPlans.textBytesMax, Self.mayBeQuery(text) else { return nil }
         let key: SharedPlans.PlanKey = key(text, declared, catalog)
         let known: [SharedPlan]? = plans.plans(for: key, catalog)
-        if let plan: SharedPlan = known?.last(where: { $0.holds(for: rights, catalog) }) { return plan }
+        if let plan: SharedPlan = known?.last(where: { !$0.isOutdated && $0.holds(for: rights, catalog) }) {
+            return plan
+        }
         guard known?.isEmpty != true else { return nil }
         var made: SharedPlan?
         do throws(SessionError) {
@@ -68,7 +70,7 @@ extension SQLSession {
         let types: [ColumnSchema] = parameters.map(catalog.withPresentLabels)
         let key: SharedPlans.PlanKey = key(statement.text, types, catalog)
         let known: SharedPlan? = plans.plans(for: key, catalog)?.last { plan in
-            plan.fits(values, rights) && plan.holds(for: rights, catalog)
+            !plan.isOutdated && plan.fits(values, rights) && plan.holds(for: rights, catalog)
         }
         if let known { return known }
         do throws(SessionError) {

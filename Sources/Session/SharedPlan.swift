@@ -26,6 +26,9 @@ final class SharedPlan: Sendable {
     private let answers: RightsAnswers.AnswerLog?
     /// Set if a policy has put the names of these roles into the plan.
     private let roles: Set<String>?
+    private let made: ContinuousClock.Instant = .now
+    /// Whether the ordinary path has run it.
+    let hasRunLarge: Atomic<Bool> = Atomic(false)
 
     /// nil if a parameter has no type.
     init?(
@@ -50,6 +53,13 @@ final class SharedPlan: Sendable {
         program =
             found.fixed == nil ? nil : QueryProgram(operands ?? general, catalog.state, argument: \.parameterIndex)
         roles = found.readsRoles ? rights?.roles : nil
+    }
+
+    /// Whether a session that prepares the query now should plan it anew. Statistics have ordered its joins, and for a large
+    /// query that order counts.
+    var isOutdated: Bool {
+        hasRunLarge.load(ordering: .relaxed) && .now - made > StatisticsCache.ageMax
+            && plan.graph.nodes.count { $0.inputs.count > 1 } > 1
     }
 
     /// Whether the binder would make this plan for a client with these rights.

@@ -93,7 +93,8 @@ package final class SharedPlans: Sendable {
         state.withLock { state in
             guard state.catalog == catalog else { return }
             let known: [SharedPlan] = state.recent[key] ?? state.older.removeValue(forKey: key) ?? []
-            state.keep(Array((known + [plan].compactMap { $0 }).suffix(Self.variantsMax)), for: key)
+            state.keep(
+                Array((known.filter { !$0.isOutdated } + [plan].compactMap { $0 }).suffix(Self.variantsMax)), for: key)
         }
     }
 

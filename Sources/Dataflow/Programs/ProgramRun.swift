@@ -78,6 +78,7 @@ package final class ProgramRun: @unchecked Sendable {
         DecimalScratch.scoped { steps.large.counting { LongWork.asking(steps.stop) { progress = attempt() } } }
         steps.stop.pause = nil
         for step in steps.shared { step.whole = nil }
+        steps.passedBytes += peakBytes
         // After any other end, an operator may be in the midst of its work, or a join may have begun on the wrong side.
         if case .answered = progress { program.giveBack(steps) }
         return progress
@@ -322,6 +323,7 @@ package final class ProgramRun: @unchecked Sendable {
                 result.isAll = false
             }
             guard rows.count <= Delta.rowsMax, rows.byteCount <= QueryProgram.bytesMax else { throw .declined }
+            peakBytes = max(peakBytes, found.rows.reduce(0) { $0 + $1.byteCount })
             result.rows = rows
         }
         if notesProbes { probes.append(ShardProbe(scan.relation, ranges: wanted.ranges, last: last)) }

@@ -9,6 +9,8 @@ final class ProgramSteps: @unchecked Sendable {
     let large = LargeBuffers()
     /// They compute the program's constants. nil before the first run.
     var constants: [CompiledExpression]?
+    /// About how many bytes of rows have passed through these steps, in all their runs.
+    var passedBytes: Int = 0
     /// It runs nothing, and only knows the operator for each kind of node.
     private lazy var maker = Worker(index: 0, workerCount: 1)
     private lazy var errors = StoppingOutlet(stop)

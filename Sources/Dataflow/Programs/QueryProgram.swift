@@ -36,6 +36,7 @@ package final class QueryProgram: Sendable {
     package static let bytesMax: Int = 4 << 20
     private static let nodesMax: Int = 128
     private static let idleMax: Int = 8
+    private static let passedBytesMax: Int = 1 << 20
 
     /// nil if the plan has a part that no program can run.
     ///
@@ -144,7 +145,11 @@ package final class QueryProgram: Sendable {
 
     func takeSteps() -> ProgramSteps { idle.withLock { $0.popLast() } ?? ProgramSteps(self) }
 
-    func giveBack(_ steps: ProgramSteps) { idle.withLock { if $0.count < Self.idleMax { $0.append(steps) } } }
+    /// Expressions remember the results of costly functions, which no budget counts. So steps serve only for a while.
+    func giveBack(_ steps: ProgramSteps) {
+        guard steps.passedBytes <= Self.passedBytesMax else { return }
+        idle.withLock { if $0.count < Self.idleMax { $0.append(steps) } }
+    }
 }
 
 extension Expression {

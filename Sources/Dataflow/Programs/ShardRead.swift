@@ -39,6 +39,24 @@ package struct ShardRead: Sendable {
     static let fewSlots: Int32 = 64
     /// The most keys that are looked up in rows on disk.
     static let coldKeysMax: Int = 64
+    private static let partsMax: Int = 128
+
+    /// If the first rows of several values are wanted, as for the newest tasks of a user's projects: one read for each value.
+    /// nil unless the index gives the order within each value, and that spares rows.
+    fileprivate func partsInOrder(of scan: IndexScan, _ index: RowIndex) -> [ShardRead]? {
+        guard let limit: Int = access.limit, let values: Column = scan.range?.values, values.count <= Self.partsMax,
+            scan.slots(of: index, for: access, first: .max, most: min(values.count * limit, Delta.rowsMax)) == nil
+        else { return nil }
+        var parts: [ShardRead] = []
+        for row in 0..<values.count {
+            var wanted: WantedRows = access.wanted
+            wanted.ranges[scan.keys[scan.fixed.count].column]?.add(values: values.row(row))
+            let own = RowAccess(wanted, types: access.types, key: [], indexes: [scan.keys])
+            if case .index(let narrower) = own.path, narrower.ordering == 0 { return nil }
+            parts.append(ShardRead(relation: relation, isOfErrors: false, columns: columns, key: key, access: own))
+        }
+        return parts
+    }
 }
 
 extension ShardRows {
@@ -70,6 +88,14 @@ extension ShardRows {
         case .index(let scan) where slotEnd > ShardRead.fewSlots:
             guard !isCold else { return .declined }
             guard let index: RowIndex = indexes.complete(scan.keys) else { return .lacksIndex(scan) }
+            if let parts: [ShardRead] = read.partsInOrder(of: scan, index) {
+                for part in parts {
+                    guard case .found(let own) = rows(asOf: epoch, for: part) else { return .declined }
+                    finding += own
+                    guard finding.examined <= rowsMaxOfRead else { return .declined }
+                }
+                break
+            }
             let wanted: Int = read.access.limit ?? .max
             var count: Int = wanted
             while true {

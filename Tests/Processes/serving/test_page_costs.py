@@ -63,6 +63,13 @@ def test_users_share_a_plan_and_read_only_their_page(board):
         assert spent["small"] == 1 and spent["rows"] < 60
 
 
+def test_the_newest_rows_of_several_boards_are_read_from_the_top_of_each(board):
+    board.sql("INSERT INTO seats VALUES ('ada', 4), ('ada', 5); TABLE seats")
+    with log_in(board, "ada") as ada, counting(board) as spent:
+        assert ask(ada, "SELECT id FROM items WHERE id %% 3 > 0 ORDER BY rank DESC LIMIT 9") == [(i,) for i in range(5000, 0, -1) if i % 10 in (1, 4, 5) and i % 3][:9]
+    assert spent["small"] == 1 and spent["rows"] < 500
+
+
 def test_a_pool_plans_once_for_all_tenants(board):
     def transaction(link, number):
         with link.transaction():
@@ -143,6 +150,21 @@ def test_requests_over_http_share_a_plan(board):
     assert (spent["plans"], spent["small"]) == (0, 2)
 
 
+def test_a_named_query_is_planned_once(board):
+    board.sql("""CREATE FUNCTION newest(of_board int, most int) RETURNS TABLE (id int) LANGUAGE sql
+        AS 'SELECT id FROM items WHERE board = of_board ORDER BY rank DESC LIMIT most'""")
+
+    def call(name, number):
+        status, _, body = User.named(board, name, PASSWORD).request("POST", "/queries/newest", json.dumps({"of_board": number, "most": 2}).encode())
+        assert status == 200, body
+        return [json.loads(line)["id"] for line in body.splitlines()]
+
+    assert call("ada", 1) == [4991, 4981]
+    with counting(board) as spent:
+        assert [call("bob", 2), call("bob", 1)] == [[4992, 4982], []]
+    assert (spent["plans"], spent["small"]) == (0, 2)
+
+
 def test_each_change_of_rights_or_definitions_holds_for_the_next_run(board):
     text = "SELECT id, secret FROM items WHERE id = %s"
     with log_in(board, "ada") as ada, log_in(board, "bob") as bob, log_in(board, "boss") as boss:
@@ -216,6 +238,29 @@ def test_failed_rows_of_a_view_count_as_they_do_unprepared(db):
         for _ in range(2):
             assert [outcome(text, value, prepare=True) for text, value in queries] == seen[-1]
     assert "55000" in seen[1] and "55000" not in seen[0] + seen[2]
+
+
+def test_an_expectation_holds_the_rows_of_prepared_queries(db):
+    db.execute("""CREATE TABLE payments (id int PRIMARY KEY, amount int); CREATE VIEW plain AS TABLE payments; INSERT INTO payments VALUES (1, 5);
+        CREATE MATERIALIZED VIEW kept AS TABLE payments; CREATE EXPECTATION positive ON payments CHECK (amount > 0) ON VIOLATION HOLD""")
+
+    def amounts():
+        found = [ask(db, f"SELECT amount FROM {name} WHERE id >= %s", 1) for name in ("kept", "plain") for _ in range(2)]
+        assert found == [db.execute(f"SELECT amount FROM {name} WHERE id >= 1", prepare=False).fetchall() for name in ("kept", "plain") for _ in range(2)]
+        return found[0]
+
+    assert amounts() == [(5,)]
+    db.execute("UPDATE payments SET amount = -1")
+    assert amounts() == [(5,)]
+    db.execute("UPDATE payments SET amount = 7")
+    assert amounts() == [(7,)]
+
+
+def test_keys_that_are_equal_in_several_forms_are_found(db):
+    db.execute("CREATE TABLE prices (amount numeric, code char(3), rate float8, PRIMARY KEY (amount, code, rate)); INSERT INTO prices SELECT i, 'a', 0 FROM generate_series(1, 300) i")
+    for amount in range(1, 20):
+        assert ask(db, "SELECT amount FROM prices WHERE amount = %s::numeric AND code = %s::char(2) AND rate = %s::float8", f"{amount}.00", "a", "-0") == [(amount,)]
+        assert ask(db, "SELECT amount FROM prices WHERE amount IN (%s::numeric, 0.5)", f"{amount}.0") == [(amount,)]
 
 
 @pytest.mark.seconds(10)

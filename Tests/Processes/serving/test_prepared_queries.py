@@ -71,6 +71,8 @@ WHOLE = (
     "SELECT * FROM notes WHERE doc = %(id)s AND (doc, place) >= (%(id)s, 1) ORDER BY place",
     "SELECT doc, place FROM notes WHERE (stars, author, doc) > (%(level)s, %(who)s, %(id)s) ORDER BY stars, author, doc, place LIMIT 9",
     "SELECT doc, count(*) FROM notes WHERE doc >= %(id)s GROUP BY 1 ORDER BY 1 LIMIT 6",
+    "SELECT id FROM docs WHERE team IN (%(team)s, 2, 7) AND owner <> %(who)s ORDER BY level DESC, id LIMIT 3",
+    "SELECT doc, place FROM notes WHERE stars IN (%(level)s, 1) ORDER BY author DESC, doc, place LIMIT 4",
     "SELECT level FROM tallies WHERE team = %(team)s ORDER BY 1 LIMIT 12",
     "SELECT id FROM docs WHERE team = %(team)s UNION SELECT doc FROM notes WHERE doc < %(level)s * 9 ORDER BY 1",
     "SELECT level FROM docs WHERE team = %(team)s EXCEPT ALL SELECT stars FROM notes WHERE doc < %(id)s / 9 ORDER BY 1",
