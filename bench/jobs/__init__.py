@@ -15,6 +15,7 @@ from . import (
     functions,
     live,
     others,
+    pages,
     patterns,
     payments,
     processors,
@@ -34,7 +35,7 @@ from .common import Session
 from .job import Job
 
 OVER_FILES = {"shop": shop, "site": site, "payments": payments, "chain": chain, "patterns": patterns, "flat": flat, "tpch": tpch, "others": others}
-SERVED = {"live": live, "cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
+SERVED = {"live": live, "cases": cases, "pushes": pushes, "views": views, "sharing": sharing, "postgres": clients, "pages": pages, "subscribers": subscribers, "switches": switches, "buses": buses, "apis": apis,
           "databases": databases, "processors": processors, "functions": functions, "python": python, "archive": archive, "rooms": rooms}
 GROUPS = [*OVER_FILES, *SERVED]
 
