@@ -89,6 +89,21 @@ def test_a_pool_plans_once_for_all_tenants(board):
             ask(second, PAGE, 1)
 
 
+def test_tenants_whose_names_only_look_alike_get_their_own_rows(bare):
+    names = ("caf\u00e9", "cafe\u0301", "Kim", "\u212aim")
+    bare.start().sql("CREATE TABLE menus (id int PRIMARY KEY, tenant text); INSERT INTO menus VALUES " + ", ".join(f"({number}, '{name}')" for number, name in enumerate(names)))
+    close([bare], f"CREATE USER pool PASSWORD '{PASSWORD}'")
+    bare.sql("GRANT SELECT ON menus TO pool; CREATE POLICY own ON menus USING (tenant = current_setting('app.tenant')); ALTER TABLE menus ENABLE ROW LEVEL SECURITY")
+    with log_in(bare, "pool") as link:
+        # The second way is the ordinary path, with the plan that the session keeps.
+        for begin in ("BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"):
+            link.execute(begin)
+            for number, name in list(enumerate(names)) * 3:
+                link.execute(f"SET app.tenant = '{name}'")
+                assert ask(link, "SELECT id FROM menus WHERE id >= %s", 0) == [(number,)]
+            link.execute("COMMIT")
+
+
 def test_a_large_query_is_not_planned_again_for_each_tenant(board):
     text = "SELECT count(*), min(a.firm), max(b.firm) FROM items a JOIN items b USING (board) WHERE a.owner < %s::int"
     with log_in(board, "pool") as link:
