@@ -46,12 +46,19 @@ extension ViewShard {
     private var keyOrder: [SortKey] { RowAccess.order(ofKey: source.key) }
 
     /// Whether a query has made it keep an index in the order of its key.
-    var keepsKeyOrder: Bool { lender?.assumeIsolated { $0.keepsKeyOrder } ?? indexing.keepsKeyOrder }
+    private var keepsKeyOrder: Bool { lender?.assumeIsolated { $0.keepsKeyOrder } ?? indexing.keepsKeyOrder }
+
+    var keyOrderIndex: KeyOrderIndex {
+        source.isCold || !indexing.hasRoom ? .impossible : keepsKeyOrder ? .kept : .possible
+    }
 
     /// Begins to build the index in the order of the key. Rows on disk get none, because it would be a second copy of them.
     private func keepKeyOrder() {
         if let lender { return lender.assumeIsolated { $0.keepKeyOrder() } }
-        guard !indexing.keepsKeyOrder, !indexing.orders.contains(keyOrder) else { return }
+        // A shard loses its indexes when it gets another operator, or other columns.
+        guard !indexing.keepsKeyOrder || !source.indexes.has(keyOrder), !indexing.orders.contains(keyOrder) else {
+            return
+        }
         indexing.keepsKeyOrder = true
         Task {
             while indexing.keepsKeyOrder, indexing.hasRoom, !source.isCold, source.index(keyOrder) == nil {

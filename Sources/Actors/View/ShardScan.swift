@@ -28,7 +28,7 @@ extension ViewShard {
         defer { unpin(epoch) }
         if fragment.isSample == true { return await sample(asOf: epoch) }
         let access = RowAccess(
-            fragment, key: source.findsByKey ? source.key : [], hasKeyOrder: keepsKeyOrder)
+            fragment, key: source.findsByKey ? source.key : [], keyOrder: keyOrderIndex)
         var (began, turns) = (Int64(0), 0)
         do throws(QueryError) {
             return try await scan(asOf: epoch, fragment, access, in: room) {

@@ -25,11 +25,8 @@ package struct RowAccess: Sendable {
     /// The most keys that are looked up one by one.
     private static let keysMax: Int = 1 << 16
 
-    /// - Parameters:
-    ///   - key: the columns by which rows can be found. Empty if they cannot.
-    ///   - hasKeyOrder: whether the shard keeps the order of the key already. It does not begin to for a query that only
-    ///     wants the first rows, because each preview of a large relation is one.
-    package init(_ fragment: QueryFragment, key: [Int], hasKeyOrder: Bool = false) {
+    /// - Parameter key: the columns by which rows can be found. Empty if they cannot.
+    package init(_ fragment: QueryFragment, key: [Int], keyOrder: KeyOrderIndex = .possible) {
         var finder: RangeFinder = RangeFinder(types: fragment.nodes[0].types)
         for node in fragment.nodes {
             if case .filter(let condition) = node.kind { finder.filter(condition) }
@@ -53,7 +50,7 @@ package struct RowAccess: Sendable {
         {
             path = .keys(keys)
         } else {
-            path = indexPath(fragment.indexes ?? [], key: key, hasKeyOrder: hasKeyOrder)
+            path = indexPath(fragment.indexes ?? [], key: key, keyOrder)
         }
     }
 
@@ -67,7 +64,7 @@ package struct RowAccess: Sendable {
         } else if !key.isEmpty, let keys: [Column] = self.keys(key, most: Delta.rowsMax) {
             path = .keys(keys)
         } else {
-            path = indexPath(indexes, key: key, hasKeyOrder: true)
+            path = indexPath(indexes, key: key, .kept)
         }
     }
 
@@ -76,9 +73,11 @@ package struct RowAccess: Sendable {
         key.map { SortKey(column: $0, descending: false, nullsFirst: false) }
     }
 
-    private func indexPath(_ indexes: [[SortKey]], key: [Int], hasKeyOrder: Bool) -> Path {
+    private func indexPath(_ indexes: [[SortKey]], key: [Int], _ keyOrder: KeyOrderIndex) -> Path {
         var scans: [IndexScan] = indexes.compactMap { IndexScan($0, self) }
-        if !key.isEmpty, let scan = IndexScan(Self.order(ofKey: key), self), hasKeyOrder || !scan.onlyOrders {
+        if !key.isEmpty, keyOrder != .impossible, let scan = IndexScan(Self.order(ofKey: key), self),
+            keyOrder == .kept || !scan.onlyOrders
+        {
             scans.append(scan)
         }
         return scans.max { $0.worth < $1.worth }.map(Path.index) ?? .all
@@ -96,6 +95,16 @@ package struct RowAccess: Sendable {
             return (0..<count).map { Int32($0 / period % list.count) }.withUnsafeBufferPointer { list.gather($0) }
         }
     }
+}
+
+/// Whether a shard has an index in the order of its key.
+package enum KeyOrderIndex: Sendable {
+    case kept
+    /// The shard would build one for a range of keys. It would not for a query that only wants the first rows, because each
+    /// preview of a large relation is such a query.
+    case possible
+    /// The rows are on disk, or there is no room for indexes.
+    case impossible
 }
 
 extension RangeFinder {

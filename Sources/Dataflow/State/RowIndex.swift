@@ -360,6 +360,9 @@ package final class RowIndexes {
         return all[all.count - 1]
     }
 
+    /// Whether there is an index with this order, even if it lacks rows.
+    package func has(_ keys: [SortKey]) -> Bool { all.contains { $0.keys == keys } }
+
     /// nil unless the index with this order has all rows in their places.
     func complete(_ keys: [SortKey]) -> RowIndex? { all.first { $0.keys == keys && $0.isComplete } }
 

@@ -111,6 +111,19 @@ def test_new_views_amendments_and_subscribers(bare, shop):
     shop.check(bare)
 
 
+def test_a_part_of_the_key_does_not_displace_an_index_on_disk(bare):
+    bare.extra = COLD
+    bare.start().sql("""CREATE TABLE visits (tenant int, id int, day int, PRIMARY KEY (tenant, id)); CREATE INDEX ON visits (day);
+        INSERT INTO visits SELECT i % 2, i, i FROM generate_series(1, 12000) i""")
+    query = "SELECT id FROM visits WHERE tenant = 1 AND day BETWEEN 100 AND 105 ORDER BY id"
+    with connect(bare) as db:
+        until("rows on disk", lambda: db.execute("UPDATE visits SET day = 0 WHERE tenant = 1 AND id = 1") and metric(bare, "state_disk_reads_total"))
+        until("the index", lambda: scan(db, query, "visits")[1] < 4000)
+        for prepare in (False, True):
+            assert db.execute(query, prepare=prepare).fetchall() == [(101,), (103,), (105,)]
+            assert db.execute("SELECT day FROM visits WHERE tenant = 0 AND id IN (8, 10) ORDER BY 1", prepare=prepare).fetchall() == [(8,), (10,)]
+
+
 def test_indexes_find_rows_on_disk(bare, shop):
     bare.sql("CREATE INDEX ON accounts (name); CREATE INDEX ON pairs (id DESC); CREATE INDEX ON steps (previous, id)")
     for _ in range(3):
