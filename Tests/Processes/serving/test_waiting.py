@@ -2,7 +2,9 @@
 
 import json
 import os
+import re
 import signal
+import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -16,12 +18,16 @@ from users import User
 
 from testbed import kafka
 from testbed.databases import Database, behind, capture, copied, database, says, status, writing
-from testbed.node import Node
+from testbed.events import Events
+from testbed.node import ROOT, Node, Refused
 from testbed.postgres_client import connect
 from testbed.real_mariadb import MYSQLD
 from testbed.server_process import BY_PORT
 from testbed.support import PATIENCE_SECONDS, Bare, Cluster, until
 from testbed.topic_client import Topics
+
+sys.path.insert(0, str(Path(ROOT, "python", "src")))
+import dataprism
 
 pytestmark = pytest.mark.seconds(10)
 COUNTER = "SELECT n FROM counter WHERE id = 1"
@@ -51,6 +57,13 @@ def topics(folder: Path) -> Iterator[Topics]:
     brokers.stop()
 
 
+def late_flushes(connector: str) -> dict[str, str]:
+    """The server's settings. Without our flush, an asynchronous commit then takes longer than the readers wait."""
+    if connector == "postgres":
+        return {"wal_writer_delay": "10s"}
+    return {"gtid-mode": "ON", "enforce-gtid-consistency": "ON"} if MYSQLD else {}
+
+
 def position(db: Database) -> str:
     if db.connector == "postgres":
         return db("SELECT pg_current_wal_insert_lsn()::text")[0][0]
@@ -72,6 +85,27 @@ def refusal(own: psycopg.Connection, query: str = COUNTER) -> tuple[str, str]:
         own.execute(query)
     assert caught.value.diag.message_hint
     return caught.value.sqlstate, caught.value.diag.message_primary
+
+
+def next_event(events: Events) -> dict:
+    """The data of the next event that has changes."""
+    while True:
+        data = "".join(line.removeprefix("data: ") for line in iter(events.line, "") if line.startswith("data: "))
+        if data and (event := json.loads(data))["changes"]:
+            return event
+
+
+def added(event: dict) -> int:
+    [number] = [change["row"]["n"] for change in event["changes"] if change["diff"] > 0]
+    return number
+
+
+def ordinal(text: str) -> int:
+    """A number that grows with the LSNs, or the GTIDs, of one server."""
+    if "/" in text:
+        high, low = text.rpartition("=")[2].split("/")
+        return int(high, 16) << 32 | int(low, 16)
+    return int(re.split("[-:]", text)[-1])
 
 
 def logged(pg: Database, words: str) -> int:
@@ -99,9 +133,7 @@ def test_a_push_token_works_on_the_postgres_port(bare: Bare, db: psycopg.Connect
 
 @pytest.mark.parametrize(("connector", "commit"), [("postgres", "on"), ("postgres", "off"), ("mysql", "")])
 def test_each_read_after_a_commit_is_fresh(bare: Bare, connector: str, commit: str) -> None:
-    # Without our flush, an asynchronous commit would take longer than the readers wait.
-    settings = {"wal_writer_delay": "10s"} if connector == "postgres" else {"gtid-mode": "ON", "enforce-gtid-consistency": "ON"} if MYSQLD else {}
-    with database(connector, **settings) as db:
+    with database(connector, **late_flushes(connector)) as db:
         with_counter(bare.start(), db)
         bare.sql("CREATE MATERIALIZED VIEW doubled AS SELECT id, 2 * n AS n FROM counter; CREATE VIEW halved AS SELECT n / 2 AS n FROM doubled")
         named, always = connect(bare), connect(bare, options="-c wait_for_sources=on -c wait_timeout=5s")
@@ -123,6 +155,43 @@ def test_each_read_after_a_commit_is_fresh(bare: Bare, connector: str, commit: s
             assert readers[number % len(readers)](position(db)) == number
         db("UPDATE counter SET n = 301")
         assert "301" in bare.command("sql", "--url", bare.url, "--command", f"SET wait_for = '{position(db)}'; {COUNTER}")
+
+
+@pytest.mark.parametrize("connector", ["postgres", "mysql"])
+def test_subscriptions_wait_and_events_tell_their_position(bare: Bare, connector: str) -> None:
+    with database(connector, **late_flushes(connector)) as db:
+        with_counter(bare.start(), db)
+        if connector == "postgres":
+            db("SET synchronous_commit = off")
+        for number in range(1, 13):
+            db(f"UPDATE counter SET n = {number}")
+            if number % 3:
+                with Events(bare, "counter", urlencode({"wait_for": position(db)} if number % 2 else {"wait_for_sources": "true"})) as events:
+                    assert events.next() == [(1, 1, number)]
+                continue
+            with wait_for(connect(bare), position(db)) as own:
+                own.execute(f"BEGIN; DECLARE changes CURSOR FOR SUBSCRIBE TO ({COUNTER}) WITH (position = true)")
+                row, end = own.execute("FETCH ALL FROM changes").fetchall()
+                assert row[-1] == number and end[3].startswith("shop=")
+        with pytest.raises(Refused, match="does not have this position"):
+            Events(bare, "counter", urlencode({"wait_for": "FF/0" if connector == "postgres" else "0-77-1"}))
+
+        # The position of a restarted source comes from what it has stored.
+        bare.kill()
+        bare.start()
+        ends = {12: ordinal(position(db))}
+        writer = db.another()
+        with Events(bare, "counter", "wait_for_sources=true") as events:
+            assert ordinal(next_event(events)["position"]) >= ends[12]
+            for number in range(13, 113):
+                writer(f"UPDATE counter SET n = {number}")
+                ends[number] = ordinal(position(writer))
+            shown = 12
+            while shown < 112:
+                event = next_event(events)
+                shown = added(event)
+                assert ends[shown - 1] < ordinal(event["position"]) < ends.get(shown + 1, 1 << 64)
+            assert ask(bare, COUNTER, wait_for=event["position"]) == (200, [{"n": 112}])
 
 
 def test_a_position_that_postgres_does_not_flush_by_itself(bare: Bare, pg: Database) -> None:
@@ -204,10 +273,24 @@ def test_a_source_that_is_not_current_gives_no_rows(bare: Bare, pg: Database) ->
     assert code == "57014" and "has no table" in message
     assert patient.execute(COUNTER).fetchall() == [(1,)]
 
+    # The stream falls silent while the server still answers questions.
+    [(sender,)] = pg("SELECT pid FROM pg_stat_replication")
+    os.kill(sender, signal.SIGSTOP)
+    try:
+        pg("UPDATE counter SET n = 2")
+        assert refusal(own)[0] == "57014"
+        with ThreadPoolExecutor(1) as pool:
+            waiting = pool.submit(patient.execute, COUNTER)
+            until("a cancelled wait", lambda: patient.cancel() or waiting.done())
+            assert "user request" in str(waiting.exception())
+    finally:
+        os.kill(sender, signal.SIGCONT)
+    assert patient.execute(COUNTER).fetchall() == [(2,)]
+
     BY_PORT[pg.port].kill()
     assert refusal(own)[0] == "57014"
     assert ask(bare, COUNTER, wait_for_sources="true", timeout="0.2")[0] == 504
-    assert bare.sql(COUNTER) == [{"n": 1}]
+    assert bare.sql(COUNTER) == [{"n": 2}]
 
 
 def test_two_servers_a_polled_table_and_a_pinned_epoch(bare: Bare, pg: Database) -> None:
@@ -261,9 +344,32 @@ def test_a_role_waits_for_the_tables_of_its_policies(bare: Bare, pg: Database) -
         pg(f"UPDATE counter SET n = {number}")
         answer = ada.request("GET", "/views/counter?key=1") if number % 2 else ada.request("POST", "/sql", COUNTER.encode())
         assert json.loads(answer[2])["n"] == number
+    pg("INSERT INTO members VALUES ('ada')")
+    bare.token = ada.authorization.removeprefix("Bearer ")
+    for relation, may_know in (("counter", True), ("members", False), ("plans", False)):
+        with Events(bare, relation) as events:
+            assert ("position" in next_event(events)) == may_know
     admin.sql("ALTER SOURCE members PAUSE")
     assert refusal(own, "SELECT * FROM plans") == ("55000", "cannot wait for the writes: a source of the query is paused")
     assert "cannot be set for a role" in admin.refusal("ALTER ROLE ada SET wait_for = '0/1'", 400)
+
+
+def test_the_python_client_waits_for_a_position(bare: Bare) -> None:
+    with database("postgres", wal_writer_delay="10s") as db, dataprism.connect(bare.start().url) as client:
+        db("CREATE TABLE counter (id int PRIMARY KEY, n int)", "INSERT INTO counter VALUES (1, 0)", "SET synchronous_commit = off")
+        db.name_in(bare)
+        capture(bare, "counter")
+
+        def write(number: int) -> str:
+            return db(f"UPDATE counter SET n = {number}", "SELECT pg_current_wal_insert_lsn()::text")[0][0]
+
+        for number in range(1, 21):
+            assert client.query("SELECT n FROM counter", after=write(number)) == [{"n": number}]
+        with client.subscribe("counter", wait_for=write(21)) as subscription:
+            assert subscription.poll(PATIENCE_SECONDS).changes == [(1, {"id": 1, "n": 21})]
+        with pytest.raises(dataprism.Error, match="does not have this position"):
+            client.query("SELECT n FROM counter", after="FF/0")
+        assert client.query("SELECT n FROM counter") == [{"n": 21}]
 
 
 @pytest.mark.seconds(40)
@@ -280,6 +386,9 @@ def test_any_node_waits_through_the_loss_of_the_task(cluster: Cluster) -> None:
 
         with writing(db, lambda session, _: session("INSERT INTO other VALUES (1, 'noise')")):
             check(range(1, 61))
+        for member in members:
+            with Events(member, "counter", "wait_for_sources=true") as events:
+                assert next_event(events)["position"].startswith("shop=0/")
         holder = status(members[0], "counter")["node"]
         [lost] = [member for member in members if member.name == holder]
         members.remove(lost)
@@ -306,6 +415,9 @@ def test_a_reader_waits_for_its_record_in_kafka(bare: Bare, topics: Topics, opti
     for number in range(1, 301):
         at = send(number % 3)
         assert (wait_for(named, at) if number % 2 else always).execute("SELECT n FROM total").fetchall() == [(number,)]
+
+    with Events(bare, "total") as events:
+        assert next_event(events)["position"].endswith("=" + ",".join(f"{topic}-{partition}@99" for partition in range(3)))
 
     # The topic then ends with the markers of transactions, which are no records.
     writer = Producer(topics.settings | {"transactional.id": topic})

@@ -22,7 +22,11 @@ extension Connector {
         do throws(SourceObstacle) {
             switch question {
             case .mark(let frontier):
-                return .mark(try await progress.mark(coveredBy: frontier, of: topics, in: log))
+                // Events wait for this answer, so a slow log must not hold it up.
+                return try await SourceObstacle.until(.now + .milliseconds(500)) {
+                    [progress, log] () async throws(SourceObstacle) in
+                    .mark(try await progress.mark(coveredBy: frontier, of: topics, in: log))
+                }
             case .frontier(let goal, let milliseconds):
                 return try await SourceObstacle.until(.now + .milliseconds(milliseconds)) {
                     [progress, log] () async throws(SourceObstacle) in
