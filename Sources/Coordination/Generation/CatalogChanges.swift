@@ -251,6 +251,7 @@ internal import Log
         {
             change.wire = max(change.wire, WireVersions.safeDefaults)
         }
+        for case .sql in request.access ?? [] { change.wire = max(change.wire, WireVersions.safeDefaults) }
         change.addReviews(state)
         for case .connection(let name, let new?) in request.operations
         where new.options != state.catalog.connections[name]?.options

@@ -96,7 +96,14 @@ extension SystemFunction {
             if word == "TEMP" || word == "TEMPORARY" { return false }
             return word == "CREATE" ? seen.may(role, createIn: nil) : try known(word, "CONNECT")
         },
-        right("has_function_privilege", 2) { (_, _, _, word) throws(RowFailure) in try known(word, "EXECUTE") },
+        right("has_function_privilege", 2) { (seen, role, object, word) throws(RowFailure) in
+            let isKnown: Bool? = try known(word, "EXECUTE")
+            guard let role, let rights: Rights = seen.policy.rights(of: .owner(role), now: 0), rights.sendsNoSQL else {
+                return isKnown
+            }
+            let function: Relation? = seen.routine(try seen.oid(of: object, as: "regprocedure"))?.function
+            return function.map { rights.allows(.call($0.id)) } ?? false
+        },
         right("pg_has_role", 2) { (seen, role, object, word) throws(RowFailure) in
             let group: String? = try seen.role(object)
             _ = try known(word == "MEMBER" ? "USAGE" : word, "USAGE")

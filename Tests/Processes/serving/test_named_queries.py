@@ -112,6 +112,8 @@ def test_execute_stays_with_its_function_and_is_dumped(admin: User, browser: Use
                           timeout=PATIENCE_SECONDS, check=True, env={"PGPASSWORD": admin.node.token}).stdout
     grants = [line for line in dump.splitlines() if line.startswith(("GRANT", "REVOKE")) and " FUNCTION " in line]
     assert len(grants) == 4 and "GRANT ALL ON FUNCTION public.total() TO web;" in grants, grants
+    assert admin.sql("""SELECT has_function_privilege('web', 'total()', 'EXECUTE') AS granted, has_function_privilege('web', 'pay()', 'EXECUTE') AS other,
+                        has_function_privilege('staff', 'pay()', 'EXECUTE') AS with_sql""") == [{"granted": True, "other": False, "with_sql": True}]
     admin.sql("REVOKE EXECUTE ON FUNCTION total, ranked FROM web")
     assert call(browser, "total")[0] == call(browser, "ranked")[0] == 404
     admin.sql("\n".join(grants))
