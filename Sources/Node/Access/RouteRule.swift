@@ -15,7 +15,7 @@ enum RouteRule: String, Sendable {
     private static let others: [String: RouteRule] = [
         "/healthz": .nobody, "/readyz": .nobody, "/openapi.json": .logIn, "/sql": .logIn, "/views": .logIn,
         "/views/{view}": .logIn, RecordRoutes.path: .logIn, "/metrics": .monitor, "/status": .operate,
-        ChangeRoutes.path: .logIn, QueryRoutes.namedPath: .logIn,
+        ChangeRoutes.path: .logIn, QueryRoutes.namedPath: .logIn, LiveRoutes.path: .nobody,
     ]
 
     var demand: Demand {

@@ -49,6 +49,7 @@ struct HTTPAPI {
         router.add(middleware: StartMiddleware(coordinator: coordinator))
         QueryRoutes(sessions: sessions, coordinator: coordinator, bodies: bodies).add(to: router)
         ChangeRoutes(coordinator: coordinator, sessions: sessions).add(to: router)
+        LiveRoutes(coordinator: coordinator, sessions: sessions, gate: gate).add(to: router)
         RecordRoutes(
             sessions: sessions, coordinator: coordinator, bodies: bodies, secrets: Secrets(folders: settings.files)
         ).add(to: router)

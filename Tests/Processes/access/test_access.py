@@ -83,6 +83,10 @@ def test_every_route_has_a_rule(admin, users):
                 # Changes have no end.
                 return user.request("HEAD" if path.endswith("/changes") else method.upper(), path, b"SELECT 1" if method == "post" else None)[0]
 
+            # Its log-in is the first message of a WebSocket.
+            if template == "/live":
+                assert status(User(admin.node, None)) == 400
+                continue
             if template in ("/healthz", "/readyz"):
                 assert status(User(admin.node, None)) == status(User.bearing(admin.node, "wrong")) == 200
                 continue

@@ -1,0 +1,225 @@
+internal import Commands
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import NIOCore
+internal import SQL
+internal import ServiceLifecycle
+internal import Session
+
+/// One client of `/live`: it logs the client in, and carries out its messages in order.
+struct LiveConnection {
+    /// The most subscriptions and waits that one connection may have together.
+    static let requestsMax: Int = 100
+
+    /// A subscription or a wait.
+    private struct Request: Sendable {
+        var hasSQL: Bool = false
+        /// Set while it waits for a position, beside the later messages.
+        var task: Task<Void, Never>?
+    }
+
+    private let socket: WebSocket
+    private let sender: LiveSender
+    private let route: LiveRoutes
+    private let peer: ClientPeer
+    private let connection: ClientConnection?
+    /// By the ids that the client has chosen.
+    private let requests: Mutexed<[Int: Request]>
+    /// nil until the first log-in.
+    private var login: (client: Client, group: LiveGroup)?
+
+    init(_ socket: WebSocket, from peer: ClientPeer, on connection: ClientConnection?, _ route: LiveRoutes) {
+        let requests = Mutexed<[Int: Request]>([:])
+        self.socket = socket
+        self.route = route
+        self.peer = peer
+        self.connection = connection
+        self.requests = requests
+        sender = LiveSender(socket) { ids in requests.with { for id in ids { $0[id] = nil } } }
+    }
+
+    /// Returns when the connection has ended.
+    func run() async {
+        await withGracefulShutdownHandler {
+            var own: LiveConnection = self
+            await own.serve()
+        } onGracefulShutdown: { [sender] in
+            sender.end(with: Failure(.notReady, "the node is stopping"))
+        }
+    }
+
+    private mutating func serve() async {
+        var failure: Failure?
+        do throws(Failure) {
+            for await message in socket.messages {
+                guard socket.channel.isActive else { break }
+                try await carryOut(try LiveCommand(message))
+                socket.acknowledge()
+            }
+        } catch {
+            failure = error
+        }
+        sender.end(with: failure)
+        for request in requests.with({ $0 }).values { request.task?.cancel() }
+        login?.group.close(SessionError(CoordinationError(.stopped, "the client has gone")))
+    }
+
+    /// - Throws: why the whole connection must end.
+    private mutating func carryOut(_ command: LiveCommand) async throws(Failure) {
+        if case .logIn(let token) = command { return try await logIn(with: token) }
+        guard let (client, group) = login else {
+            throw Failure(.unauthenticated, "the first message must be a login")
+        }
+        switch command {
+        case .logIn: break
+        case .unsubscribe(let id):
+            // The id is free again only when its task has ended.
+            if let task: Task<Void, Never> = requests.with({ $0[id]?.task }) {
+                task.cancel()
+                await task.value
+            }
+            group.remove(id)
+            requests.with { $0[id] = nil }
+        case .subscribe(let subscribe):
+            guard try admit(subscribe.id) else { return }
+            do throws(Failure) { try await start(subscribe, for: client, in: group) } catch {
+                refuse(subscribe.id, error)
+            }
+        case .wait(let id, let position):
+            guard try admit(id) else { return }
+            do throws(SessionError) { try await wait(for: position, as: id, for: client, in: group) } catch {
+                refuse(id, Failure(error))
+            }
+        }
+    }
+
+    // MARK: Logging in
+
+    private mutating func logIn(with token: String?) async throws(Failure) {
+        if login == nil { sender.stopAwaitingLogIn() }
+        let gate: Gate = route.gate
+        var admission = Admission(anyoneAt: peer)
+        if try await !gate.confirmOpen(acceptsOldRights: false) {
+            guard let token else {
+                throw await gate.refusal(peer, "", "this node asks for a log-in", hint: "Send a token.")
+            }
+            admission = try await gate.admit("Bearer " + token, peer, connection, acceptsOldRights: false)
+        }
+        // If the role of any other client becomes NOSQL, that client has no more rights, and its connection ends.
+        admission.client.callsNamedQuery = admission.rights?.sendsNoSQL == true
+        admission = admission.withStoredFacts(route.coordinator.lastPolicy)
+        let client: Client = admission.client
+        if client.callsNamedQuery, let rights: Rights = admission.rights,
+            requests.with({ $0.values.contains(where: \.hasSQL) })
+        {
+            throw Failure(await gate.refusal(ofSQL: "subscribe", client, rights))
+        }
+        let group: LiveGroup = login?.group ?? LiveGroup(for: client, route.sessions)
+        if login != nil {
+            do throws(SessionError) { try await group.change(to: client) } catch { throw Failure(error) }
+        }
+        login = (client, group)
+        sender.follow(group) {
+            guard client.identity == .keeper, let token, !gate.isKeeper(token) else { return nil }
+            return Failure(.unauthenticated, "the token in the node's file was replaced")
+        }
+        let end: Int64? = admission.rights.flatMap { $0.expires == .max ? nil : $0.expires }
+        let ready: JSON = [
+            "type": "ready", "user": JSON(admission.rights?.login.user ?? Access.admin),
+            "expires_in": end.map { .number(Double(($0 - WallClock.microseconds) / 1000) / 1000) } ?? .null,
+        ]
+        sender.send(ByteBuffer(string: ready.text))
+    }
+
+    // MARK: Subscriptions and waits
+
+    /// Takes the id for a new request. Returns false if the request is refused.
+    private func admit(_ id: Int) throws(Failure) -> Bool {
+        let (isTaken, count): (Bool, Int) = requests.with { ($0[id] != nil, $0.count) }
+        guard !isTaken else { throw Failure(.badRequest("message"), "the id \(id) is in use") }
+        guard count < Self.requestsMax else {
+            let failure = Failure(
+                .statement(SQLState.programLimitExceeded.text, 400),
+                "a connection may have \(Self.requestsMax) live queries and waits at most",
+                hint: "Unsubscribe from some, or let one query fetch the rows of several.")
+            sender.send(failure.message(about: id))
+            return false
+        }
+        requests.with { $0[id] = Request() }
+        return true
+    }
+
+    private func refuse(_ id: Int, _ failure: Failure) {
+        requests.with { $0[id] = nil }
+        sender.send(failure.message(about: id))
+    }
+
+    /// The client's rights now, and the settings of its new session.
+    private func session(of client: Client) async throws(SessionError) -> (Rights?, SessionSettings) {
+        let rights: Rights? = try await Caller(client, route.coordinator).rights()
+        var settings = SessionSettings()
+        settings.begin(for: client, rights, route.coordinator.lastPolicy)
+        return (rights, settings)
+    }
+
+    private func start(_ subscribe: LiveCommand.Subscribe, for client: Client, in group: LiveGroup)
+        async throws(Failure)
+    {
+        let rights: Rights?
+        var settings: SessionSettings
+        do throws(SessionError) {
+            (rights, settings) = try await session(of: client)
+            if let position: String = subscribe.waitFor { try settings.wait(for: position) }
+        } catch { throw Failure(error) }
+        var request = LiveRequest(try await subject(of: subscribe, for: client, rights), settings)
+        request.start = subscribe.after.map { .after($0) } ?? .rows
+        request.acceptsReset = true
+        request.keepsOrder = true
+        let add: @Sendable () async -> Void = { [request, id = subscribe.id] in
+            do throws(SessionError) { _ = try await group.add(request, as: id) } catch { refuse(id, Failure(error)) }
+        }
+        if settings.awaitsWrites { runBeside(subscribe.id, add) } else { await add() }
+    }
+
+    private func subject(of subscribe: LiveCommand.Subscribe, for client: Client, _ rights: Rights?)
+        async throws(Failure) -> LiveRequest.Subject
+    {
+        switch subscribe.query {
+        case .named(let name):
+            let catalog: Catalog = await route.coordinator.catalogForQueries()
+            let query = try NamedQuery(name, subscribe.arguments, in: catalog.state, for: rights)
+            return .query(query.text, arguments: query.arguments)
+        case .sql(let text):
+            if client.callsNamedQuery, let rights {
+                throw Failure(await route.gate.refusal(ofSQL: "subscribe", client, rights))
+            }
+            guard let values: [ClientJSON] = subscribe.arguments.map(\.elements) ?? [] else {
+                throw Failure(.badRequest("arguments"), "the arguments of sql must be an array, for $1, $2 and so on")
+            }
+            requests.with { [id = subscribe.id] in $0[id]?.hasSQL = true }
+            return .query(text, arguments: values.map { NamedQuery.argument($0, as: nil) })
+        }
+    }
+
+    private func wait(for position: String?, as id: Int, for client: Client, in group: LiveGroup)
+        async throws(SessionError)
+    {
+        var settings: SessionSettings = try await session(of: client).1
+        if let position { try settings.wait(for: position) } else { settings.waitsForSources = true }
+        // Subscriptions that were asked for earlier count, even if they still wait themselves.
+        let earlier: [Task<Void, Never>] = requests.with { $0.values.compactMap(\.task) }
+        runBeside(id) { [settings] in
+            for task in earlier { await task.value }
+            do throws(SessionError) { try await group.catchUp(settings) } catch { return refuse(id, Failure(error)) }
+            requests.with { $0[id] = nil }
+            sender.sendBehindChanges(["type": "reached", "id": JSON(id)])
+        }
+    }
+
+    /// Runs work that may wait long, so that it holds up no later message, such as a new token.
+    private func runBeside(_ id: Int, _ work: @escaping @Sendable () async -> Void) {
+        let task = Task { await work() }
+        requests.with { $0[id]?.task = task }
+    }
+}

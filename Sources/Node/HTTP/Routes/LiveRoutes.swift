@@ -1,0 +1,37 @@
+internal import Coordination
+internal import HTTPTypes
+internal import Hummingbird
+internal import NIOCore
+internal import Session
+
+/// `/live`: one WebSocket for all live queries of a page.
+///
+/// A browser cannot give a WebSocket a header, and a token must not stand in an address. So the route needs no log-in,
+/// and the client's first message has its token.
+struct LiveRoutes: Sendable {
+    static let path: String = "/live"
+
+    let coordinator: Coordinator
+    let sessions: Sessions
+    let gate: Gate
+
+    func add(to router: Router<NodeRequestContext>) {
+        router.get("/live") { request, context in try await open(request, context) }
+    }
+
+    private func open(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
+        try request.parameters.check(single: [])
+        // A client would take a query that is not deployed yet for one that does not exist.
+        if await coordinator.awaitsPipeline { throw Failure(.notReady, "the pipeline is being deployed") }
+        let socket: WebSocket = try await WebSocket.accept(request, on: context.channel)
+        let connection = LiveConnection(socket, from: context.peer, on: .current, self)
+        return Response(
+            status: .switchingProtocols,
+            body: ResponseBody { _ in
+                await connection.run()
+                // The client gets its last message before the server closes the connection.
+                try await socket.channel.closeFuture.get()
+                throw ChannelError.ioOnClosedChannel
+            })
+    }
+}
