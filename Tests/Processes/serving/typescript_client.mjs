@@ -1,0 +1,129 @@
+// Drives the TypeScript client as a page would: node typescript_client.mjs SCENARIO. test_typescript_client.py sets it up.
+import assert from 'node:assert/strict';
+import {createHmac} from 'node:crypto';
+import {createInterface} from 'node:readline';
+
+const {Client} = await import(process.env.CLIENT);
+const url = process.env.NODE_URL;
+
+let sockets = 0;
+globalThis.WebSocket = class extends WebSocket {
+  constructor(address) {
+    assert.equal(address, `${url.replace('http', 'ws')}/live`);
+    super(address);
+    sockets++;
+  }
+};
+
+function token(claims = {}, seconds = 3600) {
+  const parts = [{alg: 'HS256'}, {sub: 'ada', role: 'web', tenant: 'acme', exp: Date.now() / 1000 + seconds, ...claims}];
+  const signed = parts.map(part => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
+  return `${signed}.${createHmac('sha256', process.env.DATAPRISM_SECRET_APP).update(signed).digest('base64url')}`;
+}
+
+const input = createInterface(process.stdin);
+const answers = input[Symbol.asyncIterator]();
+
+/** Has the test do something with the node. */
+async function ask(action, argument) {
+  console.log(JSON.stringify([action, argument]));
+  return JSON.parse((await answers.next()).value);
+}
+
+/** The first snapshot that passes the test. */
+function until(query, test) {
+  return new Promise(resolve => {
+    const look = () => test(query.getSnapshot()) && resolve(query.getSnapshot());
+    query.subscribe(look);
+    look();
+  });
+}
+
+const hasStatus = status => snapshot => snapshot.status === status;
+const ids = query => query.getSnapshot().rows.map(row => row.id);
+
+const scenarios = {
+  async rows() {
+    const client = new Client({url, token});
+    const [ranked, ranks, total] = [client.query('ranked', {least_rank: 0}), client.query('ranks'), client.query('total')];
+    assert.equal(client.query('ranked', {least_rank: 0}), ranked);
+    assert.deepEqual([ranked.getSnapshot(), sockets], [{rows: [], status: 'loading', error: undefined}, 0]);
+    for (const query of [ranked, ranks, total]) await until(query, hasStatus('live'));
+    ranked.subscribe(() => assert.deepEqual([ids(ranked).length, ranks.getSnapshot().rows.length], Array(2).fill(total.getSnapshot().rows[0].tasks)));
+
+    const [before, counted] = [ranked.getSnapshot(), total.getSnapshot()];
+    await ask('sql', 'UPDATE tasks SET rank = 5 WHERE id = 1');
+    await until(ranked, ({rows}) => rows[0].id === 1);
+    assert.deepEqual([before.rows.map(row => row.id), ids(ranked)], [[2, 4, 1], [1, 2, 4]]);
+    assert.equal(ranked.getSnapshot().rows[1], before.rows[0]);
+    assert.equal(total.getSnapshot(), counted);
+
+    for (let turn = 0; turn < 12; turn++) {
+      const rows = [1, 2, 3].map(step => ({id: (turn * 5 + step * 3) % 11, tenant: (turn + step) % 4 ? 'acme' : 'bolt', title: `"${turn}`, rank: (turn * step) % 3}));
+      await client.waitFor(await ask('push', rows));
+      assert.deepEqual(ranked.getSnapshot().rows, await ask('sql', "SELECT id, title FROM tasks WHERE tenant = 'acme' ORDER BY rank, id"));
+      assert.deepEqual([...ranks.getSnapshot().rows].sort((one, other) => one.rank - other.rank), await ask('sql', "SELECT rank FROM tasks WHERE tenant = 'acme' ORDER BY 1"));
+    }
+
+    await ask('sql', "INSERT INTO tasks VALUES (9007199254740993, 'acme', 'a 12345678901234567890', 99), (9007199254740991, 'acme', '', 98)");
+    const {rows} = await until(client.query('ranked', [98n]), snapshot => snapshot.rows.length === 2);
+    assert.deepEqual(rows, [{id: 9007199254740991, title: ''}, {id: '9007199254740993', title: 'a 12345678901234567890'}]);
+
+    assert.equal((await until(client.query('pay'), hasStatus('failed'))).error.status, 404);
+    await assert.rejects(client.waitFor('no position'), {status: 400});
+    assert.deepEqual([ranked.getSnapshot().status, sockets], ['live', 1]);
+    client.close();
+  },
+
+  async tokens() {
+    let [fetched, tenant, isSignedOut] = [0, 'acme', false];
+    const fetchToken = async () => {
+      // A failed try is repeated.
+      if (++fetched === 2 || isSignedOut) throw new Error('signed out');
+      return token({tenant}, 4);
+    };
+    const client = new Client({url, token: fetchToken});
+    const ranked = client.query('ranked');
+    await until(ranked, hasStatus('live'));
+    tenant = 'bolt';
+    await until(ranked, ({rows}) => rows.length === 1 && rows[0].id === 3);
+    assert.ok(fetched >= 3);
+
+    isSignedOut = true;
+    const ended = await until(ranked, hasStatus('failed'));
+    assert.deepEqual([ended.rows, ended.error.status], [[], 401]);
+    [tenant, isSignedOut] = ['acme', false];
+    await client.renewToken();
+    await until(ranked, hasStatus('live'));
+    assert.deepEqual(ids(ranked), [2, 4, 1]);
+    client.close();
+  },
+
+  async restart() {
+    const client = new Client({url, token});
+    const ranked = client.query('ranked');
+    await until(ranked, hasStatus('live'));
+    await ask('kill');
+    await until(ranked, hasStatus('stale'));
+    assert.deepEqual(ids(ranked), [2, 4, 1]);
+    ranked.subscribe(() => assert.ok(ids(ranked).length >= 2));
+    await ask('start', 'DELETE FROM tasks WHERE id = 4');
+    await until(ranked, ({rows, status}) => status === 'live' && rows.length === 2);
+    assert.deepEqual(ids(ranked), [2, 1]);
+    assert.ok(sockets < 30);
+  },
+
+  /** The process ends only if the client closes its connection by itself. */
+  async idle() {
+    const total = new Client({url, token: token()}).query('total');
+    await new Promise(resolve => {
+      const leave = total.subscribe(() => resolve(leave()));
+    });
+    assert.deepEqual(total.getSnapshot().rows, [{tasks: 3}]);
+  },
+};
+
+await scenarios[process.argv[2]]();
+input.close();
+if (process.argv[2] === 'idle') process.stdin.destroy();
+else process.exit(0);

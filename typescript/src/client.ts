@@ -1,0 +1,197 @@
+import {Connection} from './connection.js';
+import type {TokenSource} from './connection.js';
+import {DataprismError, stringify} from './protocol.js';
+import type {Changes, ErrorFields, Message} from './protocol.js';
+import {Query} from './query.js';
+import type {LiveQuery} from './query.js';
+
+export interface ClientOptions {
+  /** The address of a node or of its load balancer, such as `https://data.example.com`. */
+  url: string;
+  /** A token, or a function that gets one. The function is called for each connection, and before the token expires. */
+  token?: TokenSource;
+}
+
+export interface QueryOptions {
+  /** A position that the first rows must cover. See {@link Client.waitFor}. */
+  waitFor?: string;
+}
+
+interface Wait {
+  position: string | undefined;
+  resolve(): void;
+  reject(error: Error): void;
+}
+
+/** Keeps live queries current over one WebSocket. It is connected only while a query has listeners. */
+export class Client {
+  /** The epoch of the last changes. All queries that are live show the rows of this epoch. */
+  epoch: number | undefined;
+  /** The positions of the sources that this epoch covers. The node tells them only to those who may read all rows. */
+  position: string | undefined;
+
+  private readonly connection: Connection;
+  /** By their requests. Equal calls get the same object, for as long as anybody holds it. */
+  private readonly known = new Map<string, WeakRef<Query>>();
+  private readonly released = new FinalizationRegistry<string>(key => {
+    if (!this.known.get(key)?.deref()) this.known.delete(key);
+  });
+  private readonly used = new Set<Query>();
+  /** The subscriptions of the present connection, and all waits, by their ids. */
+  private readonly subscribed = new Map<number, Query>();
+  private readonly waits = new Map<number, Wait>();
+  private lastID = 0;
+  private user: string | undefined;
+  private closure: Error | undefined;
+
+  constructor(options: ClientOptions) {
+    if (!/^(http|ws)s?:\/\/[^?#]+$/.test(options.url)) throw new TypeError('url must be the address of a node, such as https://data.example.com');
+    this.connection = new Connection(options.url.replace(/^http/, 'ws').replace(/\/*$/, '/live'), options.token, {
+      onReady: (user, isNew) => this.onReady(user, isNew),
+      onMessage: message => this.onMessage(message),
+      onLost: error => this.onLost(error),
+    });
+  }
+
+  /** A named query, with its arguments by name or in order. It can be called in each render: equal calls return the same object. */
+  query<Row = Record<string, unknown>>(name: string, values: object = {}, options: QueryOptions = {}): LiveQuery<Row> {
+    return this.find({name, arguments: values, wait_for: options.waitFor}) as LiveQuery<Row>;
+  }
+
+  /** A SELECT with the values of `$1`, `$2` and so on, for a role that may send SQL. */
+  sql<Row = Record<string, unknown>>(text: string, values: readonly unknown[] = [], options: QueryOptions = {}): LiveQuery<Row> {
+    return this.find({sql: text, arguments: values, wait_for: options.waitFor}) as LiveQuery<Row>;
+  }
+
+  /**
+   * Resolves once the queries that have listeners show a write.
+   * @param position a PostgreSQL LSN, a MySQL GTID, a Kafka offset or the token of a push. Without one, it waits for all
+   * that the sources' databases have committed by now.
+   */
+  waitFor(position?: string): Promise<void> {
+    if (this.closure) return Promise.reject(this.closure);
+    return new Promise((resolve, reject) => {
+      const id = ++this.lastID;
+      this.waits.set(id, {position, resolve, reject});
+      if (this.connection.isReady) this.connection.send({type: 'wait', id, wait_for: position});
+      this.connectIfNeeded();
+    });
+  }
+
+  /** Asks for a new token now, such as after the user's roles have changed. The rows follow the new token. */
+  renewToken(): Promise<void> {
+    return this.connection.renew();
+  }
+
+  /** Ends all queries and waits, and drops their rows. */
+  close(): void {
+    this.closure = new Error('the client is closed');
+    this.connection.stop();
+    this.onLost(this.closure);
+  }
+
+  private find(request: object): LiveQuery<unknown> {
+    const key = stringify(request);
+    let query = this.known.get(key)?.deref();
+    if (!query) {
+      // The copy keeps the arguments as they are now.
+      query = new Query(JSON.parse(key) as object, (own, isUsed) => (isUsed ? this.use(own) : this.release(own)));
+      this.known.set(key, new WeakRef(query));
+      this.released.register(query, key);
+    }
+    return query;
+  }
+
+  private use(query: Query): void {
+    if (this.used.has(query)) return;
+    if (this.closure) return query.clear(this.closure);
+    this.used.add(query);
+    if (this.connection.isReady) this.subscribe(query);
+    this.connectIfNeeded();
+  }
+
+  private release(query: Query): void {
+    if (!this.used.delete(query)) return;
+    if (query.id !== undefined) this.connection.send({type: 'unsubscribe', id: query.id});
+    this.detach(query);
+    query.clear();
+    this.connectIfNeeded();
+  }
+
+  private connectIfNeeded(): void {
+    if (this.used.size + this.waits.size > 0 && !this.closure) this.connection.start();
+    else this.connection.stop();
+  }
+
+  /** Each subscription has a new id, so that no late update of an earlier one can be mistaken for its own. */
+  private subscribe(query: Query): void {
+    this.detach(query);
+    query.id = ++this.lastID;
+    this.subscribed.set(query.id, query);
+    this.connection.send({type: 'subscribe', id: query.id, ...query.request, after: query.token});
+  }
+
+  private detach(query: Query): void {
+    if (query.id !== undefined) this.subscribed.delete(query.id);
+    query.id = undefined;
+    clearTimeout(query.retry);
+  }
+
+  private onReady(user: string, isNew: boolean): void {
+    for (const query of this.used) {
+      if (isNew && user !== this.user) query.clear();
+      if (query.id === undefined) this.subscribe(query);
+    }
+    this.user = user;
+    if (isNew) for (const [id, wait] of this.waits) this.connection.send({type: 'wait', id, wait_for: wait.position});
+    this.announce();
+  }
+
+  private onMessage(message: Message): void {
+    if (message.type === 'changes') this.apply(message);
+    if (message.type === 'error' && message.id !== undefined) this.fail(message.id, message);
+    if (message.type === 'reached') this.endWait(message.id)?.resolve();
+    this.announce();
+  }
+
+  private apply(changes: Changes): void {
+    this.epoch = changes.epoch;
+    this.position = changes.position ?? this.position;
+    for (const update of changes.updates) this.subscribed.get(update.id)?.apply(update);
+    for (const error of changes.errors ?? []) this.fail(error.id, error);
+  }
+
+  private fail(id: number, fields: ErrorFields): void {
+    const error = new DataprismError(fields);
+    const query = this.subscribed.get(id);
+    if (!query) return this.endWait(id)?.reject(error);
+    this.detach(query);
+    if (!error.isTemporary) return query.clear(error);
+    query.interrupt(error);
+    query.retry = setTimeout(() => this.subscribe(query), query.backOff.next());
+  }
+
+  private endWait(id: number): Wait | undefined {
+    const wait = this.waits.get(id);
+    this.waits.delete(id);
+    this.connectIfNeeded();
+    return wait;
+  }
+
+  /** The rows stay while the node cannot be reached. They go when the node refuses the client. */
+  private onLost(error: Error | undefined): void {
+    const refusal = this.closure ?? (error instanceof DataprismError && !error.isTemporary ? error : undefined);
+    for (const query of this.used) {
+      this.detach(query);
+      if (refusal) query.clear(refusal);
+      else query.interrupt(error);
+    }
+    if (refusal) for (const id of [...this.waits.keys()]) this.endWait(id)?.reject(refusal);
+    this.announce();
+  }
+
+  /** Listeners are called only after all queries have their new rows, so none of them sees two epochs at once. */
+  private announce(): void {
+    for (const query of [...this.used]) query.announce();
+  }
+}

@@ -1,0 +1,135 @@
+import {BackOff, DataprismError, parse, stringify} from './protocol.js';
+import type {Message} from './protocol.js';
+
+export type TokenSource = string | (() => string | Promise<string>);
+
+/** @internal */
+export interface ConnectionEvents {
+  /** The node has accepted a token. `isNew` is false if that has only renewed the log-in. */
+  onReady(user: string, isNew: boolean): void;
+  onMessage(message: Message): void;
+  /** The connection has ended, or could not be made. It is tried again. */
+  onLost(error: Error | undefined): void;
+}
+
+/** The node sends something at least every 20 seconds. After this silence, the connection counts as dead. */
+const SILENCE_MS = 45_000;
+/** A token is renewed when this share of its remaining time has passed. */
+const RENEWAL_SHARE = 0.6;
+const RENEWAL_MIN_MS = 250;
+/** A longer timer would fire at once. */
+const TIMER_MAX_MS = 2 ** 31 - 1;
+
+/**
+ * A WebSocket that is logged in. It renews its token, and comes back after each failure until it is stopped.
+ * @internal
+ */
+export class Connection {
+  /** Whether messages can be sent. */
+  isReady = false;
+
+  private socket: WebSocket | undefined;
+  /** Each try has a number, so that late answers to an earlier one are ignored. Undefined while it is stopped. */
+  private attempt: number | undefined;
+  private attempts = 0;
+  private renewals = 0;
+  private readonly backOff = new BackOff();
+  /** Ends a silent connection, or begins the next one. */
+  private timer: ReturnType<typeof setTimeout> | undefined;
+  private renewal: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(private readonly url: string, private readonly token: TokenSource | undefined, private readonly events: ConnectionEvents) {}
+
+  start(): void {
+    if (this.attempt === undefined) void this.connect();
+  }
+
+  stop(): void {
+    this.drop();
+    this.attempt = undefined;
+  }
+
+  send(message: object): void {
+    this.socket?.send(stringify(message));
+  }
+
+  /** Logs in with a new token: on the present connection, or else on a new one at once. */
+  async renew(): Promise<void> {
+    if (this.attempt === undefined) return;
+    if (!this.isReady) return this.connect();
+    const attempt = this.attempt;
+    const renewal = ++this.renewals;
+    const token = await this.fetchToken();
+    if (attempt === this.attempt && renewal === this.renewals) this.send({type: 'login', token});
+  }
+
+  private async fetchToken(): Promise<string | undefined> {
+    return typeof this.token === 'function' ? this.token() : this.token;
+  }
+
+  private async connect(): Promise<void> {
+    this.drop();
+    const attempt = this.attempt;
+    this.watchSilence();
+    try {
+      // The node gives a new connection little time to log in, so the token comes first.
+      const token = await this.fetchToken();
+      if (attempt !== this.attempt) return;
+      const socket = (this.socket = new WebSocket(this.url));
+      socket.onopen = () => this.send({type: 'login', token});
+      socket.onmessage = event => this.receive(parse(event.data as string));
+      socket.onclose = socket.onerror = () => this.lose(undefined);
+    } catch (error) {
+      if (attempt === this.attempt) this.lose(error instanceof Error ? error : new Error(String(error)));
+    }
+  }
+
+  private receive(message: Message): void {
+    this.watchSilence();
+    if (message.type === 'error' && message.id === undefined) return this.lose(new DataprismError(message));
+    if (message.type !== 'ready') {
+      // A log-in alone proves little: a connection that ends right after it must not come back at full speed.
+      this.backOff.reset();
+      return this.events.onMessage(message);
+    }
+    const isNew = !this.isReady;
+    this.isReady = true;
+    clearTimeout(this.renewal);
+    if (message.expires_in !== null && typeof this.token === 'function') this.renewBefore(Date.now() + message.expires_in * 1000);
+    this.events.onReady(message.user, isNew);
+  }
+
+  private renewBefore(expiry: number): void {
+    const attempt = this.attempt;
+    const pause = Math.min(Math.max((expiry - Date.now()) * RENEWAL_SHARE, RENEWAL_MIN_MS), TIMER_MAX_MS);
+    const retry = (): void => {
+      if (attempt === this.attempt) this.renewBefore(expiry);
+    };
+    clearTimeout(this.renewal);
+    this.renewal = setTimeout(() => void this.renew().catch(retry), pause);
+  }
+
+  private watchSilence(): void {
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => this.lose(undefined), SILENCE_MS);
+  }
+
+  private lose(error: Error | undefined): void {
+    this.drop();
+    this.timer = setTimeout(() => void this.connect(), this.backOff.next());
+    this.events.onLost(error);
+  }
+
+  /** Ends the present try. */
+  private drop(): void {
+    this.attempt = ++this.attempts;
+    this.isReady = false;
+    clearTimeout(this.timer);
+    clearTimeout(this.renewal);
+    const socket = this.socket;
+    this.socket = undefined;
+    if (!socket) return;
+    socket.onopen = socket.onmessage = socket.onclose = socket.onerror = null;
+    socket.close();
+  }
+}

@@ -1,0 +1,91 @@
+/** The messages of the route /live. The manual describes them in live-protocol.md. */
+
+export interface ErrorFields {
+  status: number;
+  code: string;
+  message: string;
+  hint?: string;
+}
+
+/** How one query's rows have changed. An ordered query has `removed` and `inserted`, and any other has `diffs`. */
+export interface Update {
+  id: number;
+  token: string;
+  reset?: boolean;
+  rows?: unknown[];
+  removed?: number[];
+  inserted?: number[];
+  diffs?: number[];
+}
+
+export interface Changes {
+  type: 'changes';
+  epoch: number;
+  position?: string;
+  updates: Update[];
+  errors?: (ErrorFields & {id: number})[];
+}
+
+export type Message =
+  | Changes
+  | {type: 'ready'; user: string; expires_in: number | null}
+  | {type: 'reached'; id: number}
+  | {type: 'heartbeat'}
+  | ({type: 'error'; id?: number} & ErrorFields);
+
+/** Why the node has refused or ended something. */
+export class DataprismError extends Error {
+  /** The status that the error would have over HTTP, such as 401 for a token that has expired. */
+  readonly status: number;
+  /** An SQLSTATE, or a word such as `not_found`. */
+  readonly code: string;
+  readonly hint: string | undefined;
+
+  constructor(fields: ErrorFields) {
+    super(fields.message);
+    this.name = 'DataprismError';
+    this.status = fields.status;
+    this.code = fields.code;
+    this.hint = fields.hint;
+  }
+
+  /** Whether the same request may succeed later. */
+  get isTemporary(): boolean {
+    return this.status === 408 || this.status === 429 || this.status >= 500;
+  }
+}
+
+const LONG_NUMBER = /[\d.]{16}/;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+/** Reads a message. A number that would lose digits in JavaScript, such as a large `bigint`, becomes a string. */
+export function parse(text: string): Message {
+  const exact = LONG_NUMBER.test(text) ? text.replace(STRING_OR_NUMBER, token => (losesDigits(token) ? `"${token}"` : token)) : text;
+  return JSON.parse(exact) as Message;
+}
+
+function losesDigits(token: string): boolean {
+  // Only floating-point numbers have an exponent, and JavaScript has the same ones.
+  if (token.length < 16 || token.startsWith('"') || /e/i.test(token)) return false;
+  const digits = (number: string): string => number.replace(/e.*|\D/g, '').replace(/^0+|0+$/g, '');
+  return digits(String(Number(token))) !== digits(token);
+}
+
+/** Writes a message. A `bigint` among the arguments becomes its digits. */
+export function stringify(message: object): string {
+  return JSON.stringify(message, (_name, value: unknown) => (typeof value === 'bigint' ? String(value) : value));
+}
+
+/** Pauses that double from a quarter of a second to ten seconds. Chance keeps many clients from returning at once. */
+export class BackOff {
+  private failures = 0;
+
+  /** In milliseconds. */
+  next(): number {
+    return Math.min(250 * 2 ** this.failures++, 10_000) * (0.5 + Math.random() / 2);
+  }
+
+  reset(): void {
+    this.failures = 0;
+  }
+}
