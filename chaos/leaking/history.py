@@ -12,6 +12,7 @@ from testbed.node import Refused
 from testbed.pace import PATIENCE_SECONDS, polls
 
 from .model import CONDITIONS, PROJECTS, TEAM, USERS, Relation, Row, Shape, World
+from .pages import Pages
 from .site import PICKY, Follower, Site, marks
 
 SINKS_MAX, FOLLOWERS_MAX, IDS = 4, 6, 6
@@ -50,6 +51,7 @@ class History:
         # The first fault of each way out, and how many values have rightly left by each.
         self.faults: dict[str, str] = {}
         self.counts: Counter[str] = Counter()
+        self.pages = Pages(self)
 
     def run(self, steps: int) -> None:
         self.open()
@@ -76,6 +78,7 @@ class History:
                 self.watch()
 
     def close(self) -> None:
+        self.pages.close()
         for follower in self.followers:
             follower.close()
         for _, connection, _, _ in self.stalled:
@@ -433,6 +436,10 @@ class History:
             self.judge(way, f"{user}, with {reading},", marks(repr(answer)), self.known[user])
             self.counts[way] += len(marks(repr(answer)))
 
+    @step(5)
+    def page(self) -> None:
+        self.pages.step()
+
     def wait(self, way: str, complaint: str, is_done: Callable[[], bool]) -> None:
         # After a fault, the node and the model may never meet again.
         if not any(is_done() for _ in polls(1 if self.faults else PATIENCE_SECONDS)):
@@ -441,6 +448,7 @@ class History:
     @step(1)
     def settle(self) -> None:
         """To send nothing would hide no value. So all that may go on must come to have just the rows that its user reads."""
+        self.pages.settle_all()
         for name, sink in self.sinks.items():
             if (wanted := self.world.sent(sink.owner, sink.input)) is not None:
                 self.wait("following", f"sink {name} of {sink.owner} does not come to have {sorted(wanted)}",

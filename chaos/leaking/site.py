@@ -38,6 +38,7 @@ CREATE ROLE {TEAM}
 """
 # The target of this sink refuses every row, and repeats it in its answer.
 PICKY = "picky"
+APPLICATION_SECRET = "the secret with which the application signs its tokens"
 
 
 def marks(text: str) -> set[str]:
@@ -92,7 +93,7 @@ class Site:
         (folder / "pipeline.sql").write_text(PIPELINE, encoding="utf-8")
         self.clock, self.began = Clock(folder), datetime.fromtimestamp(time.time(), UTC)
         self.server = Server(lambda request: (422, request.body) if request.path == f"/{PICKY}" else (200, ""))
-        self.node = Node(str(folder / "data"), str(folder / "pipeline.sql"), environment=self.clock.environment)
+        self.node = Node(str(folder / "data"), str(folder / "pipeline.sql"), environment=self.clock.environment | {"DATAPRISM_SECRET_APP": APPLICATION_SECRET})
         self.tokens: dict[str, str] = {}
 
     def start(self) -> None:
