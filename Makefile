@@ -1,6 +1,7 @@
 # Dataprism. `make demo` and `make test` do all set-up themselves on Debian 12 or 13 with Swift 6.3.
 SHELL := /bin/bash
 PORT ?= 7070
+BOARD_PORT ?= 8070
 # The targets use the working build, unless they name the optimised one.
 export DATAPRISM_BUILD = .build-working
 OPTIMISED = build package image dist install test-all simulate mutants chaos oracle bench bench-peers
@@ -17,7 +18,7 @@ ifneq ($(filter dist test-all,$(MAKECMDGOALS)),)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help setup working build package image dist install demo demo-release demo-connectors quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
+.PHONY: help setup working build package image npm dist install demo demo-board demo-release demo-connectors quick test test-all oracle check format simulate mutants chaos bench bench-peers clean
 
 help: ## lists the targets
 	@grep -hE '^([a-z-]+:.*)?## ' $(MAKEFILE_LIST) | sed -E 's/(:.*)?## /\t/' | expand -t 16
@@ -44,8 +45,12 @@ image: build ## makes an OCI image of that package, for Docker, Podman and Kuber
 	@scripts/setup package image
 	@made=$$(packaging/deb) && packaging/image "$${made%% *}"
 
-dist: build ## fills dist/ with an archive and a wheel for any current Linux, the Debian package, the image, licences and checksums
-	@scripts/setup package image dist
+npm: ## makes the npm package of the TypeScript client, without a build: npm install ./dataprism-*.tgz
+	@scripts/setup npm
+	@packaging/npm .
+
+dist: build ## fills dist/ with an archive and a wheel for any current Linux, the Debian package, the image, the npm package, licences and checksums
+	@scripts/setup package image npm dist
 	@packaging/dist dist
 
 PREFIX ?= /usr/local
@@ -61,6 +66,10 @@ demo: working ## boots three nodes with examples/auctions.sql, adds one, kills o
 	@scripts/setup demo
 	@exec scripts/demo $(if $(LOG),--kafka --data data/demo-kafka) --http $(PORT)
 
+demo-board: working ## starts examples/task-board: PostgreSQL, a node, and a live web page for two tenants on BOARD_PORT (8070)
+	@scripts/setup board npm
+	@exec scripts/demo-board --port $(BOARD_PORT)
+
 demo-release: working ## shows a release that is blocked, mended, switched and rolled back, while queries run
 	@exec scripts/demo-release
 
@@ -71,7 +80,7 @@ demo-connectors: working ## starts PostgreSQL, RabbitMQ, Mosquitto, Redis and an
 # Files that are as in the last release have passed. A clone without that commit checks all.
 NEW_SWIFT = { git diff --name-only --diff-filter=d 0f35608c -- 'Sources/*.swift' 'Tests/*.swift' 2>/dev/null && \
   git ls-files --others --exclude-standard '*.swift' || echo Sources Tests; }
-check: ## lints Swift and scripts, and checks the import graph, without a build
+check: ## lints Swift, TypeScript and scripts, and checks the import graph, without a build
 	@scripts/setup lint
 	@scripts/lint
 	@Tests/Tidy/tidy
@@ -128,4 +137,4 @@ bench-peers: build ## runs the same jobs on Dataprism, Flink (needs Java 17), Du
 	@bench/run peers nexmark
 
 clean: ## removes what was built, the tools of tests and linters, and the demo's data
-	@rm -rf .build .build-* .ruff_cache data bench/data dist dataprism_*.deb dataprism_*.oci.tar
+	@rm -rf .build .build-* .ruff_cache data bench/data dist dataprism_*.deb dataprism_*.oci.tar dataprism-*.tgz
