@@ -51,6 +51,13 @@ package struct PreparedQuery: Sendable {
             isUnsteady: isUnsteady, text: text, client: client, settings: settings, rights: rights, catalog: catalog)
     }
 
+    /// The same query under later definitions, which are known not to change what it means.
+    func under(_ later: CatalogState) -> PreparedQuery {
+        PreparedQuery(
+            identity: identity, columns: columns, relations: relations, readsClock: readsClock, isUnsteady: isUnsteady,
+            text: text, client: client, settings: settings, rights: rights, catalog: Catalog(later))
+    }
+
     /// Whether the client's rights and the definitions are still those that it was made with.
     package func isCurrent(among sessions: Sessions) async -> Bool {
         guard Caller(client, sessions.coordinator).stillHas(rights) else { return false }

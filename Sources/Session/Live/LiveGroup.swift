@@ -24,12 +24,21 @@ package final class LiveGroup: Sendable {
     /// Begins a subscription, and returns its columns. Its first rows come with a batch, which may be there before this returns.
     package func add(_ request: LiveRequest, as id: Int) async throws(SessionError) -> [ColumnSchema] {
         let serial: Int = try outbox.open(id, countMax: Self.subscriptionsMax)
-        do {
-            return try await sessions.live.add(request, id: id, serial: serial, to: outbox, of: firstClient, sessions)
-        } catch {
-            outbox.remove(id, serial: serial)
-            throw error
+        // A task keeps the memory of its deepest calls until it ends, and the caller's lasts as long as the connection.
+        let result: Result<[ColumnSchema], SessionError>? = await withTaskGroup { [self] tasks in
+            tasks.addTask { () async -> Result<[ColumnSchema], SessionError> in
+                do throws(SessionError) {
+                    return .success(
+                        try await self.sessions.live.add(
+                            request, id: id, serial: serial, to: self.outbox, of: self.firstClient, self.sessions))
+                } catch {
+                    self.outbox.remove(id, serial: serial)
+                    return .failure(error)
+                }
+            }
+            return await tasks.next()
         }
+        return try (result ?? .failure(.cancelled)).get()
     }
 
     /// Ends a subscription. No batch that is taken afterwards has an update of it.

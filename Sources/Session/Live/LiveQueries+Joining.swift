@@ -55,9 +55,9 @@ extension LiveQueries {
         let end: ContinuousClock.Instant = .now + subscriber.request.settings.waitLimit
         while true {
             do throws(SessionError) {
-                let binding: Binding = try await bind(subscriber, after: token, sessions)
                 let turn: Doorbell = try await turnstile.enter()
                 defer { turnstile.leave(turn) }
+                let binding: Binding = try await bind(subscriber, after: token, sessions)
                 guard let start: LiveBaseline = try await join([subscriber], binding) else { continue }
                 defer { stopJoining([subscriber]) }
                 let (first, checksum): (QueryUpdate, UInt64?) = try await firstUpdate(
@@ -74,20 +74,21 @@ extension LiveQueries {
     }
 
     /// Binds a subscription's query anew. Any later change that concerns it makes it outdated.
-    func bind(_ subscriber: Subscriber, after token: LiveToken? = nil, _ sessions: Sessions) async throws(SessionError)
-        -> Binding
+    ///
+    /// - Parameter turn: the caller's place in the turnstile. It is given up once the query is planned.
+    func bind(
+        _ subscriber: Subscriber, after token: LiveToken? = nil, leaving turn: Doorbell? = nil, _ sessions: Sessions
+    )
+        async throws(SessionError) -> Binding
     {
         while true {
             guard !subscriber.isOver, let group: SubscriberGroup = subscriber.group else { throw .cancelled }
             let client: Client = group.client
             var request: LiveRequest = subscriber.request
             let prepared: PreparedQuery
-            do {
-                let turn: Doorbell = try await turnstile.enter()
-                defer { turnstile.leave(turn) }
-                (prepared, request.subject) = try await sessions.open(request.settingsForRuns, for: client)
-                    .prepare(request.subject, columns: subscriber.listener == nil ? nil : subscriber.columns)
-            }
+            (prepared, request.subject) = try await sessions.open(request.settingsForRuns, for: client)
+                .prepare(request.subject, columns: subscriber.listener == nil ? nil : subscriber.columns)
+            if let turn { turnstile.leave(turn) }
             var after = Frontier()
             if subscriber.listener == nil {
                 after = request.settings.after
@@ -119,9 +120,13 @@ extension LiveQueries {
             var subject: RelationID?
             if case .relation(let relation, _) = request.subject { subject = relation.id }
             let rights: Rights? = group.rights?.mayDoAll == false ? group.rights : nil
+            let limits: [String] = [RoleLimit.cpu, .memory].flatMap { limit in
+                (rights?.limits(limit) ?? []).map { "\(limit.rawValue) \($0.role) \($0.most)" }
+            }
             let key = SharedQuery.QueryKey(
                 identity: prepared.identity, isOrdered: request.keepsOrder && !prepared.plan.orderBy.isEmpty,
                 hidesRows: prepared.relations.contains { rights?.allows(.read($0)) == false }, subject: subject,
+                limits: limits.sorted().joined(separator: ",") + " \(request.settings.statementLimit / .seconds(1))",
                 owner: prepared.isUnsteady ? subscriber.serial : nil)
             return Binding(key: key, prepared: prepared, tokens: tokens, epoch: step.epoch)
         }
@@ -213,7 +218,10 @@ extension LiveQueries {
         }
         query.backlog = SharedQuery.Backlog(since: step, needsRun: true)
         query.isRunning = true
-        query.firstRun = Task { await run(query, at: step) }
+        query.firstRun = Task {
+            await run(query, at: step)
+            query.firstRun = nil
+        }
         return query
     }
 

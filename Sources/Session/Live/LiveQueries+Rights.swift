@@ -93,9 +93,13 @@ extension LiveQueries {
         let changed: [Relation] = old.ordered.filter {
             new[$0.id] != $0 || new[named: $0.name]?.id != old[named: $0.name]?.id
         }
+        // A new relation or function may hide one in a later schema of the search path, or be a better overload.
+        let added = Set(
+            new.ordered.filter { old[$0.id] == nil && $0.standby == nil && old[named: $0.name] == nil }.map(\.word))
+        let mayHide: Bool = !added.isEmpty && old.ordered.contains { $0.standby == nil && added.contains($0.word) }
         // A plan does not say which plain views, functions and types it has used, or whose rights.
         let concernsAll: Bool =
-            old.namespaces != new.namespaces
+            mayHide || old.namespaces != new.namespaces
             || changed.contains { relation in
                 !relation.keepsOrSendsRows || new[relation.id].map { $0.owner != relation.owner } == true
             }
@@ -152,16 +156,13 @@ extension LiveQueries {
                 if !error.mayPass || .now > end { for subscriber in subscribers { fail(subscriber, error) } }
             }
             var targets: [SharedQuery.QueryKey: (binding: Binding, subscribers: [Subscriber])] = [:]
-            for subscriber in open {
-                do throws(SessionError) {
-                    var binding: Binding? = subscriber.isOutdated ? nil : formerBinding(of: baseline)
-                    if binding == nil { binding = try await bind(subscriber, sessions) }
-                    if let binding {
-                        targets[binding.key] = (
-                            binding, (targets.removeValue(forKey: binding.key)?.subscribers ?? []) + [subscriber]
-                        )
-                    }
-                } catch { handle(error, of: [subscriber]) }
+            // All are bound side by side, so they wait for the same steps of the loop.
+            let tasks = open.map { subscriber in Task { await binding(of: subscriber, from: baseline, sessions) } }
+            for (subscriber, task) in zip(open, tasks) {
+                switch await task.value {
+                case .success(let binding): targets[binding.key, default: (binding, [])].subscribers.append(subscriber)
+                case .failure(let error): handle(error, of: [subscriber])
+                }
             }
             for (binding, subscribers) in targets.values {
                 do { try await move(subscribers, from: baseline, to: binding) } catch { handle(error, of: subscribers) }
@@ -173,6 +174,17 @@ extension LiveQueries {
                 pause = min(pause * 2, .seconds(1))
             }
         }
+    }
+
+    private func binding(of subscriber: Subscriber, from baseline: LiveBaseline, _ sessions: Sessions) async
+        -> Result<Binding, SessionError>
+    {
+        if !subscriber.isOutdated, let binding: Binding = formerBinding(of: baseline) { return .success(binding) }
+        do throws(SessionError) {
+            let turn: Doorbell = try await turnstile.enter()
+            defer { turnstile.leave(turn) }
+            return .success(try await bind(subscriber, leaving: turn, sessions))
+        } catch { return .failure(error) }
     }
 
     /// The binding of a query that has ended although its plan is still right.
@@ -257,6 +269,9 @@ extension Policy {
 }
 
 extension Relation {
+    /// Its name without its schema, and without a function's parameters.
+    fileprivate var word: Substring { localName.prefix { $0 != "(" } }
+
     fileprivate var keepsOrSendsRows: Bool {
         switch kind {
         case .table, .materializedView, .sink: true

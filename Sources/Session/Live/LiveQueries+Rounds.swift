@@ -88,7 +88,8 @@ extension LiveQueries {
         let outcome: RunOutcome
         do {
             outcome = try await Self.outcome(
-                of: query.prepared, query.key, from: query.content, backlog.changes, needsRun: backlog.needsRun,
+                of: query.prepared.under(step.catalog), query.key, from: query.content, backlog.changes,
+                needsRun: backlog.needsRun,
                 at: step.pin, step.catalog, sessions)
         } catch { return retire(query, after: error) }
         guard !query.isRetired else { return }
@@ -212,7 +213,12 @@ extension LiveQueries {
             if step.positions[relations] == nil {
                 step.positions[relations] = await coordinator.positions(coveredBy: step.pin.frontier, under: relations)
             }
-            deliver(to: group, at: step, position: step.positions[relations]?.shown(to: group.rights).text)
+            // Rows that an expectation holds are older than the step.
+            let isHeld: Bool =
+                !step.pin.holds.isEmpty
+                && group.subscribers.contains { $0.listener?.query.heldEpochs(at: step).contains { $0 != nil } == true }
+            deliver(
+                to: group, at: step, position: isHeld ? nil : step.positions[relations]?.shown(to: group.rights).text)
             if number % 256 == 255 { await Task.yield() }
         }
     }

@@ -29,6 +29,8 @@ final class SharedQuery {
         let hidesRows: Bool
         /// The relation whose rows are followed. nil for a query's.
         let subject: RelationID?
+        /// The limits of time and memory under which it runs. One client's limit must not end another's subscription.
+        let limits: String
         /// The subscription, if the rows depend on more of its session than the plan shows.
         let owner: Int?
     }

@@ -268,3 +268,18 @@ def test_subscribers_of_a_query_do_not_see_added_columns(bare: Bare) -> None:
         db.execute("ALTER TABLE t ADD COLUMN note text")
         db.execute("INSERT INTO t VALUES (1, 'one'), (2, 'two')")
         assert events.change() == [(1, 2, 7)]
+
+
+def test_a_query_follows_a_name_that_comes_to_mean_another_table(bare: Bare) -> None:
+    bare.start().sql("CREATE SCHEMA app; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); TABLE t")
+    with Events(bare, "SET search_path = app, public; SUBSCRIBE TO (TABLE t)") as events:
+        assert events.next() == [(1, 1)]
+        bare.sql("CREATE TABLE app.t (id int PRIMARY KEY)")
+        assert events.change() == [(-1, 1)]
+
+
+def test_the_time_limit_of_one_subscriber_ends_no_other(tracker: Tracker) -> None:
+    statement = "SET statement_timeout = '{}'; SUBSCRIBE TO (SELECT max(title) FROM tasks)"
+    for limit in ("1min", "2min", "2min"):
+        tracker.follow("admin", statement.format(limit))
+    assert tracker.metric("live_queries") == 2

@@ -19,6 +19,12 @@ struct ChangeRoutes {
     }
 
     private func changes(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
+        // This runs in a task of its own, so the connection's task keeps none of the memory that it takes.
+        let subscription: Subscription = try await context.whileConnected { try await subscribe(request, context) }
+        return EventStream.response(subscription, to: context.channel)
+    }
+
+    private func subscribe(_ request: Request, _ context: NodeRequestContext) async throws -> Subscription {
         let name: String = try context.name("view")
         let catalog: Catalog = await coordinator.catalogForQueries()
         guard let view: Relation = catalog[named: name], view.hasShards else {
@@ -30,10 +36,7 @@ struct ChangeRoutes {
         let client: Client = context.client
         try await Caller(client, coordinator).require(
             [.readSome(view.id, column: nil)], context.rights, in: catalog, for: "subscribe")
-        let subscription: Subscription = try await context.whileConnected {
-            try await Subscription(wanted, for: client, sessions)
-        }
-        return EventStream.response(subscription, to: context.channel)
+        return try await Subscription(wanted, for: client, sessions)
     }
 
     private func liveRequest(_ request: Request, _ context: NodeRequestContext, _ view: Relation) throws -> LiveRequest
