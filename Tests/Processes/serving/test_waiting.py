@@ -194,6 +194,18 @@ def test_subscriptions_wait_and_events_tell_their_position(bare: Bare, connector
             assert ask(bare, COUNTER, wait_for=event["position"]) == (200, [{"n": 112}])
 
 
+def test_held_rows_claim_no_position(bare: Bare, pg: Database) -> None:
+    bare.sql("CREATE MATERIALIZED VIEW shown AS SELECT id, n FROM counter; CREATE EXPECTATION sane ON counter CHECK (n >= 0) ON VIOLATION HOLD")
+    pg("UPDATE counter SET n = -1")
+    until("a hold", lambda: bare.sql("SELECT * FROM sane"))
+    with Events(bare, "shown") as events:
+        event = next_event(events)
+        assert added(event) == 0 and "position" not in event
+        pg("UPDATE counter SET n = 1")
+        event = next_event(events)
+        assert added(event) == 1 and "position" in event
+
+
 def test_a_position_that_postgres_does_not_flush_by_itself(bare: Bare, pg: Database) -> None:
     own, writer = connect(bare, options="-c wait_timeout=5s"), pg.another()
     writer("BEGIN", "INSERT INTO other VALUES (1, 'open')")
