@@ -54,7 +54,7 @@ struct LiveConnection {
         do throws(Failure) {
             for await message in socket.messages {
                 guard socket.channel.isActive else { break }
-                try await carryOut(try LiveCommand(message))
+                self = try await carryingOut(message).get()
                 socket.acknowledge()
             }
         } catch {
@@ -63,6 +63,16 @@ struct LiveConnection {
         sender.end(with: failure)
         for request in requests.with({ $0 }).values { request.task?.cancel() }
         login?.group.close(SessionError(CoordinationError(.stopped, "the client has gone")))
+    }
+
+    /// The connection after this message. A task keeps the stack of its deepest call until it ends, so each message
+    /// gets a task of its own, and the connection's task stays small.
+    private func carryingOut(_ message: [UInt8]) async -> Result<LiveConnection, Failure> {
+        await Task {
+            var next: LiveConnection = self
+            do throws(Failure) { try await next.carryOut(try LiveCommand(message)) } catch { return .failure(error) }
+            return .success(next)
+        }.value
     }
 
     /// - Throws: why the whole connection must end.
