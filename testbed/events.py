@@ -35,7 +35,7 @@ class Events:
             self.connection.sock.settimeout(timeout)
             self.connection.sock.connect((node.host, node.port))
             if "SUBSCRIBE " in view:
-                self.connection.request("POST", f"/sql?{query}", view.encode(), headers)
+                self.connection.request("POST", f"/sql?{query}", view.encode(), headers | {"Accept": "text/event-stream"})
             else:
                 self.connection.request("GET", f"/views/{view}/changes?{query}", headers=headers)
             self.answer = self.connection.getresponse()

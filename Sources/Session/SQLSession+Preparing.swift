@@ -77,7 +77,7 @@ extension SQLSession {
         } else if !arguments.isEmpty {
             statement = try await parse(known, with: arguments) ?? statement
         }
-        let results: [StatementResult] = try await execute([statement])
+        let results: [StatementResult] = try await executeForClient([statement])
         guard let result: StatementResult = results.first else { preconditionFailure("a statement without a result") }
         if known.plan == nil, let columns: [ColumnSchema] = known.columns, let rows: Rows = result.rows,
             !columns.describes(rows.columns)

@@ -36,7 +36,7 @@ package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
         isolation actor: isolated (any Actor)?
     ) async throws(SessionError) -> StatementResult? {
         if ready.isEmpty {
-            ready = try await session.execute(rest)[...]
+            ready = try await session.executeForClient(rest)[...]
             rest = rest.dropFirst(ready.count)
         }
         return ready.popFirst()

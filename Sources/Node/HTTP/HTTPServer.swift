@@ -23,7 +23,7 @@ enum HTTPServer {
         let way: PushShortcut.Way = PushShortcut.Way(
             pushes: SmallPushes(api.coordinator), metrics: api.requests, settings: api.settings, gate: api.gate)
         return Application(
-            responder: NodeResponder(routes: api.router().buildResponder()),
+            responder: StreamResponder(routes: api.router().buildResponder()),
             server: HTTPServerBuilder { ClientChannel(responder: $0, limits: connections, way: way) },
             configuration: ApplicationConfiguration(
                 address: .hostname(api.settings.host, port: api.settings.port), serverName: name),
@@ -38,18 +38,5 @@ enum HTTPServer {
                 await listening(channel.localAddress?.port ?? api.settings.port)
             },
             logger: logger)
-    }
-}
-
-/// Answers requests by the routes.
-private struct NodeResponder: HTTPResponder {
-    let routes: RouterResponder<NodeRequestContext>
-
-    func respond(to request: Request, context: NodeRequestContext) async throws -> Response {
-        guard request.uri.path == LiveRoutes.path else {
-            return try await routes.respond(to: request, context: context)
-        }
-        // The connection's task would keep the stack of all middleware for as long as the page is open.
-        return try await Task { try await routes.respond(to: request, context: context) }.value
     }
 }

@@ -26,6 +26,20 @@ extension SQLSession {
         return own
     }
 
+    /// Runs the first of the statements, and a subscription in a task of its own. A task keeps the memory of its deepest calls
+    /// until it ends, and that of a subscriber's connection lasts.
+    func executeForClient(_ statements: ArraySlice<ParsedStatement>) async throws(SessionError) -> [StatementResult] {
+        guard statements.first?.own is any SubscribingStatement else { return try await execute(statements) }
+        let task = Task { () -> Result<[StatementResult], SessionError> in
+            do throws(SessionError) { return .success(try await execute(statements)) } catch { return .failure(error) }
+        }
+        return try await withTaskCancellationHandler {
+            await task.value
+        } onCancel: {
+            task.cancel()
+        }.get()
+    }
+
     /// The parameters get their types from the query. Their values are put in as quoted texts.
     func prepare(subscription statement: ParsedStatement, _ text: String, declared: [ColumnSchema?])
         async throws(SessionError) -> PreparedStatement
