@@ -262,6 +262,22 @@ def test_subscription_resumes_from_a_kept_token_and_ends(client: Client, bare: B
         next(resumed)
 
 
+def test_subscription_works_out_the_changes_that_no_node_knows(client: Client, bare: Bare) -> None:
+    client.execute(COUNTED)
+    client.push("t", ids(2))
+    subscription = client.subscribe("v")
+    assert len(next(subscription).changes) == 2
+    # The subscriber cannot reach the node while its rows change.
+    bare.kill()
+    postgres, bare.environment["DATAPRISM_POSTGRES"] = bare.environment.get("DATAPRISM_POSTGRES", "127.0.0.1:0"), "off"
+    port, bare.port = bare.port, free_port()
+    bare.start().sql("TABLE v", after=bare.append("t", ids(1))["token"])
+    assert bare.stop() == 0
+    bare.port, bare.environment["DATAPRISM_POSTGRES"] = port, postgres
+    bare.start()
+    assert next(subscription).changes == [(-1, {"id": 0, "n": 1}), (1, {"id": 0, "n": 2})]
+
+
 @pytest.mark.seconds(60)
 def test_client_goes_on_while_nodes_are_killed_and_frozen(cluster: Cluster) -> None:
     members = cluster.start(3)

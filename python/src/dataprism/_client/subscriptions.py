@@ -14,7 +14,7 @@ from .sessions import Session
 from .values import Row
 
 FETCH = "FETCH 10000 FROM changes"
-OVER_BUDGET = "54000"
+OVER_BUDGET, TOO_OLD = "54000", "72000"
 
 
 class Change(NamedTuple):
@@ -46,7 +46,7 @@ class Reader:
 
     def __init__(self, nodes: Nodes, view: str, token: str | None, rows: bool, pushes: set[str], keeps_rows: bool) -> None:
         self.nodes, self.view, self.token, self.rows, self.pushes = nodes, view, token, rows, pushes
-        # All rows with their counts, by the text of their values. With them, a reset becomes the changes that were missed.
+        # All rows with their counts, by the text of their values. With them, it can begin again without a token, and tell what it has missed.
         self.kept: dict[str, Change] | None = {} if keeps_rows and rows and not token else None
         self.session: Session | None = None
         self.has_begun = False
@@ -70,24 +70,25 @@ class Reader:
         self.session = session = Session(node)
         has_got_on = False
         changes: list[Change] = []
-        is_reset = False
+        # Without a token, the first update has all rows.
+        is_reset = not self.token
         try:
             session.cover(self.pushes)
-            session.run(sql.SQL("BEGIN; DECLARE changes CURSOR FOR SUBSCRIBE TO {} AFTER {} WITH (rows = {}{})").format(
-                sql.Identifier(*self.view.split(".", 1)), self.token or "", self.rows or bool(self.token),
-                sql.SQL(", reset = true" if self.token and self.kept is not None else "")))
+            session.run(sql.SQL("BEGIN; DECLARE changes CURSOR FOR SUBSCRIBE TO {} AFTER {} WITH (rows = {})").format(
+                sql.Identifier(*self.view.split(".", 1)), self.token or "", self.rows or bool(self.token)))
             while not self.stop.is_set():
                 result = session.run(FETCH)
                 names = [column.name for column in result.columns[3:]]
                 for epoch, diff, token, *values in result.rows:
-                    if diff is None:
-                        is_reset = True
-                    elif diff:
+                    if diff:
                         changes.append(Change(diff, dict(zip(names, values))))
                     else:
                         self.hand_over(Update(epoch, self.apply(changes, is_reset), token))
                         changes, is_reset, has_got_on = [], False, True
         except Error as error:
+            if error.sqlstate == TOO_OLD and self.token and self.kept is not None:
+                self.token = None
+                return
             if not (has_got_on and (isinstance(error, UnavailableError) or error.sqlstate == OVER_BUDGET)):
                 raise
             if not self.stop.is_set():
@@ -103,7 +104,7 @@ class Reader:
         if is_reset:
             self.kept = {}
         add(changes, self.kept)
-        if not is_reset:
+        if not is_reset or not former:
             return changes
         net = {text: Change(-diff, row) for text, (diff, row) in former.items()}
         add(changes, net)
