@@ -86,8 +86,19 @@ extension LiveQueries {
             let client: Client = group.client
             var request: LiveRequest = subscriber.request
             let prepared: PreparedQuery
-            (prepared, request.subject) = try await sessions.open(request.settingsForRuns, for: client)
-                .prepare(request.subject, columns: subscriber.listener == nil ? nil : subscriber.columns)
+            let policy: Policy? = coordinator.lastPolicy
+            let catalog: CatalogState = await coordinator.currentCatalog()
+            do throws(SessionError) {
+                (prepared, request.subject) = try await sessions.open(request.settingsForRuns, for: client)
+                    .prepare(request.subject, columns: subscriber.listener == nil ? nil : subscriber.columns)
+            } catch {
+                // Policies have the new names at once, while queries may still get those from before a rename.
+                let isSettled: Bool = policy === coordinator.lastPolicy && policy?.catalog ?? catalog == catalog
+                guard !isSettled, subscriber.listener != nil else { throw error }
+                var passing: SessionError = error
+                passing.origin = .node(.notReady)
+                throw passing
+            }
             if let turn { turnstile.leave(turn) }
             var after = Frontier()
             if subscriber.listener == nil {
