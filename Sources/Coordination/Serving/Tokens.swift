@@ -80,9 +80,11 @@ extension ControlState.Topic {
 }
 
 extension String {
-    static let fnvBasis: UInt64 = 0xcbf2_9ce4_8422_2325
+    package static let fnvBasis: UInt64 = 0xcbf2_9ce4_8422_2325
 
-    func fnv1a(from start: UInt64) -> UInt64 { utf8.reduce(start) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 } }
+    package func fnv1a(from start: UInt64) -> UInt64 {
+        utf8.reduce(start) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+    }
 }
 
 extension Served {

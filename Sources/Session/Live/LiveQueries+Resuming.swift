@@ -32,13 +32,15 @@ extension LiveQueries {
         let isSigned: Bool = group?.signer?.hasSigned(token.text) != false
         let mayReadPast: Bool =
             isSigned || query.prepared.relations.allSatisfy { group?.rights?.allows(.history($0)) == true }
-        let missed: [Delta]? = await changes(since: token, upTo: start, mayReadPast: mayReadPast)
+        // No changes lead from rows with other columns to the present rows, even if the values are the same.
+        let hasSameColumns: Bool = token.columnsHash.map { $0 == subscriber.columnsHash } ?? true
+        let missed: [Delta]? = hasSameColumns ? await changes(since: token, upTo: start, mayReadPast: mayReadPast) : nil
         if isWhole, token.isOfWholeRelation, let missed, let rowByRow: RowByRowQuery = query.rowByRow {
             let changes: LiveChanges = await Self.sum(
                 try await rowByRow.results(of: missed, hidesRows: false), query.prepared.columns, memory)
             return (update(changes), token.checksum.map { $0 &+ changes.checksum })
         }
-        if let checksum: UInt64 = token.checksum {
+        if hasSameColumns, let checksum: UInt64 = token.checksum {
             let rows: LiveChanges = try await allRows(at: start)
             if rows.checksum == checksum { return (update(noChanges(of: query)), checksum) }
             var changes: LiveChanges?
@@ -57,11 +59,14 @@ extension LiveQueries {
             if let changes { return (update(changes), rows.checksum) }
         }
         guard subscriber.request.acceptsReset else {
+            let reason: String =
+                hasSameColumns
+                ? "your rows have changed since that token, and this node no longer knows how"
+                : "that token is of rows with other columns than this subscription has now"
             throw SessionError(
                 .execution, .snapshotTooOld,
-                mayReadPast
-                    ? "your rows have changed since that token, and this node no longer knows how"
-                    : "this token was not given to you, and you may not read former rows", hint: Self.beginAgain)
+                mayReadPast ? reason : "this token was not given to you, and you may not read former rows",
+                hint: Self.beginAgain)
         }
         let rows: LiveChanges = try await allRows(at: start)
         return (update(rows, isReset: true), rows.checksum)

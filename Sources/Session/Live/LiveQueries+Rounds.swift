@@ -280,7 +280,7 @@ extension LiveQueries {
         }
         let text: String = LiveToken.text(
             place: place ?? LiveToken.place(at: moment.epoch), isOfWholeRelation: rowByRow?.isWhole == true,
-            checksum: subscriber.checksum)
+            checksum: subscriber.checksum, columnsHash: subscriber.columnsHash)
         return group.signer?.signed(text) ?? text
     }
 }

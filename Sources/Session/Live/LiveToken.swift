@@ -1,16 +1,22 @@
+internal import Coordination
+internal import Dataflow
 internal import Log
 
-/// What a subscriber's token says: `PLACE~KIND~CHECKSUM`, and a ``TokenSigner``'s signature unless the client is an administrator.
+/// What a subscriber's token says: `PLACE~KIND~CHECKSUM~COLUMNS`, and a ``TokenSigner``'s signature unless the client is an
+/// administrator.
 ///
 /// For a query that goes row by row, the place is a token of ``ResumeTokens``. For any other, it is `EPOCH-0`. The kind is
 /// empty if the subscriber has all rows of the relation. The checksum is that of the subscriber's rows. It is empty if
-/// nobody has read them. Tokens of 0.6.0 have the same first two fields, and no checksum.
+/// nobody has read them. The last field is a hash of the columns that the subscriber was told. Tokens of 0.6.0 have the same
+/// first two fields, and neither a checksum nor that hash.
 struct LiveToken: Sendable {
     let text: String
     let epoch: Epoch
     /// Whether the client has followed all rows of a relation.
     let isOfWholeRelation: Bool
     let checksum: UInt64?
+    /// See ``hash(of:)``.
+    let columnsHash: UInt64?
 
     private static let checksumDigits: Int = 16
     private static let signatureDigits: Int = 24
@@ -23,20 +29,35 @@ struct LiveToken: Sendable {
         let isOfRelation: Bool = text.hasPrefix("s")
         let words: [Substring] = fields[0].split(separator: isOfRelation ? "." : "-", omittingEmptySubsequences: false)
         guard isOfRelation ? words.count >= 5 : words.count == 2, let number = Int64(words[isOfRelation ? 1 : 0]),
-            (0..<1 << 60).contains(number), fields.count <= 4,
+            (0..<1 << 60).contains(number), fields.count <= 5,
             fields.dropFirst(2).allSatisfy({ [0, Self.checksumDigits, Self.signatureDigits].contains($0.count) })
         else { return nil }
         self.text = text
         epoch = Epoch(number)
         isOfWholeRelation = isOfRelation && (fields.count == 1 || fields[1].isEmpty)
-        checksum = fields.count > 2 && fields[2].count == Self.checksumDigits ? UInt64(fields[2], radix: 16) : nil
+        checksum = Self.number(in: fields.dropFirst(2).first)
+        columnsHash = Self.number(in: fields.dropFirst(3).first)
+    }
+
+    /// Covers the names and types of the columns, in order. It is the same on all nodes.
+    static func hash(of columns: [ColumnSchema]) -> UInt64 {
+        columns.reduce(String.fnvBasis) { "\($1.name)\0\($1.type.name)\0".fnv1a(from: $0) }
     }
 
     static func place(at epoch: Epoch) -> String { "\(epoch.rawValue)-0" }
 
-    static func text(place: String, isOfWholeRelation: Bool, checksum: UInt64?) -> String {
-        let digits: String = checksum.map { String($0, radix: 16) } ?? ""
-        let padding = String(repeating: "0", count: checksum == nil ? 0 : checksumDigits - digits.utf8.count)
-        return place + (isOfWholeRelation ? "~~" : "~p~") + padding + digits
+    static func text(place: String, isOfWholeRelation: Bool, checksum: UInt64?, columnsHash: UInt64) -> String {
+        let kind: String = isOfWholeRelation ? "" : "p"
+        return "\(place)~\(kind)~\(checksum.map(field(of:)) ?? "")~\(field(of: columnsHash))"
+    }
+
+    private static func field(of number: UInt64) -> String {
+        let digits = String(number, radix: 16)
+        return String(repeating: "0", count: checksumDigits - digits.utf8.count) + digits
+    }
+
+    private static func number(in field: Substring?) -> UInt64? {
+        guard let field, field.count == checksumDigits else { return nil }
+        return UInt64(field, radix: 16)
     }
 }

@@ -47,8 +47,9 @@ extension SQLSession {
             // A column that was renamed in place keeps its position.
             rows.columns = (relation.id == known.id ? relation.columns.prefix(known.columns.count) : known.columns[...])
                 .map(\.name)
-            let reshaped = SessionError(
+            var reshaped = SessionError(
                 CoordinationError(.notWritable, "a release has changed the columns of \"\(known.name)\""))
+            reshaped.hint = LiveQueries.beginAgain
             let shown: [ColumnSchema] = rows.columns.compactMap { name in relation.columns.first { $0.name == name } }
             guard shown.map(\.type) == known.columns.map(\.type) else { throw reshaped }
             let statement: ParsedStatement = try await compile(bytes: rows.condition?.utf8.count) {

@@ -168,7 +168,8 @@ final class Subscriber {
     weak var group: SubscriberGroup?
     var request: LiveRequest
     /// Those that the client was told. Empty before the first binding.
-    var columns: [ColumnSchema] = []
+    var columns: [ColumnSchema] = [] { didSet { columnsHash = LiveToken.hash(of: columns) } }
+    private(set) var columnsHash: UInt64 = 0
     /// nil until it has begun.
     var listener: Listener?
     /// The listener that it will have once its first rows, or the difference to them, are known.
