@@ -23,7 +23,15 @@ package final class LiveGroup: Sendable {
 
     /// Begins a subscription, and returns its columns. Its first rows come with a batch, which may be there before this returns.
     package func add(_ request: LiveRequest, as id: Int) async throws(SessionError) -> [ColumnSchema] {
-        let serial: Int = try outbox.open(id, countMax: Self.subscriptionsMax)
+        try await add(request, as: id, serial: try reserve(id))
+    }
+
+    /// Takes the id for ``add(_:as:serial:)``, and returns the serial number. From now on, ``remove(_:)`` ends that subscription,
+    /// even if it has not begun.
+    package func reserve(_ id: Int) throws(SessionError) -> Int { try outbox.open(id, countMax: Self.subscriptionsMax) }
+
+    /// Begins a subscription whose id is reserved.
+    package func add(_ request: LiveRequest, as id: Int, serial: Int) async throws(SessionError) -> [ColumnSchema] {
         // A task keeps the memory of its deepest calls until it ends, and the caller's lasts as long as the connection.
         let result: Result<[ColumnSchema], SessionError>? = await withTaskGroup { [self] tasks in
             tasks.addTask { () async -> Result<[ColumnSchema], SessionError> in
@@ -48,6 +56,7 @@ package final class LiveGroup: Sendable {
     }
 
     /// Gives the group other credentials. Each subscription gets the difference to the rows that these allow, or fails.
+    /// A group without subscriptions follows its client's rights only from the first call on.
     package func change(to client: Client) async throws(SessionError) {
         try await sessions.live.change(outbox, to: client, sessions)
     }

@@ -8,6 +8,7 @@ import pytest
 from application import ENVIRONMENT, PROVIDER, SCHEMA, call, serve, token
 from users import User
 
+from testbed.events import Ended, Events
 from testbed.live_socket import BINARY, CONTINUATION, TEXT, Closed, LiveSocket
 from testbed.node import Node, Refused
 from testbed.support import Bare, Cluster, until
@@ -27,6 +28,13 @@ def opened(node: Node, secret: str) -> LiveSocket:
     page = LiveSocket(node, {"Origin": ORIGIN})
     page.log_in(secret)
     return page
+
+
+def reached(page: LiveSocket) -> int:
+    """The id of the next wait that is answered."""
+    while (message := page.read())["type"] != "reached":
+        assert not page.errors
+    return message["id"]
 
 
 def test_the_changes_of_many_queries_come_together_and_in_order(admin: User) -> None:
@@ -127,6 +135,85 @@ def test_a_wait_is_answered_behind_the_write(admin: User) -> None:
             assert (message, page.rows[1]) == ({"type": "reached", "id": number}, [{"tasks": number - 6}])
         page.send("wait", id=2, wait_for="no position")
         page.until(lambda: 2 in page.errors)
+
+
+def test_slow_requests_hold_up_no_other_message(admin: User) -> None:
+    with opened(admin.node, token(role="staff")) as page:
+        page.send("subscribe", id=1, sql="SELECT pg_sleep(600)::text AS slept")
+        page.log_in(token(role="staff"))
+        # This wait is behind the slow query. Both ids are free at once, and neither request says any more.
+        page.send("wait", id=2)
+        page.send("unsubscribe", id=2)
+        assert page.subscribe(2, name="ranked") == ACME
+        page.send("wait", id=3)
+        page.log_in(token(role="staff"))
+        assert (list(page.tokens), page.errors) == ([2], {})
+        page.send("unsubscribe", id=1)
+        assert reached(page) == 3
+        assert page.subscribe(1, name="total") == [{"tasks": 3}]
+
+        page.send("wait", id=4, wait_for="e00000000ffffffff")
+        page.send("subscribe", id=5, name="ranks")
+        page.send("wait", id=6)
+        assert (reached(page), len(page.rows[5]), page.errors) == (6, 3, {})
+
+
+def test_a_connection_without_queries_ends_with_its_log_in(bare: Bare) -> None:
+    bare.environment |= ENVIRONMENT
+    bare.start().sql(SCHEMA)
+    with LiveSocket(bare) as anyone:
+        anyone.log_in(None)
+        bare.sql(PROVIDER)
+        assert anyone.end()["status"] == 401
+    with LiveSocket(bare) as expiring, LiveSocket(bare) as revoked:
+        revoked.log_in(token())
+        expiring.send("login", token=token(seconds=2))
+        assert expiring.end()["status"] == 401
+        User.keeper(bare).sql("DROP IDENTITY PROVIDER app")
+        assert revoked.end()["status"] == 401
+
+
+@pytest.mark.parametrize("order", ["", "ORDER BY id"])
+def test_a_resume_of_a_redefined_query_is_a_reset(admin: User, order: str) -> None:
+    token_field: dict[str, str] = {}
+    with opened(admin.node, token()) as page:
+        for name in ("title", "name"):
+            admin.sql(f"""DROP FUNCTION IF EXISTS one; CREATE FUNCTION one() RETURNS TABLE (id bigint, {name} text) LANGUAGE sql
+                              AS 'SELECT id, title FROM tasks WHERE id = 1 {order}'; GRANT EXECUTE ON FUNCTION one TO web""")
+            assert page.subscribe(1, name="one", **token_field) == [{"id": 1, name: "one"}]
+            page.send("unsubscribe", id=1)
+            page.log_in(token())
+            token_field = {"after": page.tokens[1]}
+
+
+@pytest.mark.parametrize("change", ["ADD COLUMN done boolean", "RENAME COLUMN body TO title"])
+def test_a_resume_of_a_changed_table_is_a_reset_on_each_route(bare: Bare, change: str) -> None:
+    bare.start().sql("CREATE TABLE notes (id int PRIMARY KEY, body text); INSERT INTO notes VALUES (1, 'one')")
+    with LiveSocket(bare) as page, Events(bare, "notes") as events:
+        page.log_in(None)
+        page.subscribe(1, sql="SELECT * FROM notes")
+        events.next()
+        bare.sql(f"ALTER TABLE notes {change}; INSERT INTO notes VALUES (2, 'two')")
+        # A running subscription does not see an added column, so its later tokens are of the former columns too.
+        earlier = events.token
+        if change.startswith("ADD"):
+            events.next()
+        else:
+            with pytest.raises(Ended) as end:
+                events.next()
+            assert "without a token" in end.value.error["hint"]
+    with LiveSocket(bare) as resumed:
+        resumed.log_in(None)
+        resumed.rows = page.rows
+        rows = resumed.subscribe(1, sql="SELECT * FROM notes", after=page.tokens[1])
+        assert sorted(rows, key=lambda row: row["id"]) == bare.sql("SELECT * FROM notes ORDER BY id")
+    for former in (earlier, events.token):
+        for subject in ("notes", f"SUBSCRIBE TO notes AFTER '{former}'"):
+            with pytest.raises(Refused, match="other columns"), Events(bare, subject, token=former if subject == "notes" else None):
+                pass
+        with Events(bare, "notes", "reset=true", token=former, rows=events.rows) as again:
+            again.next()
+            assert (again.resets, again.rows.total()) == (1, 2)
 
 
 def test_bad_clients_are_refused_and_others_go_on(admin: User) -> None:

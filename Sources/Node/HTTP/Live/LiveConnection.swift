@@ -1,3 +1,4 @@
+internal import Actors
 internal import Commands
 internal import Coordination
 internal import Dataflow
@@ -7,7 +8,8 @@ internal import SQL
 internal import ServiceLifecycle
 internal import Session
 
-/// One client of `/live`: it logs the client in, and carries out its messages in order.
+/// One client of `/live`: it logs the client in, and carries out its messages in order. First rows and waits take their
+/// time beside the later messages.
 struct LiveConnection {
     /// The most subscriptions and waits that one connection may have together.
     static let requestsMax: Int = 100
@@ -15,8 +17,10 @@ struct LiveConnection {
     /// A subscription or a wait.
     private struct Request: Sendable {
         var hasSQL: Bool = false
-        /// Set while it waits for a position, beside the later messages.
+        /// Set until a subscription has its first rows, or a wait is answered. It is cancelled when the request is removed.
         var task: Task<Void, Never>?
+        /// Only a wait has a bell. It rings when another request has begun or ended.
+        var bell: Doorbell?
     }
 
     private let socket: WebSocket
@@ -36,7 +40,7 @@ struct LiveConnection {
         self.peer = peer
         self.connection = connection
         self.requests = requests
-        sender = LiveSender(socket) { ids in requests.with { for id in ids { $0[id] = nil } } }
+        sender = LiveSender(socket) { ids in requests.with { for id in ids { Self.remove(id, from: &$0) } } }
     }
 
     /// Returns when the connection has ended.
@@ -84,13 +88,8 @@ struct LiveConnection {
         switch command {
         case .logIn: break
         case .unsubscribe(let id):
-            // The id is free again only when its task has ended.
-            if let task: Task<Void, Never> = requests.with({ $0[id]?.task }) {
-                task.cancel()
-                await task.value
-            }
+            requests.with { Self.remove(id, from: &$0) }
             group.remove(id)
-            requests.with { $0[id] = nil }
         case .subscribe(let subscribe):
             guard try admit(subscribe.id) else { return }
             do throws(Failure) { try await start(subscribe, for: client, in: group) } catch {
@@ -126,9 +125,7 @@ struct LiveConnection {
             throw Failure(await gate.refusal(ofSQL: "subscribe", client, rights))
         }
         let group: LiveGroup = login?.group ?? LiveGroup(for: client, route.sessions)
-        if login != nil {
-            do throws(SessionError) { try await group.change(to: client) } catch { throw Failure(error) }
-        }
+        do throws(SessionError) { try await group.change(to: client) } catch { throw Failure(error) }
         login = (client, group)
         sender.follow(group) {
             guard client.identity == .keeper, let token, !gate.isKeeper(token) else { return nil }
@@ -160,9 +157,25 @@ struct LiveConnection {
         return true
     }
 
+    private static func remove(_ id: Int, from requests: inout [Int: Request]) {
+        requests.removeValue(forKey: id)?.task?.cancel()
+        for request in requests.values { request.bell?.ring() }
+    }
+
+    /// Notes that the calling task is done with its request. Returns false if the request was removed, because its id may
+    /// then be that of another request.
+    @discardableResult
+    private func finish(_ id: Int, keepsID: Bool = false) -> Bool {
+        requests.with { requests in
+            guard !Task.isCancelled else { return false }
+            if keepsID { requests[id]?.task = nil } else { requests[id] = nil }
+            for request in requests.values { request.bell?.ring() }
+            return true
+        }
+    }
+
     private func refuse(_ id: Int, _ failure: Failure) {
-        requests.with { $0[id] = nil }
-        sender.send(failure.message(about: id))
+        if finish(id) { sender.send(failure.message(about: id)) }
     }
 
     /// The client's rights now, and the settings of its new session.
@@ -186,10 +199,15 @@ struct LiveConnection {
         request.start = subscribe.after.map { .after($0) } ?? .rows
         request.acceptsReset = true
         request.keepsOrder = true
-        let add: @Sendable () async -> Void = { [request, id = subscribe.id] in
-            do throws(SessionError) { _ = try await group.add(request, as: id) } catch { refuse(id, Failure(error)) }
+        let id: Int = subscribe.id
+        let serial: Int
+        do throws(SessionError) { serial = try group.reserve(id) } catch { throw Failure(error) }
+        runBeside(id) { [request] in
+            do throws(SessionError) {
+                _ = try await group.add(request, as: id, serial: serial)
+                finish(id, keepsID: true)
+            } catch { refuse(id, Failure(error)) }
         }
-        if settings.awaitsWrites { runBeside(subscribe.id, add) } else { await add() }
     }
 
     private func subject(of subscribe: LiveCommand.Subscribe, for client: Client, _ rights: Rights?)
@@ -197,6 +215,10 @@ struct LiveConnection {
     {
         switch subscribe.query {
         case .named(let name):
+            // The group learns of the first user a moment later. Until then, no error may tell of a function.
+            if client.identity == .anyone, try await !route.gate.confirmOpen(acceptsOldRights: false) {
+                throw await route.gate.refusal(peer, "", "the node now asks for a log-in", hint: "Send a token.")
+            }
             let catalog: Catalog = await route.coordinator.catalogForQueries()
             let query = try NamedQuery(name, subscribe.arguments, in: catalog.state, for: rights)
             return .query(query.text, arguments: query.arguments)
@@ -218,18 +240,23 @@ struct LiveConnection {
         var settings: SessionSettings = try await session(of: client).1
         if let position { try settings.wait(for: position) } else { settings.waitsForSources = true }
         // Subscriptions that were asked for earlier count, even if they still wait themselves.
-        let earlier: [Task<Void, Never>] = requests.with { $0.values.compactMap(\.task) }
+        let bell = Doorbell()
+        let earlier: Set<Task<Void, Never>> = requests.with { requests in
+            requests[id]?.bell = bell
+            return Set(requests.values.filter { $0.bell == nil }.compactMap(\.task))
+        }
         runBeside(id) { [settings] in
-            for task in earlier { await task.value }
+            while !Task.isCancelled, requests.with({ !earlier.isDisjoint(with: $0.values.compactMap(\.task)) }) {
+                await bell.wait()
+            }
             do throws(SessionError) { try await group.catchUp(settings) } catch { return refuse(id, Failure(error)) }
-            requests.with { $0[id] = nil }
-            sender.sendBehindChanges(["type": "reached", "id": JSON(id)])
+            if finish(id) { sender.sendBehindChanges(["type": "reached", "id": JSON(id)]) }
         }
     }
 
     /// Runs work that may wait long, so that it holds up no later message, such as a new token.
     private func runBeside(_ id: Int, _ work: @escaping @Sendable () async -> Void) {
-        let task = Task { await work() }
-        requests.with { $0[id]?.task = task }
+        // The lock keeps the task from finishing before it is noted.
+        requests.with { $0[id]?.task = Task { await work() } }
     }
 }

@@ -48,6 +48,8 @@ final class LiveSender: @unchecked Sendable {
             sender.lapse = lapse
         }
         group.listen { [weak self] in self?.onLoop { $0.deliver() } }
+        // The group may have ended before it had a listener.
+        onLoop { $0.deliver() }
     }
 
     /// Sends the message at once.
