@@ -112,10 +112,15 @@ export class Client {
 
   private release(query: Query): void {
     if (!this.used.delete(query)) return;
+    this.unsubscribe(query);
+    this.connectIfNeeded();
+  }
+
+  /** Ends the query's subscription, and drops its rows. */
+  private unsubscribe(query: Query): void {
     if (query.id !== undefined) this.connection.send({type: 'unsubscribe', id: query.id});
     this.detach(query);
     query.clear();
-    this.connectIfNeeded();
   }
 
   private connectIfNeeded(): void {
@@ -138,12 +143,20 @@ export class Client {
   }
 
   private onReady(user: string, isNew: boolean): void {
-    for (const query of this.used) {
-      if (isNew && user !== this.user) query.clear();
-      if (query.id === undefined) this.subscribe(query);
-    }
+    const isOtherUser = user !== this.user;
     this.user = user;
-    if (isNew) for (const [id, wait] of this.waits) this.connection.send({type: 'wait', id, wait_for: wait.position});
+    if (isOtherUser) {
+      this.position = undefined;
+      // A wait covers only the subscriptions before it, so it begins again too.
+      for (const [id, wait] of [...this.waits]) {
+        if (!isNew) this.connection.send({type: 'unsubscribe', id});
+        this.waits.delete(id);
+        this.waits.set(++this.lastID, wait);
+      }
+      for (const query of this.used) this.unsubscribe(query);
+    }
+    for (const query of this.used) if (query.id === undefined) this.subscribe(query);
+    if (isNew || isOtherUser) for (const [id, wait] of this.waits) this.connection.send({type: 'wait', id, wait_for: wait.position});
     this.announce();
   }
 
@@ -178,7 +191,7 @@ export class Client {
     return wait;
   }
 
-  /** The rows stay while the node cannot be reached. They go when the node refuses the client. */
+  /** The rows stay while the node cannot be reached. They go when the node refuses the client, or the log-in expires. */
   private onLost(error: Error | undefined): void {
     const refusal = this.closure ?? (error instanceof DataprismError && !error.isTemporary ? error : undefined);
     for (const query of this.used) {

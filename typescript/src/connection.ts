@@ -8,7 +8,7 @@ export interface ConnectionEvents {
   /** The node has accepted a token. `isNew` is false if that has only renewed the log-in. */
   onReady(user: string, isNew: boolean): void;
   onMessage(message: Message): void;
-  /** The connection has ended, or could not be made. It is tried again. */
+  /** The connection has ended or could not be made, or the last log-in has expired. It is tried again. */
   onLost(error: Error | undefined): void;
 }
 
@@ -37,6 +37,8 @@ export class Connection {
   /** Ends a silent connection, or begins the next one. */
   private timer: ReturnType<typeof setTimeout> | undefined;
   private renewal: ReturnType<typeof setTimeout> | undefined;
+  /** Ends the last log-in. It outlasts the connection, because a node that is not connected cannot do that. */
+  private expiry: ReturnType<typeof setTimeout> | undefined;
 
   constructor(private readonly url: string, private readonly token: TokenSource | undefined, private readonly events: ConnectionEvents) {}
 
@@ -46,6 +48,7 @@ export class Connection {
 
   stop(): void {
     this.drop();
+    clearTimeout(this.expiry);
     this.attempt = undefined;
   }
 
@@ -95,8 +98,23 @@ export class Connection {
     const isNew = !this.isReady;
     this.isReady = true;
     clearTimeout(this.renewal);
-    if (message.expires_in !== null && typeof this.token === 'function') this.renewBefore(Date.now() + message.expires_in * 1000);
+    clearTimeout(this.expiry);
+    if (message.expires_in !== null) {
+      const expiry = Date.now() + message.expires_in * 1000;
+      this.expireAt(expiry);
+      if (typeof this.token === 'function') this.renewBefore(expiry);
+    }
     this.events.onReady(message.user, isNew);
+  }
+
+  private expireAt(expiry: number): void {
+    const expire = (): void => {
+      if (Date.now() < expiry) return this.expireAt(expiry);
+      const error = new DataprismError({status: 401, code: '28000', message: 'the token has expired, and no node has accepted a new one'});
+      if (this.isReady) this.lose(error);
+      else this.events.onLost(error);
+    };
+    this.expiry = setTimeout(expire, Math.min(expiry - Date.now(), TIMER_MAX_MS));
   }
 
   private renewBefore(expiry: number): void {

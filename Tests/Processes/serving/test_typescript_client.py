@@ -41,7 +41,7 @@ def test_the_package_has_types_that_fit_react(installed: Path, bare: Bare) -> No
     succeed("tsc", "--noEmit", "--strict", "--target", "es2020", "--lib", "es2020", "--moduleResolution", "node", installed / "component.ts")
 
 
-@pytest.mark.parametrize("scenario", ["rows", "tokens", "restart", "idle"])
+@pytest.mark.parametrize("scenario", ["rows", "tokens", "users", "expiry", "restart", "idle"])
 def test_the_client(installed: Path, bare: Bare, scenario: str) -> None:
     options = next((own for own in ([], ["--experimental-websocket"]) if run("node", *own, "-e", "WebSocket")[0] == 0), None)
     if options is None:

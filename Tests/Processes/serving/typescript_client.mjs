@@ -99,6 +99,41 @@ const scenarios = {
     client.close();
   },
 
+  async users() {
+    let claims = {};
+    const client = new Client({url, token: () => token(claims)});
+    const ranked = client.query('ranked');
+    await until(ranked, hasStatus('live'));
+    const seen = [];
+    ranked.subscribe(() => seen.push([ranked.getSnapshot().status, ids(ranked)]));
+    claims = {sub: 'bob', tenant: 'bolt'};
+    await client.renewToken();
+    await client.waitFor();
+    assert.deepEqual([seen.slice(-2), sockets], [[['loading', []], ['live', [3]]], 1]);
+    client.close();
+  },
+
+  async expiry() {
+    let isSignedOut = false;
+    const fetchToken = () => {
+      if (isSignedOut) throw new Error('signed out');
+      return token({}, 4);
+    };
+    const client = new Client({url, token: fetchToken});
+    const ranked = client.query('ranked');
+    await until(ranked, hasStatus('live'));
+    await ask('kill');
+    isSignedOut = true;
+    const ended = await until(ranked, hasStatus('failed'));
+    assert.deepEqual([ended.rows, ended.error.status], [[], 401]);
+    await ask('start', 'DELETE FROM tasks WHERE id = 4');
+    isSignedOut = false;
+    await client.renewToken();
+    await until(ranked, hasStatus('live'));
+    assert.deepEqual(ids(ranked), [2, 1]);
+    client.close();
+  },
+
   async restart() {
     const client = new Client({url, token});
     const ranked = client.query('ranked');
