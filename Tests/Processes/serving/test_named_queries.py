@@ -72,6 +72,23 @@ def test_a_whole_call_gives_what_postgres_gives_and_has_the_plan_of_its_query(db
     assert plans[0] == plans[1]
 
 
+def test_a_recursive_function_takes_values_of_the_query_around_it(db: psycopg.Connection, postgres: str) -> None:
+    with psycopg.connect(postgres, autocommit=True) as oracle:
+        for session in (db, oracle):
+            session.execute("""CREATE TABLE parts (id int PRIMARY KEY, parent int, label text);
+                INSERT INTO parts VALUES (1, NULL, 'a'), (2, 1, 'b'), (3, 2, 'c'), (4, 2, 'd');
+                CREATE FUNCTION below(mark text, top int) RETURNS TABLE (part int, marked text) LANGUAGE sql AS $$WITH RECURSIVE found AS (
+                    SELECT id FROM parts WHERE id = top UNION ALL SELECT p.id FROM parts p JOIN found ON p.parent = found.id) SELECT id, mark FROM found$$;
+                CREATE FUNCTION up_to(most int) RETURNS SETOF int LANGUAGE sql
+                    AS 'WITH RECURSIVE up (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM up WHERE n < most) TABLE up'""")
+        for source in ("below('x', (SELECT max(parent) FROM parts))", "below((SELECT 'y'), (SELECT NULL::int))", "parts, below(label, parent)",
+                       "parts LEFT JOIN below(label, (SELECT min(id) FROM parts) + id) ON true"):
+            text = f"SELECT part, marked FROM {source} ORDER BY 1, 2"
+            assert db.execute(text).fetchall() == oracle.execute(text).fetchall(), source
+    with pytest.raises(psycopg.errors.FeatureNotSupported, match="WITH RECURSIVE over columns of the query around it"):
+        db.execute("SELECT * FROM up_to((SELECT 3))")
+
+
 def test_a_nosql_role_reaches_no_other_route_or_port(admin: User, browser: User) -> None:
     admin.sql("GRANT writer, operator, deployer TO web")
     for template, methods in json.loads(admin.request("GET", "/openapi.json")[2])["paths"].items():

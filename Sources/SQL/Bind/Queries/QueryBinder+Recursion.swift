@@ -22,7 +22,7 @@ extension QueryBinder {
     private func carrying(_ outers: [Int], _ part: BoundQuery, at location: Int) throws(Failure) -> BoundQuery {
         if part.plan.outerColumns.isEmpty { return part }
         let around: Plan = rows("", []).plan
-        let correlations: [Expression] = Unnesting.identified(frames.last?.correlations ?? [])
+        let correlations: [Expression] = Unnesting.identified(frames.last?.outerValues ?? [])
         let unnested: Unnested = try Unnesting(outer: around, correlations: correlations).whole(part.plan)
         let carried: [Int] = outers.compactMap { unnested.column(of: $0)?.column }
         guard mode == .adHoc, carried.count == outers.count, carried.count == unnested.carried.count,
@@ -149,7 +149,7 @@ extension QueryBinder {
     /// values of the `outers`.
     private func rows(_ name: String, _ columns: [BoundQuery.Column], for outers: [Int] = []) -> BoundQuery {
         let values: [Expression] = outers.compactMap { outer in
-            frames.last.map { .slot(.outer, outer, type: $0.correlations[outer].type) }
+            frames.last.map { .slot(.outer, outer, type: $0.outerValues[outer].type) }
         }
         let types: [DataType] = columns.map(\.type) + values.map(\.type)
         let leaf = Plan.Leaf(

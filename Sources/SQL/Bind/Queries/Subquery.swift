@@ -77,6 +77,20 @@ final class OuterFrame {
 
     init(_ binder: ExpressionBinder, passesOn: Bool = false) { (self.binder, self.passesOn) = (binder, passesOn) }
 
+    /// What the outer slots inside this frame stand for, by their numbers. A frame that passes its values on knows only
+    /// the types of these slots, so it has a column of that type for each.
+    var outerValues: [Expression] {
+        guard passesOn else { return correlations }
+        var types: [Int: DataType] = [:]
+        for value in binder.values ?? [] {
+            _ = value.rewriting { part in
+                if case .slot(.outer, let number, let type) = part { types[number] = type }
+                return nil
+            }
+        }
+        return (0..<(types.keys.max() ?? -1) + 1).map { .column($0, type: types[$0] ?? .boolean) }
+    }
+
     /// A column of an outer query, as the sub-query sees it.
     func column(_ qualifier: String?, _ name: String, _ location: Int) throws(Failure) -> Bound {
         correlated(try binder.named(qualifier, name, location))
