@@ -281,8 +281,11 @@ extension Lane {
 
 extension Inheritance {
     /// For a table with a key: its columns over the former ones. nil if its rows must be computed or checked.
+    ///
+    /// Rows on disk that are taken this way get a format that release 0.6.0 cannot read. No table gets ``sameColumns`` while a node of
+    /// that release is a member.
     package var columnOrigins: ColumnOrigins? {
-        rows.flatMap { $0.required.isEmpty || sameColumns != nil ? ColumnOrigins($0.values) : nil }
+        sameColumns == nil ? nil : rows.flatMap { ColumnOrigins($0.values) }
     }
 }
 
@@ -309,7 +312,9 @@ extension SnapshotSource {
     func formerName(ofTable name: String) -> String {
         let number: Substring = name.prefix { $0 != "." }
         for (id, heir) in heirs ?? [:] {
-            if heir.sameColumns != nil, name == "\(ShardSet.Kind.deadLetters.rawValue)/\(id.rawValue)" {
+            // A loan has rows, but no values for records. Its table has judged these itself, and has dead letters of its own.
+            let isLoan: Bool = heir.rows != nil && heir.values == nil
+            if heir.sameColumns != nil, !isLoan, name == "\(ShardSet.Kind.deadLetters.rawValue)/\(id.rawValue)" {
                 return "\(ShardSet.Kind.deadLetters.rawValue)/\(heir.from.rawValue)"
             }
             if let old: Int = Int(number).flatMap({ heir.operators[$0] }) {

@@ -61,14 +61,15 @@ package final class ParsedPush: ParsedForm {
 
     package var values: RecordValues {
         rows?.withUnsafeBufferPointer { rows in
-            RecordValues(
-                columns: all.columns.map { $0.gather(rows) }, unknownFields: rows.first == 0 ? all.unknownFields : [:])
+            RecordValues(columns: all.columns.map { $0.gather(rows) }, unknownFields: [:])
         } ?? all
     }
 
-    /// Divides it as ``RecordSet/split(by:into:placesFrom:)`` does. One part counts the unknown fields of all.
-    func split(by parts: [UInt16], into count: Int) -> [ParsedPush] {
+    /// Divides it as ``RecordSet/split(by:into:placesFrom:)`` does. nil if it is not known which parts have the unknown
+    /// fields. Each partition must count its own, because a table that adds such a column reads its records again by these counts.
+    func split(by parts: [UInt16], into count: Int) -> [ParsedPush]? {
         guard count > 1 else { return [self] }
+        guard all.unknownFields.isEmpty else { return nil }
         var rows: [[Int32]] = Array(repeating: [], count: count)
         for (row, part) in parts.enumerated() { rows[Int(part)].append(Int32(row)) }
         return rows.map { ParsedPush(all, rows: $0, table: table, form: form) }

@@ -103,6 +103,7 @@ extension StateLoans {
                     !hasOwnValues(id, loan)
                 else { continue }
                 heir.keepsTimes = true
+                heir.sameColumns = columns.values.map { if case .column(let origin, _) = $0 { origin } else { nil } }
                 heir.rows = Inheritance.Rows(
                     types: schema.sourceColumns.map(\.type), key: schema.primaryKey, values: columns.values)
             }
@@ -117,7 +118,9 @@ extension StateLoans {
 extension StateLoan {
     /// Whether a table can take values of its own along when the loan is reversed. Its operator knows only the newest records, so it
     /// cannot compare them by `newest_by`. And the lender could not find its dropped columns for the rows that get these values.
+    /// No snapshot has such a borrower, so the log must have all records from which it would be built again.
     func mayHaveOwnValues(_ fold: ControlState) -> Bool {
+        guard !fold.isCut(lender) else { return false }
         guard let node: GraphNode = fold.catalog.node(twins.values.first), case .upsert(_, nil) = node.kind else {
             return false
         }

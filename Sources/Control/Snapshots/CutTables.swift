@@ -87,6 +87,16 @@ extension ControlState {
         }
     }
 
+    /// The snapshot from which these tables take their rows, which is usually the newest one. But the rows of a former version get
+    /// only the default of an added column. So a table that must take these takes the oldest, and finds the values in the records behind.
+    fileprivate func bestSnapshot(among epochs: [Epoch], for tables: Set<RelationID>) -> Epoch? {
+        let given: [SnapshotManifest] = snapshots.filter { epochs.contains($0.epoch) }
+        let widened: [Relation] = tables.compactMap { catalog[$0] }.filter(\.addsColumns)
+        let kept: [Relation] = widened.filter { table in given.contains { $0.keeps(table) } }
+        let fitting: [SnapshotManifest] = given.filter { kept.allSatisfy($0.keeps) }
+        return (kept.count == widened.count ? fitting.last : fitting.first)?.epoch ?? epochs.last
+    }
+
     /// What to tell whoever needs a table's deleted records.
     package func cutReason(_ table: RelationID) -> String {
         let remedy =
@@ -96,6 +106,11 @@ extension ControlState {
         return
             "the first records of \"\(catalog.name(of: table))\" were deleted; \(remedy): it begins with the records that are left"
     }
+}
+
+extension Relation {
+    /// Whether it is a table's new version with columns for which the former version's rows have no values.
+    var addsColumns: Bool { inheritance?.sameColumns?.contains(nil) == true }
 }
 
 extension ControlState.Topic {
@@ -133,7 +148,7 @@ extension ControlState.Topic.Table {
 }
 
 extension LaneSetup {
-    /// Lets those of the upsert tables whose first records are gone begin with the newest snapshot below `frontier`.
+    /// Lets those of the upsert tables whose first records are gone begin with a snapshot below `frontier`.
     /// Those to `avoid` come last. Returns one of the tables if there is no such snapshot.
     mutating func takeRows(
         of tables: Set<RelationID>, in lane: LaneID, below frontier: Frontier, avoid: Set<Epoch>, _ fold: ControlState
@@ -144,9 +159,9 @@ extension LaneSetup {
         let usable = fold.snapshots(withRowsOf: tables).filter { snapshot in
             partitions.allSatisfy { snapshot.frontier[$0] <= frontier[$0] }
         }
-        guard let snapshot = usable.last(where: { !avoid.contains($0.epoch) }) ?? usable.last else {
-            return tables.min()
-        }
+        let preferred: [Epoch] = usable.map(\.epoch).filter { !avoid.contains($0) }
+        let epoch: Epoch? = fold.bestSnapshot(among: preferred.isEmpty ? usable.map(\.epoch) : preferred, for: tables)
+        guard let snapshot = usable.first(where: { $0.epoch == epoch }) else { return tables.min() }
         var rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
         rows.heirs = fold.snapshots.first { $0.epoch == snapshot.epoch }.flatMap { fold.heirs(among: tables, of: $0) }
         var own: LaneSetup.Replay = replay ?? LaneSetup.Replay()

@@ -25,6 +25,11 @@ extension ControlState {
             if copies.isEmpty, relation.inheritance?.limits != nil {
                 copies = snapshots.filter { begins(relation, with: $0) }
             }
+            // From a later snapshot, a table with a key would get fewer values for its added columns.
+            if copies.isEmpty, relation.addsColumns, !cutUpsertTables(among: [relation.id]).isEmpty {
+                let oldest: Epoch? = snapshots(withRowsOf: [relation.id]).first?.epoch
+                copies = snapshots.filter { $0.epoch == oldest }
+            }
             guard !copies.isEmpty else { continue }
             let isOnlyThere: Bool = readsCutTable(relation.id)
             guard retention == nil || relation.history != nil || isOnlyThere else { continue }

@@ -98,6 +98,9 @@ package final class TableRows: ShardRows {
         cold = other.cold.map { ColdRows(next.stores[0], after: $0, origins) } ?? cold
     }
 
+    /// Some rows are about to get other numbers in an epoch that has ended, so a scan that is under way must begin again.
+    func willRenumber() { moves += 1 }
+
     func willChangeCold() { cold?.willChange(in: epochOfChange()) }
 
     /// The operator has flushed. The `removed` rows are now this object's to remove from the store.

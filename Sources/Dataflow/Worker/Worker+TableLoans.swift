@@ -18,6 +18,8 @@ extension Worker {
             case .upsert(let key, let newestBy) = node.spec.kind
         else { throw GraphError("operator \(lenderID.rawValue), whose rows were to move, has stopped") }
         let ownValues: [Delta] = hasOwnValues ? try borrowed.rowsWithOwnValues() : []
+        // The borrower takes the lender's layout along with the rows.
+        if !ownValues.isEmpty { borrowed.lender.willRenumber() }
         let origins: ColumnOrigins = borrowed.columns.origins
         let lastEpoch: Int64? = origins.unused(among: lender.spec.types.count).isEmpty ? nil : epoch
         let former: BorrowedRows

@@ -124,7 +124,8 @@ class Table:
 
     def verify(self) -> None:
         for name in ("t", "sums"):
-            assert "equal" in self.db.execute(f"VERIFY {name}").fetchone()
+            verdict = self.db.execute(f"VERIFY {name}").fetchone()
+            assert "equal" in verdict, str(verdict)
 
 
 @PLACES
@@ -194,6 +195,8 @@ def test_shared_rows_come_through_snapshots_and_kills(bare: Bare, place: str, re
     table.write_and_check()
     table.db.execute("ROLLBACK RELEASE WITH (accept = 'drop:t.color')")
     table.dropped("color")
+    # Once records are deleted, VERIFY needs a snapshot of the version that serves.
+    table.snapshot()
     table.write_and_check(size=6)
     table.verify()
 
@@ -212,6 +215,56 @@ def test_only_the_records_that_have_the_field_are_read_again(bare: Bare, place: 
     assert table.cost("SWITCH RELEASE") < COUNT
     table.write_and_check(size=7)
     table.verify()
+
+
+@PLACES
+@pytest.mark.parametrize("moment", ["staged", "staged-with-snapshots", "switched"])
+def test_a_kill_keeps_the_values_of_an_added_column_on_a_trimmed_topic(bare: Bare, place: str, moment: str) -> None:
+    """The newest snapshot has the former version's rows, which lack values that the log still has."""
+    table = Table(bare, "--snapshot-interval", "3600", place=place)
+    table.trim()
+    table.write(size=5)
+    table.db.execute(f"STAGE RELEASE {table.file(', size int DEFAULT 3')}")
+    table.write(size=6)
+    table.added("size", 3)
+    table.check("staged")
+    if moment == "switched":
+        table.db.execute("SWITCH RELEASE")
+    for _ in range(4 if moment == "staged-with-snapshots" else 0):
+        table.write()
+        table.snapshot()
+    table.restart()
+    if moment != "switched":
+        table.await_rows("staged")
+        table.db.execute("SWITCH RELEASE")
+    table.check()
+
+
+def test_a_topic_is_trimmed_while_a_version_borrows(bare: Bare) -> None:
+    table = Table(bare, "--snapshot-interval", "3600")
+    table.db.execute(f"STAGE RELEASE {table.file(', size int DEFAULT 3')}")
+    table.trim()
+    table.write(size=6)
+    table.added("size", 3)
+    for _ in range(4):
+        table.write()
+        table.snapshot()
+    table.restart()
+    table.await_rows("staged")
+    table.db.execute("SWITCH RELEASE")
+    table.check()
+
+
+def test_each_partition_notes_the_fields_of_its_own_records(cluster: Cluster) -> None:
+    """A small push is parsed by the node that gets it. The other node reads its partitions from the log."""
+    first, _ = cluster.start(2)
+    db = connect(first)
+    for number in range(6):
+        db.execute(f"CREATE TABLE t{number} (id int PRIMARY KEY) WITH (partitions = 8)")
+        records = [{"id": 100 + number}, {"id": number, "size": 5}]
+        first.sql(f"TABLE t{number}", after=first.append(f"t{number}", records)["token"])
+        db.execute(f"ALTER TABLE t{number} ADD size int")
+        assert db.execute(f"TABLE t{number} ORDER BY id").fetchall() == [(number, 5), (100 + number, None)]
 
 
 def test_a_rollback_moves_the_rows_back(bare: Bare) -> None:
