@@ -490,17 +490,6 @@ package actor ViewShard {
         if let index = pinned.firstIndex(of: epoch) { pinned.remove(at: index) }
     }
 
-    /// The same as ``rows(asOf:key:types:)``. It stays on the caller's thread if the worker has nothing to do.
-    package nonisolated func find(asOf epoch: Epoch, key: [Column]) async -> [Delta]? {
-        if let rows: [Delta] = findAtOnce(asOf: epoch, key: key) { return rows }
-        return await rows(asOf: epoch, key: key)
-    }
-
-    /// The same, but also nil if the worker is busy.
-    package nonisolated func findAtOnce(asOf epoch: Epoch, key: [Column]) -> [Delta]? {
-        executor.whileAsleep { assumeIsolated { $0.rows(asOf: epoch, key: key) } } ?? nil
-    }
-
     func rows(asOf epoch: Epoch, key: [Column]) -> [Delta]? {
         guard keeps(epoch), source.findsByKey, key.elementsEqual(source.key, by: { $0.type == source.types[$1] }) else {
             return nil
