@@ -35,13 +35,16 @@ import Testing
         }
     }
 
-    @Test(arguments: [false, true]) func itEqualsAReplay(isKeyed: Bool) throws {
+    @Test(arguments: [(false, true), (true, false), (true, true)])
+    func itEqualsAReplay(isKeyed: Bool, hasUnknownFields: Bool) throws {
         let schema = Self.schema(isKeyed: isKeyed)
         let live = SourceDecoder(schema: schema, partition: 0)
         let replay = SourceDecoder(schema: schema, partition: 0)
         var refused = 0
         for count in 1...20 {
-            let records = Self.records((0..<count).map { Self.line(count * count + $0) })
+            let numbers: [Int] = (0..<count).map { count * count + $0 }
+            let records = Self.records(
+                numbers.map { Self.line(hasUnknownFields || ![2, 4].contains($0 % 5) ? $0 : $0 + 1) })
             let parsed = try #require(ParsedPush.parse(records, as: schema))
             var placed = PlacedRecords(records, partition: 0)
             if isKeyed {
@@ -51,14 +54,17 @@ import Testing
             }
             placed.parsed = parsed
             for append in placed.appends(to: "t") {
-                let values = try #require(append.parsed as? ParsedPush).values
+                let values = (append.parsed as? ParsedPush)?.values
                 let batch = live.decode(append.records, values: values)
                 #expect(Self.rows(batch) == Self.rows(replay.decode(append.records)))
+                #expect(live.unknownFields == replay.unknownFields)
                 refused += batch?.dead.count ?? 0
             }
         }
-        #expect(refused > 0 && live.quickCount == 0 && replay.quickCount > 0)
-        #expect(live.unknownFields.count == 2 && live.unknownFields == replay.unknownFields)
+        #expect(refused > 0 && replay.quickCount > 0)
+        // The workers parse a push again only if it has unknown fields and several parts.
+        #expect((live.quickCount > 0) == (isKeyed && hasUnknownFields))
+        #expect(live.unknownFields.count == (hasUnknownFields ? 2 : 0))
         #expect(live.origins.watermark == replay.origins.watermark)
     }
 
