@@ -5,8 +5,10 @@ import Testing
     /// A scan reads the slots in parts, and begins again only if the layout has changed.
     @Test func aScanAcrossTheSwitchFindsEachRowOnce() throws {
         let metadata: [DataType] = [.integer, .bigint, .timestamp]
-        let (narrow, wide): ([DataType], [DataType]) = ([.bigint] + metadata, [.bigint] + [.bigint] + metadata)
-        let (worker, outlets) = (Worker(index: 0, workerCount: 1), Cluster.Outlets())
+        let narrow: [DataType] = [.bigint] + metadata
+        let wide: [DataType] = [.bigint] + narrow
+        let worker = Worker(index: 0, workerCount: 1)
+        let outlets = Cluster.Outlets()
         try worker.install(
             [
                 WorkerTests.node(1, .source(table: "former"), [], narrow, "former"),
@@ -39,7 +41,8 @@ import Testing
                 (0..<part.count).map { part.columns[1].datum(at: $0) }
             }
         }
-        let (layout, end): (Int, Int32) = (borrowed.layout, borrowed.slotEnd)
+        let layout: Int = borrowed.layout
+        let end: Int32 = borrowed.slotEnd
         var found: [Datum] = sizes(in: borrowed, 0..<2)
         _ = try worker.moveRows(borrowed, from: OperatorID(2), to: OperatorID(4), after: 1, hasOwnValues: true)
         found = own.layout == layout ? found + sizes(in: own, 2..<end) : sizes(in: own, 0..<own.slotEnd)
