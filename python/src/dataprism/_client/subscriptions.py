@@ -36,7 +36,7 @@ def add(changes: list[Change], rows: dict[str, Change]) -> None:
     for diff, row in changes:
         text = repr(list(row.values()))
         # The caller may alter the row that it is given.
-        count, own = rows.pop(text, None) or (0, dict(row))
+        count, own = rows.pop(text) if text in rows else (0, dict(row))
         if count + diff:
             rows[text] = Change(count + diff, own)
 
