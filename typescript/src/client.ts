@@ -1,6 +1,6 @@
 import {Connection} from './connection.js';
 import type {TokenSource} from './connection.js';
-import {DataprismError, stringify} from './protocol.js';
+import {DataprismError, refusalOf, stringify} from './protocol.js';
 import type {Changes, ErrorFields, Message} from './protocol.js';
 import {Query} from './query.js';
 import type {LiveQuery} from './query.js';
@@ -69,7 +69,8 @@ export class Client {
    * that the sources' databases have committed by now.
    */
   waitFor(position?: string): Promise<void> {
-    if (this.closure) return Promise.reject(this.closure);
+    const refusal = this.closure ?? refusalOf({type: 'wait', id: Number.MAX_SAFE_INTEGER, wait_for: position});
+    if (refusal) return Promise.reject(refusal);
     return new Promise((resolve, reject) => {
       const id = ++this.lastID;
       this.waits.set(id, {position, resolve, reject});
@@ -131,9 +132,18 @@ export class Client {
   /** Each subscription has a new id, so that no late update of an earlier one can be mistaken for its own. */
   private subscribe(query: Query): void {
     this.detach(query);
-    query.id = ++this.lastID;
+    const message = {type: 'subscribe', id: ++this.lastID, ...query.request};
+    const refusal = refusalOf(message);
+    if (refusal) {
+      query.clear(refusal);
+      // A listener is never called from within its own call of subscribe.
+      return queueMicrotask(() => this.announce());
+    }
+    // If the message has no room for the token, all rows come again.
+    if (query.token !== undefined && refusalOf({...message, after: query.token})) query.token = undefined;
+    query.id = message.id;
     this.subscribed.set(query.id, query);
-    this.connection.send({type: 'subscribe', id: query.id, ...query.request, after: query.token});
+    this.connection.send({...message, after: query.token});
   }
 
   private detach(query: Query): void {

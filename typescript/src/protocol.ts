@@ -76,6 +76,46 @@ export function stringify(message: object): string {
   return JSON.stringify(message, (_name, value: unknown) => (typeof value === 'bigint' ? String(value) : value));
 }
 
+/** The node ends a connection whose client sends a larger or more deeply nested message. */
+const MESSAGE_BYTES_MAX = 65_536;
+const DEPTH_MAX = 512;
+
+/**
+ * Says why the node could not read this message, if that is so. The node would end the connection, with all its queries.
+ * @internal
+ */
+export function refusalOf(message: object): DataprismError | undefined {
+  const {arguments: values, ...fields} = message as {arguments?: object};
+  const label = (name: string): string => (Array.isArray(values) ? `$${Number(name) + 1}` : JSON.stringify(name));
+  const parts = [
+    ...Object.entries(values ?? {}).map(entry => ({name: `the argument ${label(entry[0])}`, entry})),
+    ...Object.entries(fields).map(entry => ({name: `the field ${entry[0]}`, entry})),
+  ];
+  for (const {name, entry} of parts) {
+    const flaw = flawOf(entry, 2);
+    if (flaw) return new DataprismError({status: 400, code: '22023', message: `${name} ${flaw}`});
+  }
+  const bytes = sizeOf(message);
+  if (bytes <= MESSAGE_BYTES_MAX) return undefined;
+  const largest = parts.map(({name, entry}) => ({name, size: sizeOf(entry)})).reduce((one, other) => (other.size > one.size ? other : one));
+  const text = `${largest.name} is too large: a message may have ${MESSAGE_BYTES_MAX} bytes at most, and this one has ${bytes}`;
+  return new DataprismError({status: 413, code: '54000', message: text});
+}
+
+function flawOf(value: unknown, depth: number): string | undefined {
+  if (typeof value === 'string') {
+    if (value.includes('\0')) return 'has the character \\u0000, which no text in SQL can hold';
+    return /\p{Surrogate}/u.test(value) ? 'has a lone surrogate, which is half of a character' : undefined;
+  }
+  if (typeof value !== 'object' || value === null) return undefined;
+  if (depth > DEPTH_MAX) return `is nested too deeply: a message may have ${DEPTH_MAX} levels at most`;
+  return Object.entries(value).flat().map(part => flawOf(part, depth + 1)).find(Boolean);
+}
+
+function sizeOf(value: object): number {
+  return new TextEncoder().encode(stringify(value)).length;
+}
+
 /** Pauses that double from a quarter of a second to ten seconds. Chance keeps many clients from returning at once. */
 export class BackOff {
   private failures = 0;

@@ -13,6 +13,8 @@ from testbed.pace import PATIENCE_SECONDS
 from testbed.support import ROOT, Bare, run, succeed
 
 pytestmark = pytest.mark.seconds(8)
+# In these scenarios, the script plays the node and moves the time.
+PLAYED = ["arguments", "largest"]
 # What React declares, and how a component uses the client.
 COMPONENT = """
 import {Client, DataprismError} from 'dataprism';
@@ -39,6 +41,13 @@ def test_the_package_has_types_that_fit_react(installed: Path, bare: Bare) -> No
     assert "dependencies" not in manifest and bare.command("--version").split()[1] == manifest["version"]
     (installed / "component.ts").write_text(COMPONENT)
     succeed("tsc", "--noEmit", "--strict", "--target", "es2020", "--lib", "es2020", "--moduleResolution", "node", installed / "component.ts")
+
+
+@pytest.mark.parametrize("scenario", PLAYED)
+def test_the_client_with_a_played_node(installed: Path, scenario: str) -> None:
+    environment = os.environ | {"NODE_URL": "", "CLIENT": str(installed / "node_modules/dataprism/lib/index.js")}
+    subprocess.run(["node", Path(__file__).with_name("typescript_client.mjs"), scenario], env=environment, stdin=subprocess.DEVNULL,
+                   timeout=PATIENCE_SECONDS, check=True)
 
 
 @pytest.mark.parametrize("scenario", ["rows", "tokens", "users", "expiry", "restart", "idle"])

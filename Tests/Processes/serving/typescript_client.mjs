@@ -7,13 +7,15 @@ const {Client} = await import(process.env.CLIENT);
 const url = process.env.NODE_URL;
 
 let sockets = 0;
-globalThis.WebSocket = class extends WebSocket {
-  constructor(address) {
-    assert.equal(address, `${url.replace('http', 'ws')}/live`);
-    super(address);
-    sockets++;
-  }
-};
+if (url) {
+  globalThis.WebSocket = class extends WebSocket {
+    constructor(address) {
+      assert.equal(address, `${url.replace('http', 'ws')}/live`);
+      super(address);
+      sockets++;
+    }
+  };
+}
 
 function token(claims = {}, seconds = 3600) {
   const parts = [{alg: 'HS256'}, {sub: 'ada', role: 'web', tenant: 'acme', exp: Date.now() / 1000 + seconds, ...claims}];
@@ -158,7 +160,124 @@ const scenarios = {
   },
 };
 
-await scenarios[process.argv[2]]();
+/** Replaces the WebSocket and the timers, so that a scenario plays the node and moves the time. */
+function play() {
+  const timers = new Set();
+  let now = 0;
+  globalThis.setTimeout = (call, pause = 0) => {
+    const timer = {call, at: now + pause};
+    timers.add(timer);
+    return timer;
+  };
+  globalThis.clearTimeout = timer => timers.delete(timer);
+  // Each pause between two tries has its full length.
+  Math.random = () => 1;
+
+  const node = {
+    socket: undefined,
+    /** Returns the client's messages since the last call. */
+    take: () => node.socket.sent.splice(0),
+    send: message => node.socket.onmessage({data: JSON.stringify(message)}),
+    change: (updates, errors) => node.send({type: 'changes', epoch: 1, updates, errors}),
+    async pass(milliseconds) {
+      const end = now + milliseconds;
+      for (;;) {
+        await new Promise(setImmediate);
+        const [next] = [...timers].filter(timer => timer.at <= end).sort((one, other) => one.at - other.at);
+        now = next?.at ?? end;
+        if (!next) return;
+        timers.delete(next);
+        next.call();
+      }
+    },
+    /** Logs in the client's next connection, and returns the messages that follow. */
+    async accept() {
+      await node.pass(0);
+      while (node.socket.isClosed) await node.pass(250);
+      node.send({type: 'ready', user: 'ada', expires_in: null});
+      return node.take();
+    },
+  };
+  globalThis.WebSocket = class {
+    sent = [];
+    isClosed = false;
+
+    constructor() {
+      node.socket = this;
+    }
+
+    send(text) {
+      assert.ok(Buffer.byteLength(text) <= 65536, 'the message is too large for the node');
+      this.sent.push(JSON.parse(text));
+    }
+
+    close() {
+      this.isClosed = true;
+    }
+  };
+  return [node, new Client({url: 'http://node.invalid'})];
+}
+
+const update = (id, resumption, ...keys) => ({id, token: resumption, reset: true, rows: keys.map(key => ({id: key})), diffs: keys.map(() => 1)});
+const statusOf = query => query.getSnapshot().status;
+
+function listened(query) {
+  query.subscribe(() => {});
+  return query;
+}
+
+/** Returns an object whose `outcome` becomes 'resolved' or the error. */
+function watched(promise) {
+  const watch = {outcome: undefined};
+  promise.then(() => (watch.outcome = 'resolved'), error => (watch.outcome = error));
+  return watch;
+}
+
+/** These scenarios need no node. */
+const played = {
+  async arguments(node, client) {
+    const good = listened(client.query('good', {text: '\\u0000 \\ud800 😀'}));
+    const early = listened(client.query('search', {text: 'a\0'}));
+    const [{id}, ...others] = await node.accept();
+    assert.deepEqual([others, statusOf(early)], [[], 'failed']);
+    node.change([update(id, 't1', 1)]);
+
+    const cases = [
+      [client.query('search', {fine: 1, text: 'b\0'}), 400, /argument "text" has the character \\u0000/],
+      [client.query('search', {text: '😀'.slice(0, 1)}), 400, /argument "text" has a lone surrogate/],
+      [client.sql('SELECT $1, $2', [1, {list: [{'\udc00': 1}]}]), 400, /argument \$2 has a lone surrogate/],
+      [client.query('search', {'\0': 1}), 400, /argument "\\u0000" has the character/],
+      [client.sql('SELECT \0'), 400, /field sql has the character/],
+      [client.query('search', [JSON.parse('['.repeat(511) + ']'.repeat(511))]), 400, /argument \$1 is nested too deeply/],
+      [client.query('search', {fine: 1, text: 'é'.repeat(33_000)}), 413, /argument "text" is too large.*65536 bytes/],
+    ];
+    for (const [query, status, message] of cases) {
+      let seen;
+      query.subscribe(() => (seen = query.getSnapshot()));
+      await node.pass(0);
+      assert.deepEqual([seen?.status, seen?.error.status], ['failed', status]);
+      assert.match(seen.error.message, message);
+    }
+    const wait = watched(client.waitFor('\0'));
+    await node.pass(20_000);
+    assert.match(wait.outcome.message, /field wait_for has the character/);
+    assert.deepEqual([node.take(), statusOf(good), ids(good)], [[], 'live', [1]]);
+  },
+
+  /** A query that leaves no room for its token loads all its rows again. */
+  async largest(node, client) {
+    const rest = JSON.stringify({type: 'subscribe', id: 1, name: 'search', arguments: ['']}).length;
+    const query = listened(client.query('search', ['x'.repeat(65536 - rest)]));
+    node.change([update((await node.accept())[0].id, 't1', 1)]);
+    node.socket.onclose();
+    const [again] = await node.accept();
+    assert.deepEqual([again.after, ids(query)], [undefined, [1]]);
+    node.change([{...update(again.id, 't2', 2), reset: false}]);
+    assert.deepEqual(ids(query), [2]);
+  },
+};
+
+await (scenarios[process.argv[2]] ?? (() => played[process.argv[2]](...play())))();
 input.close();
 if (process.argv[2] === 'idle') process.stdin.destroy();
 else process.exit(0);
