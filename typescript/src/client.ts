@@ -19,9 +19,17 @@ export interface QueryOptions {
 
 interface Wait {
   position: string | undefined;
+  /** Whether a query was without its subscription since the node was asked, so that the answer does not cover it. */
+  missesQuery?: boolean;
+  /** Whether such an answer has come, so that the node must be asked again. */
+  isHeld?: boolean;
+  limit?: ReturnType<typeof setTimeout>;
   resolve(): void;
   reject(error: Error): void;
 }
+
+/** A wait fails so long after it was first held for a query. The node's default for its own limit is the same. */
+const HELD_WAIT_MS = 30_000;
 
 /** Keeps live queries current over one WebSocket. It is connected only while a query has listeners. */
 export class Client {
@@ -64,7 +72,7 @@ export class Client {
   }
 
   /**
-   * Resolves once the queries that have listeners show a write.
+   * Resolves once the queries that have listeners show a write. It fails if a query that is tried again holds it for 30 seconds.
    * @param position a PostgreSQL LSN, a MySQL GTID, a Kafka offset or the token of a push. Without one, it waits for all
    * that the sources' databases have committed by now.
    */
@@ -73,8 +81,9 @@ export class Client {
     if (refusal) return Promise.reject(refusal);
     return new Promise((resolve, reject) => {
       const id = ++this.lastID;
-      this.waits.set(id, {position, resolve, reject});
-      if (this.connection.isReady) this.connection.send({type: 'wait', id, wait_for: position});
+      const wait = {position, resolve, reject};
+      this.waits.set(id, wait);
+      if (this.connection.isReady) this.ask(id, wait);
       this.connectIfNeeded();
     });
   }
@@ -114,6 +123,7 @@ export class Client {
   private release(query: Query): void {
     if (!this.used.delete(query)) return;
     this.unsubscribe(query);
+    this.askAgain();
     this.connectIfNeeded();
   }
 
@@ -150,6 +160,7 @@ export class Client {
     if (query.id !== undefined) this.subscribed.delete(query.id);
     query.id = undefined;
     clearTimeout(query.retry);
+    query.retry = undefined;
   }
 
   private onReady(user: string, isNew: boolean): void {
@@ -166,14 +177,15 @@ export class Client {
       for (const query of this.used) this.unsubscribe(query);
     }
     for (const query of this.used) if (query.id === undefined) this.subscribe(query);
-    if (isNew || isOtherUser) for (const [id, wait] of this.waits) this.connection.send({type: 'wait', id, wait_for: wait.position});
+    if (isNew || isOtherUser) for (const [id, wait] of this.waits) this.ask(id, wait);
+    this.askAgain();
     this.announce();
   }
 
   private onMessage(message: Message): void {
     if (message.type === 'changes') this.apply(message);
     if (message.type === 'error' && message.id !== undefined) this.fail(message.id, message);
-    if (message.type === 'reached') this.endWait(message.id)?.resolve();
+    if (message.type === 'reached') this.reach(message.id);
     this.announce();
   }
 
@@ -191,11 +203,50 @@ export class Client {
     this.detach(query);
     if (!error.isTemporary) return query.clear(error);
     query.interrupt(error);
-    query.retry = setTimeout(() => this.subscribe(query), query.backOff.next());
+    for (const wait of this.waits.values()) wait.missesQuery = true;
+    query.retry = setTimeout(() => {
+      this.subscribe(query);
+      this.askAgain();
+    }, query.backOff.next());
+  }
+
+  private get isRetrying(): boolean {
+    return [...this.used].some(query => query.retry !== undefined);
+  }
+
+  private ask(id: number, wait: Wait): void {
+    wait.missesQuery = this.isRetrying;
+    wait.isHeld = false;
+    this.connection.send({type: 'wait', id, wait_for: wait.position});
+  }
+
+  /** Sends the held waits once all queries are subscribed. The node then waits for their first updates too. */
+  private askAgain(): void {
+    if (!this.connection.isReady || this.isRetrying) return;
+    for (const [id, wait] of this.waits) if (wait.isHeld) this.ask(id, wait);
+  }
+
+  private reach(id: number): void {
+    const wait = this.waits.get(id);
+    if (!wait?.missesQuery) return this.endWait(id)?.resolve();
+    wait.isHeld = true;
+    wait.limit ??= setTimeout(() => this.giveUp(wait), HELD_WAIT_MS);
+    this.askAgain();
+  }
+
+  private giveUp(wait: Wait): void {
+    const message = `a query was interrupted, and did not show the write within ${HELD_WAIT_MS / 1000} seconds`;
+    // The wait has another id if the user has changed meanwhile.
+    for (const [id, other] of this.waits) {
+      if (other !== wait) continue;
+      if (this.connection.isReady && !wait.isHeld) this.connection.send({type: 'unsubscribe', id});
+      this.endWait(id)?.reject(new DataprismError({status: 504, code: '57014', message}));
+    }
   }
 
   private endWait(id: number): Wait | undefined {
     const wait = this.waits.get(id);
+    clearTimeout(wait?.limit);
     this.waits.delete(id);
     this.connectIfNeeded();
     return wait;

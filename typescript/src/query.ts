@@ -36,7 +36,7 @@ export class Query implements LiveQuery<unknown> {
   id: number | undefined;
   /** Resumes the query behind the rows that it has. */
   token: string | undefined;
-  /** The next try after a temporary error. */
+  /** The next try after a temporary error. It is set only until then. */
   retry: ReturnType<typeof setTimeout> | undefined;
   readonly backOff = new BackOff();
 

@@ -275,6 +275,59 @@ const played = {
     node.change([{...update(again.id, 't2', 2), reset: false}]);
     assert.deepEqual(ids(query), [2]);
   },
+
+  async waits(node, client) {
+    const query = listened(client.query('ranked'));
+    const [{id}] = await node.accept();
+    node.change([update(id, 't1', 1)]);
+    const before = watched(client.waitFor('0/1'));
+    node.change([], [{id, status: 503, code: '57P03', message: 'not now'}]);
+    const during = watched(client.waitFor('0/2'));
+    const [first, second] = node.take();
+    node.send({type: 'reached', id: first.id});
+    await node.pass(249);
+    assert.deepEqual([before.outcome, node.take()], [undefined, []]);
+
+    // The second answer comes when the query is subscribed again, but does not cover it.
+    await node.pass(1);
+    node.send({type: 'reached', id: second.id});
+    const [again, ...asked] = node.take();
+    await node.pass(0);
+    assert.deepEqual([during.outcome, again.type, asked.map(wait => wait.wait_for)], [undefined, 'subscribe', ['0/1', '0/2']]);
+    node.change([update(again.id, 't2', 2)]);
+    for (const wait of asked) node.send({type: 'reached', id: wait.id});
+    await node.pass(0);
+    assert.deepEqual([before.outcome, during.outcome, ids(query)], ['resolved', 'resolved', [2]]);
+  },
+
+  async overdue(node, client) {
+    const leave = client.query('ranked').subscribe(() => {});
+    const wait = watched(client.waitFor());
+    const answer = messages => {
+      for (const {type, id} of messages) {
+        if (type === 'subscribe') node.send({type: 'error', id, status: 503, code: '57P03', message: 'not now'});
+        if (type === 'wait') node.send({type: 'reached', id});
+      }
+    };
+    const refuseFor = async seconds => {
+      for (let step = 0; step < seconds * 4; step++) {
+        await node.pass(250);
+        answer(node.take());
+      }
+      await node.pass(0);
+    };
+    answer(await node.accept());
+    await refuseFor(29);
+    assert.equal(wait.outcome, undefined);
+    await refuseFor(1);
+    assert.deepEqual([wait.outcome.status, wait.outcome.code], [504, '57014']);
+
+    // A query that has ended holds no wait.
+    const next = watched(client.waitFor());
+    leave();
+    await refuseFor(1);
+    assert.equal(next.outcome, 'resolved');
+  },
 };
 
 await (scenarios[process.argv[2]] ?? (() => played[process.argv[2]](...play())))();
