@@ -30,6 +30,8 @@ interface Wait {
 
 /** A wait fails so long after it was first held for a query. The node's default for its own limit is the same. */
 const HELD_WAIT_MS = 30_000;
+/** After a new connection, messages are held back so long at most for queries that have not resumed yet. */
+const RESUMPTION_MS = 1000;
 
 /** Keeps live queries current over one WebSocket. It is connected only while a query has listeners. */
 export class Client {
@@ -48,6 +50,10 @@ export class Client {
   /** The subscriptions of the present connection, and all waits, by their ids. */
   private readonly subscribed = new Map<number, Query>();
   private readonly waits = new Map<number, Wait>();
+  /** The ids of the stale queries that a new connection has not answered yet. The messages in `held` wait for them. */
+  private readonly resuming = new Set<number>();
+  private held: Message[] = [];
+  private heldLimit: ReturnType<typeof setTimeout> | undefined;
   private lastID = 0;
   private user: string | undefined;
   private closure: Error | undefined;
@@ -122,7 +128,9 @@ export class Client {
 
   private release(query: Query): void {
     if (!this.used.delete(query)) return;
+    const wasAwaited = query.id !== undefined && this.resuming.delete(query.id);
     this.unsubscribe(query);
+    if (wasAwaited && this.resuming.size === 0) this.publish();
     this.askAgain();
     this.connectIfNeeded();
   }
@@ -164,6 +172,8 @@ export class Client {
   }
 
   private onReady(user: string, isNew: boolean): void {
+    // The messages that came before a renewal belong to the former log-in.
+    this.applyHeld();
     const isOtherUser = user !== this.user;
     this.user = user;
     if (isOtherUser) {
@@ -177,16 +187,40 @@ export class Client {
       for (const query of this.used) this.unsubscribe(query);
     }
     for (const query of this.used) if (query.id === undefined) this.subscribe(query);
+    if (isNew) for (const [id, query] of this.subscribed) if (query.getSnapshot().status === 'stale') this.resuming.add(id);
     if (isNew || isOtherUser) for (const [id, wait] of this.waits) this.ask(id, wait);
     this.askAgain();
     this.announce();
   }
 
+  /** Queries resume one by one. They are shown together, because a row that has moved would else be in two of them. */
   private onMessage(message: Message): void {
-    if (message.type === 'changes') this.apply(message);
-    if (message.type === 'error' && message.id !== undefined) this.fail(message.id, message);
-    if (message.type === 'reached') this.reach(message.id);
+    if (message.type === 'heartbeat') return;
+    if (message.type === 'changes') for (const {id} of [...message.updates, ...(message.errors ?? [])]) this.resuming.delete(id);
+    if (message.type === 'error' && message.id !== undefined) this.resuming.delete(message.id);
+    this.held.push(message);
+    if (this.resuming.size === 0) this.publish();
+    else this.heldLimit ??= setTimeout(() => this.publish(), RESUMPTION_MS);
+  }
+
+  private publish(): void {
+    this.applyHeld();
     this.announce();
+  }
+
+  private applyHeld(): void {
+    for (const message of this.takeHeld()) {
+      if (message.type === 'changes') this.apply(message);
+      if (message.type === 'error' && message.id !== undefined) this.fail(message.id, message);
+      if (message.type === 'reached') this.reach(message.id);
+    }
+  }
+
+  private takeHeld(): Message[] {
+    clearTimeout(this.heldLimit);
+    this.heldLimit = undefined;
+    this.resuming.clear();
+    return this.held.splice(0);
   }
 
   private apply(changes: Changes): void {
@@ -254,6 +288,8 @@ export class Client {
 
   /** The rows stay while the node cannot be reached. They go when the node refuses the client, or the log-in expires. */
   private onLost(error: Error | undefined): void {
+    // No token has moved past the held messages, so the next connection brings their changes again.
+    this.takeHeld();
     const refusal = this.closure ?? (error instanceof DataprismError && !error.isTemporary ? error : undefined);
     for (const query of this.used) {
       this.detach(query);

@@ -328,6 +328,43 @@ const played = {
     await refuseFor(1);
     assert.equal(next.outcome, 'resolved');
   },
+
+  async together(node, client) {
+    const lists = [client.query('todo'), client.query('done')];
+    const shown = () => lists.map(ids);
+    const seen = new Set();
+    for (const list of lists) list.subscribe(() => seen.add(JSON.stringify(shown())));
+    const reconnect = async () => {
+      node.socket.onclose();
+      return (await node.accept()).map(message => message.id);
+    };
+    let [todo, done] = (await node.accept()).map(message => message.id);
+    node.change([update(todo, 'a1', 1), update(done, 'b1')]);
+
+    // What a lost connection has brought is not shown, so the queries resume behind the rows that are.
+    [todo, done] = await reconnect();
+    node.change([update(done, 'b2', 1)]);
+    node.socket.onclose();
+    const resumed = await node.accept();
+    assert.deepEqual(resumed.map(message => message.after), ['a1', 'b1']);
+    [todo, done] = resumed.map(message => message.id);
+    listened(client.query('never answered'));
+    node.change([update(done, 'b2', 1)]);
+    await node.pass(900);
+    assert.deepEqual([shown(), lists.map(statusOf)], [[[1], []], ['stale', 'stale']]);
+    node.change([update(todo, 'a2')]);
+    assert.deepEqual([[...seen], lists.map(statusOf)], [['[[1],[]]', '[[],[1]]'], ['live', 'live']]);
+
+    [todo, done] = await reconnect();
+    node.change([update(done, 'b3', 2)]);
+    await node.pass(1000);
+    assert.deepEqual([shown(), lists.map(statusOf)], [[[], [2]], ['stale', 'live']]);
+
+    [todo, done] = await reconnect();
+    node.change([update(done, 'b4', 3)]);
+    node.send({type: 'error', id: todo, status: 404, code: 'not_found', message: 'gone'});
+    assert.deepEqual([shown(), lists.map(statusOf)], [[[], [3]], ['failed', 'live']]);
+  },
 };
 
 await (scenarios[process.argv[2]] ?? (() => played[process.argv[2]](...play())))();
