@@ -205,6 +205,7 @@ export class Client {
 
   private publish(): void {
     this.applyHeld();
+    if ([...this.used].every(query => ['live', 'failed'].includes(query.getSnapshot().status))) this.connection.resetSilence();
     this.announce();
   }
 

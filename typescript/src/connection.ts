@@ -34,6 +34,8 @@ export class Connection {
   private attempts = 0;
   private renewals = 0;
   private readonly backOff = new BackOff();
+  /** A WebSocket shows only whole messages, so a large one on a slow link looks like silence. Each time-out doubles this limit. */
+  private silenceMax = SILENCE_MS;
   /** Ends a silent connection, or begins the next one. */
   private timer: ReturnType<typeof setTimeout> | undefined;
   private renewal: ReturnType<typeof setTimeout> | undefined;
@@ -66,6 +68,13 @@ export class Connection {
     if (attempt === this.attempt && renewal === this.renewals) this.send({type: 'login', token});
   }
 
+  /** Returns to the usual limit of silence. Call it only when no first update is due, because small messages come before a large one. */
+  resetSilence(): void {
+    if (!this.isReady || this.silenceMax === SILENCE_MS) return;
+    this.silenceMax = SILENCE_MS;
+    this.watchSilence();
+  }
+
   private async fetchToken(): Promise<string | undefined> {
     return typeof this.token === 'function' ? this.token() : this.token;
   }
@@ -88,6 +97,8 @@ export class Connection {
   }
 
   private receive(message: Message): void {
+    const isNew = !this.isReady;
+    if (message.type === 'ready') this.isReady = true;
     this.watchSilence();
     if (message.type === 'error' && message.id === undefined) return this.lose(new DataprismError(message));
     if (message.type !== 'ready') {
@@ -95,8 +106,6 @@ export class Connection {
       this.backOff.reset();
       return this.events.onMessage(message);
     }
-    const isNew = !this.isReady;
-    this.isReady = true;
     clearTimeout(this.renewal);
     clearTimeout(this.expiry);
     if (message.expires_in !== null) {
@@ -129,7 +138,11 @@ export class Connection {
 
   private watchSilence(): void {
     clearTimeout(this.timer);
-    this.timer = setTimeout(() => this.lose(undefined), SILENCE_MS);
+    const timeOut = (): void => {
+      if (this.isReady) this.silenceMax = Math.min(this.silenceMax * 2, TIMER_MAX_MS);
+      this.lose(undefined);
+    };
+    this.timer = setTimeout(timeOut, this.isReady ? this.silenceMax : SILENCE_MS);
   }
 
   private lose(error: Error | undefined): void {

@@ -365,6 +365,32 @@ const played = {
     node.send({type: 'error', id: todo, status: 404, code: 'not_found', message: 'gone'});
     assert.deepEqual([shown(), lists.map(statusOf)], [[[], [3]], ['failed', 'live']]);
   },
+
+  async slow(node, client) {
+    const [, large] = [listened(client.query('small')), listened(client.query('large'))];
+    const isDroppedAfter = async seconds => {
+      const {socket} = node;
+      await node.pass(seconds * 1000 - 1);
+      assert.ok(!socket.isClosed, `dropped before ${seconds} seconds`);
+      await node.pass(1);
+      assert.ok(socket.isClosed, `not dropped after ${seconds} seconds`);
+    };
+    // A connection that never opens says nothing about the link's speed.
+    await node.pass(0);
+    await isDroppedAfter(45);
+    // The small messages before the large one must not shorten the limit again.
+    for (const seconds of [45, 90, 180]) {
+      node.change([update((await node.accept())[0].id, 'a1', 1)]);
+      node.send({type: 'heartbeat'});
+      await isDroppedAfter(seconds);
+    }
+    const [first, second] = await node.accept();
+    node.change([update(first.id, 'a1', 1)]);
+    await node.pass(300_000);
+    node.change([update(second.id, 'b1', 2)]);
+    assert.deepEqual(ids(large), [2]);
+    await isDroppedAfter(45);
+  },
 };
 
 await (scenarios[process.argv[2]] ?? (() => played[process.argv[2]](...play())))();
