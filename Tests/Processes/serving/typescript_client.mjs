@@ -391,6 +391,24 @@ const played = {
     assert.deepEqual(ids(large), [2]);
     await isDroppedAfter(45);
   },
+
+  async behind(node, client) {
+    const [query, other] = [listened(client.query('ranked')), listened(client.query('total'))];
+    let [{id}, {id: otherID}] = await node.accept();
+    node.change([update(id, 't1', 1), update(otherID, 'u1', 9)]);
+    node.change([{id, token: 't2'}]);
+    for (const pause of [250, 500, 1000]) {
+      node.change([], [{id, status: 429, code: '54000', message: 'the subscriber is too slow'}]);
+      await node.pass(pause - 1);
+      assert.deepEqual([node.take(), statusOf(query), ids(query), statusOf(other)], [[], 'stale', [1], 'live']);
+      await node.pass(1);
+      const [again] = node.take();
+      assert.deepEqual([again.name, again.after], ['ranked', 't2']);
+      id = again.id;
+    }
+    node.change([{...update(id, 't3', 2), reset: false}]);
+    assert.deepEqual(query.getSnapshot(), {rows: [{id: 1}, {id: 2}], status: 'live', error: undefined});
+  },
 };
 
 await (scenarios[process.argv[2]] ?? (() => played[process.argv[2]](...play())))();
