@@ -86,6 +86,10 @@ const DEPTH_MAX = 512;
  */
 export function refusalOf(message: object): DataprismError | undefined {
   const {arguments: values, ...fields} = message as {arguments?: object};
+  const {type, name: query, sql, wait_for: position} = message as Record<string, unknown>;
+  const invalid = (text: string): DataprismError => new DataprismError({status: 400, code: '22023', message: text});
+  if (type === 'subscribe' && typeof (query ?? sql) !== 'string') return invalid('the name or the SQL of a query must be a string');
+  if (typeof (position ?? '') !== 'string') return invalid('the position to wait for must be a string');
   const label = (name: string): string => (Array.isArray(values) ? `$${Number(name) + 1}` : JSON.stringify(name));
   const parts = [
     ...Object.entries(values ?? {}).map(entry => ({name: `the argument ${label(entry[0])}`, entry})),
@@ -93,7 +97,7 @@ export function refusalOf(message: object): DataprismError | undefined {
   ];
   for (const {name, entry} of parts) {
     const flaw = flawOf(entry, 2);
-    if (flaw) return new DataprismError({status: 400, code: '22023', message: `${name} ${flaw}`});
+    if (flaw) return invalid(`${name} ${flaw}`);
   }
   const bytes = sizeOf(message);
   if (bytes <= MESSAGE_BYTES_MAX) return undefined;

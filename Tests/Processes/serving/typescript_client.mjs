@@ -247,6 +247,8 @@ const played = {
       [client.query('search', {text: '😀'.slice(0, 1)}), 400, /argument "text" has a lone surrogate/],
       [client.sql('SELECT $1, $2', [1, {list: [{'\udc00': 1}]}]), 400, /argument \$2 has a lone surrogate/],
       [client.query('search', {'\0': 1}), 400, /argument "\\u0000" has the character/],
+      [client.query(undefined), 400, /name or the SQL of a query must be a string/],
+      [client.query('search', {}, {waitFor: 7}), 400, /position to wait for must be a string/],
       [client.sql('SELECT \0'), 400, /field sql has the character/],
       [client.query('search', [JSON.parse('['.repeat(511) + ']'.repeat(511))]), 400, /argument \$1 is nested too deeply/],
       [client.query('search', {fine: 1, text: 'é'.repeat(33_000)}), 413, /argument "text" is too large.*65536 bytes/],
