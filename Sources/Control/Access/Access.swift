@@ -443,6 +443,12 @@ package struct Access: Hashable, Sendable, Codable {
                     + (owned.count > 10 ? " and \(owned.count - 10) more" : ""),
                 hint: "REASSIGN OWNED BY \(name) TO admin gives them another owner.")
         }
+        if let provider: IdentityProvider = providers.first(where: { $0.role == name }) {
+            throw AccessError(
+                .dependentObjectsStillExist,
+                "role \"\(name)\" cannot be dropped, because the identity provider \"\(provider.name)\" gives it to its users",
+                hint: "Run DROP IDENTITY PROVIDER \(provider.name) first.")
+        }
         // A later role with this name inherits nothing.
         roles[name] = nil
         defaults?.forget(role: name)
@@ -519,7 +525,7 @@ package struct Access: Hashable, Sendable, Codable {
                 .invalidParameterValue, "the bearers of a provider's tokens cannot get \"\(name)\" as their role",
                 hint: "Name a role of CREATE ROLE, which cannot log in.")
         }
-        // An application may have several keys while it replaces one.
+        // Applications with keys of their own need no issuer.
         if let other: IdentityProvider = providers.first(where: {
             $0.name == provider.name || $0.issuer == provider.issuer && ($0.key == nil || provider.key == nil)
         }) {

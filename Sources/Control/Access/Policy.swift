@@ -169,7 +169,11 @@ package final class Policy: Sendable {
                 return nil
             }
             // A claim names groups. It cannot make its bearer another user.
-            let groups: [String] = roles.filter { $0 == Access.admin || access[role: $0]?.canLogIn == false }
+            var groups: [String] = roles.filter { $0 == Access.admin || access[role: $0]?.canLogIn == false }
+            // An application has its own idea of an "admin" or a "reader".
+            if source.key != nil, source.role == nil {
+                groups.removeAll { Access.readyMade[$0] != nil || access.closure(of: [$0]).contains(Access.admin) }
+            }
             // Without a role, the user of an application would not have the limits of its role either.
             guard !groups.isEmpty || source.key == nil && source.role == nil else { return nil }
             rights = Rights(self, user: "\(provider):\(name)", roles: groups, expires: expires)

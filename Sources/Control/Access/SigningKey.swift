@@ -3,14 +3,28 @@
 package struct SigningKey: Hashable, Sendable, Codable {
     /// Where the shared secret is, such as `env:DATAPRISM_SECRET_JWT`. nil if the key is a public one.
     package var secret: String?
-    /// The public keys, as PEM or as JSON Web Keys. nil if the key is a shared secret.
+    /// Where a second secret is, which counts too while the application goes over to the first.
+    package var formerSecret: String?
+    /// The public keys, as PEM. nil if the key is a shared secret.
     package var publicKey: String?
-    /// Microseconds since 1970. It tells the provider from a later one with the same name and options.
+    /// Microseconds since 1970. Sessions that began under another value have ended.
     package var created: Int64
 
-    package init(secret: String?, publicKey: String?, created: Int64) {
+    package init(secret: String?, formerSecret: String?, publicKey: String?) {
         self.secret = secret
+        self.formerSecret = formerSecret
         self.publicKey = publicKey
-        self.created = created
+        created = 0
+    }
+
+    /// The places of all its secrets.
+    package var secrets: [String] { [secret, formerSecret].compactMap(\.self) }
+
+    /// Whether it accepts every token that another key does.
+    package func includes(_ other: SigningKey) -> Bool {
+        func publicKeys(of key: SigningKey) -> Set<[UInt8]> {
+            Set((key.publicKey.flatMap(Self.publicKeys) ?? []).map(\.encoded))
+        }
+        return Set(secrets).isSuperset(of: other.secrets) && publicKeys(of: self).isSuperset(of: publicKeys(of: other))
     }
 }

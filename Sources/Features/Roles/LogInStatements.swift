@@ -94,7 +94,6 @@ struct CreateIdentityProvider: OwnStatement {
     static let form: String =
         "CREATE IDENTITY PROVIDER name WITH ({issuer = '…', audience = '…' [, client_secret = 'env:…'] | secret = 'env:…' | public_key = '…'}"
         + " [, user_claim = 'sub', roles_claim = 'roles', role = '…'])"
-    private static let publicKeyBytesMax: Int = 16 << 10
     private var provider: IdentityProvider
 
     init(_ parser: inout StatementParser) throws(Failure) {
@@ -103,14 +102,15 @@ struct CreateIdentityProvider: OwnStatement {
         var given: [String: OptionSyntax] = try parser.options().values(among: [
             "issuer", "audience", "user_claim", "roles_claim", "role", "client_secret", "secret", "public_key",
         ])
-        let key: SigningKey? = try Self.key(secret: given["secret"], publicKey: given.removeValue(forKey: "public_key"))
+        let key: SigningKey? = try SigningKey(options: given)
+        given["public_key"] = nil
         guard key != nil || given["issuer"] != nil && given["audience"] != nil else {
             throw Failure(
                 .invalidParameterValue,
                 "an identity provider needs an issuer and an audience, or else a secret or a public_key", at: location,
                 hint: Self.form)
         }
-        let clientSecret: String? = try given["client_secret"].map(Self.place)
+        let clientSecret: String? = try given["client_secret"]?.placeOfSecret()
         if let odd: OptionSyntax = given.values.first(where: { !(1...1_000).contains($0.value.utf8.count) }) {
             throw odd.refusal("1 to 1000 bytes long")
         }
@@ -125,11 +125,15 @@ struct CreateIdentityProvider: OwnStatement {
                 .invalidParameterValue, "an identity provider cannot have both a role and a roles_claim",
                 at: claim.location, hint: "Give all bearers one role, or let a claim name their roles.")
         }
-        // Tokens that are made for PostgREST name their role in the claim `role`.
+        if key != nil, given["role"] == nil, given["roles_claim"] == nil {
+            throw Failure(
+                .invalidParameterValue, "an identity provider with a key needs a role or a roles_claim", at: location,
+                hint: "Give all users one role with role = 'web', or let a claim name it with roles_claim = 'role'.")
+        }
         provider = IdentityProvider(
             name: name, issuer: given["issuer"]?.value ?? "", audience: given["audience"]?.value ?? "",
             userClaim: given["user_claim"]?.value ?? "sub",
-            rolesClaim: given["roles_claim"]?.value ?? (key == nil ? "roles" : "role"))
+            rolesClaim: given["roles_claim"]?.value ?? "roles")
         provider.clientSecret = clientSecret
         provider.key = key
         provider.role = given["role"]?.value
@@ -144,38 +148,55 @@ struct CreateIdentityProvider: OwnStatement {
         }
     }
 
-    /// Where a secret is. The message must not show a secret that stands here by mistake.
-    private static func place(ofSecret option: OptionSyntax) throws(Failure) -> String {
-        guard let allowed: String = OptionType.secret.refusal(of: option.value) else { return option.value }
-        throw Failure(.invalidParameterValue, "option \"\(option.name)\" must be \(allowed)", at: option.location)
-    }
-
-    /// nil if neither is given.
-    private static func key(secret: OptionSyntax?, publicKey: OptionSyntax?) throws(Failure) -> SigningKey? {
-        guard let publicKey else {
-            guard let secret else { return nil }
-            return SigningKey(secret: try place(ofSecret: secret), publicKey: nil, created: 0)
-        }
-        guard secret == nil else {
-            throw Failure(
-                .invalidParameterValue, "an identity provider cannot have both a secret and a public_key",
-                at: publicKey.location, hint: "Create a provider for each of them.")
-        }
-        // The message must not show a private key that stands here by mistake.
-        guard publicKey.value.utf8.count <= publicKeyBytesMax, SigningKey.publicKeys(in: publicKey.value) != nil else {
-            throw Failure(
-                .invalidParameterValue, "option \"public_key\" must be \(SigningKey.publicKeyForms)",
-                at: publicKey.location, hint: "`openssl pkey -pubout` prints the public key of a private one.")
-        }
-        return SigningKey(secret: nil, publicKey: publicKey.value, created: 0)
-    }
-
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let tag: String = "CREATE IDENTITY PROVIDER"
         return .access(tag) { context in
             var created: IdentityProvider = provider
             created.key?.created = WallClock.microseconds
             return try await context.change([.createProvider(created)], needs: [.right(.admin)], tag: tag)
+        }
+    }
+}
+
+/// Gives an application another key. Its users keep their names.
+struct AlterIdentityProvider: OwnStatement {
+    static let form: String =
+        "ALTER IDENTITY PROVIDER name SET ({secret = 'env:…' [, former_secret = 'env:…'] | public_key = '…'})"
+    private let name: String
+    private let key: SigningKey
+
+    init(_ parser: inout StatementParser) throws(Failure) {
+        name = try parser.identifier()
+        try parser.expect("SET")
+        let location: Int = parser.location
+        let given: [String: OptionSyntax] = try parser.options().values(among: [
+            "secret", "former_secret", "public_key",
+        ])
+        guard let key: SigningKey = try SigningKey(options: given) else {
+            throw Failure(
+                .invalidParameterValue, "the new key needs a secret or a public_key", at: location, hint: Self.form)
+        }
+        self.key = key
+    }
+
+    func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
+        let tag: String = "ALTER IDENTITY PROVIDER"
+        return .access(tag) { context in
+            try await context.caller.require([.right(.admin)], context.rights, for: "alter identity provider \(name)")
+            await context.services.readAccessNews()
+            let providers: [IdentityProvider] = (try context.services.lastPolicy ?? context.policy).access.providers
+            guard var provider: IdentityProvider = providers.first(where: { $0.name == name }) else {
+                throw SessionError(.statement, .undefinedObject, "identity provider \"\(name)\" does not exist")
+            }
+            guard let former: SigningKey = provider.key else {
+                throw SessionError(
+                    .statement, .wrongObjectType, "identity provider \"\(name)\" gets its keys from its issuer")
+            }
+            provider.key = key
+            // A key may be taken away because it was stolen, so the sessions end then.
+            provider.key?.created = key.includes(former) ? former.created : WallClock.microseconds
+            return try await context.change(
+                [.dropProvider(name), .createProvider(provider)], needs: [.right(.admin)], tag: tag)
         }
     }
 }
@@ -189,5 +210,40 @@ struct DropIdentityProvider: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let tag: String = "DROP IDENTITY PROVIDER"
         return .access(tag) { try await $0.change([.dropProvider(name)], needs: [.right(.admin)], tag: tag) }
+    }
+}
+
+extension SigningKey {
+    private static let publicKeyBytesMax: Int = 16 << 10
+
+    /// nil if the options have neither a secret nor a public key.
+    fileprivate init?(options: [String: OptionSyntax]) throws(Failure) {
+        let secret: String? = try options["secret"]?.placeOfSecret()
+        let formerSecret: String? = try options["former_secret"]?.placeOfSecret()
+        guard let publicKey: OptionSyntax = options["public_key"] else {
+            guard secret != nil else { return nil }
+            self.init(secret: secret, formerSecret: formerSecret, publicKey: nil)
+            return
+        }
+        guard secret == nil, formerSecret == nil else {
+            throw Failure(
+                .invalidParameterValue, "an identity provider cannot have both a secret and a public_key",
+                at: publicKey.location, hint: "Create a provider for each of them.")
+        }
+        // The message must not show a private key that stands here by mistake.
+        guard publicKey.value.utf8.count <= Self.publicKeyBytesMax, Self.publicKeys(in: publicKey.value) != nil else {
+            throw Failure(
+                .invalidParameterValue, "option \"public_key\" must be \(Self.publicKeyForms)",
+                at: publicKey.location, hint: "`openssl pkey -pubout` prints the public key of a private one.")
+        }
+        self.init(secret: nil, formerSecret: nil, publicKey: publicKey.value)
+    }
+}
+
+extension OptionSyntax {
+    /// Where a secret is. The message must not show a secret that stands here by mistake.
+    fileprivate func placeOfSecret() throws(Failure) -> String {
+        guard let allowed: String = OptionType.secret.refusal(of: value) else { return value }
+        throw Failure(.invalidParameterValue, "option \"\(name)\" must be \(allowed)", at: location)
     }
 }

@@ -9,6 +9,7 @@ package struct RoleFeature: Feature {
         SetRowSecurity.self, CreateRole.self, AlterRoleSetting.self, AlterDatabaseSetting.self,
         AlterDefaultPrivileges.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self,
         GrantStatement.self, RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
+        AlterIdentityProvider.self,
         DropIdentityProvider.self, ShowAccess.self, CreatePolicy.self, AlterPolicy.self, DropPolicy.self,
     ]
 

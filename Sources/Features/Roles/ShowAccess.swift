@@ -73,7 +73,7 @@ struct ShowAccess: OwnStatement {
                     let texts: [String?] = [
                         provider.name, provider.issuer, provider.audience, provider.userClaim,
                         provider.role == nil ? provider.rolesClaim : nil, provider.role,
-                        provider.key?.secret ?? provider.key?.publicKey,
+                        provider.key.map { $0.publicKey ?? $0.secrets.joined(separator: ", ") },
                     ]
                     return texts.map { Self.text($0 == "" ? nil : $0) }
                 })

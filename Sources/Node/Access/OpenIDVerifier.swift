@@ -89,7 +89,7 @@ final class OpenIDVerifier: Sendable {
             var keys: [OpenIDKey] = (application.key?.publicKey.flatMap(SigningKey.publicKeys) ?? []).map {
                 OpenIDKey($0)
             }
-            if let place: String = application.key?.secret {
+            for place in application.key?.secrets ?? [] {
                 if let key: OpenIDKey = sharedKey(at: place) {
                     keys.append(key)
                 } else {

@@ -70,7 +70,7 @@ extension OwnPlaces {
             if case .sink(let sink) = node.kind { options.append(sink.options) }
         }
         var references: [String] = options.flatMap { $0.filter { names.contains($0.key) }.values }
-        references += policy.access.providers.flatMap { [$0.clientSecret, $0.key?.secret].compactMap(\.self) }
+        references += policy.access.providers.flatMap { [$0.clientSecret].compactMap(\.self) + ($0.key?.secrets ?? []) }
         for role in policy.access.roleNames {
             references += policy.access[role: role]?.grants.filter { $0.right == .secrets }.compactMap(\.object) ?? []
         }

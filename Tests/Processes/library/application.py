@@ -28,7 +28,7 @@ GRANT EXECUTE ON FUNCTION ranked, titled(text), ranks, total TO web;
 CREATE POLICY own ON tasks USING (tenant = {TENANT});
 ALTER TABLE tasks ENABLE ROW LEVEL SECURITY
 """
-PROVIDER = "CREATE IDENTITY PROVIDER app WITH (secret = 'env:DATAPRISM_SECRET_APP')"
+PROVIDER = "CREATE IDENTITY PROVIDER app WITH (secret = 'env:DATAPRISM_SECRET_APP', roles_claim = 'role')"
 
 
 def serve(node: Node) -> User:

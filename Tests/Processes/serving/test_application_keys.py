@@ -67,21 +67,24 @@ def test_only_tokens_of_the_secret_log_in(admin: User) -> None:
     for algorithm in ("HS256", "HS384", "HS512"):
         assert User.bearing(admin.node, token(role="staff", algorithm=algorithm)).sql("SELECT current_user AS name") == [{"name": "app:ada"}]
     head, _, signature = token(role="staff").split(".")
-    admin.sql("CREATE USER bob IN ROLE staff")
+    admin.sql("CREATE USER bob IN ROLE staff; CREATE ROLE bosses IN ROLE admin")
+    assert "NOSQL" in User.bearing(admin.node, token(role=["web", "admin"])).refusal("SELECT 1")
     for secret, reason in [
         (token(role="staff", key=SECRET + "x"), "not signed"), (f"{head}.{token(role='admin').split('.')[1]}.{signature}", "not signed"),
         (token(role="staff").rpartition(".")[0] + ".", "not signed"), (token(role="staff", key=None, algorithm="none"), "algorithm"),
         (token(seconds=-1), "expired"), (token(exp=None), "(exp)"), (token(sub=None), "claim sub"),
         (token(role=None), "no role"), (token(role="wbe"), "no role"), (token(role="bob"), "no role"),
+        *((token(role=name), "no role") for name in ("admin", "reader", "public", "bosses")),
     ]:
         assert reason in User.bearing(admin.node, secret).refusal("SELECT 1", 401)
 
     # A provider of the same name does not take over the sessions of the former one.
     with connect(admin.node, user="token", password=token(role="staff")) as session:
-        admin.sql("DROP IDENTITY PROVIDER app; " + PROVIDER.replace(")", ", issuer = 'shop', audience = 'tasks', role = 'staff')"))
+        admin.sql("DROP IDENTITY PROVIDER app; " + PROVIDER.replace("roles_claim = 'role'", "issuer = 'shop', audience = 'tasks', role = 'staff'"))
         with pytest.raises(psycopg.Error, match="expired or was revoked"):
             session.execute(IDS)
     assert User.bearing(admin.node, token(role="admin", iss="shop", aud=["tasks"])).sql("SHOW ACCESS")[0]["roles"] == "staff"
+    assert "DROP IDENTITY PROVIDER app" in admin.refusal("DROP ROLE staff", 409)
     assert "(iss)" in User.bearing(admin.node, token(aud="tasks")).refusal("SELECT 1", 401)
     assert "(aud)" in User.bearing(admin.node, token(iss="shop")).refusal("SELECT 1", 401)
     assert json.loads(admin.node.request("GET", "/console/openid")[2]) == {"providers": []}
@@ -91,7 +94,7 @@ def test_only_tokens_of_the_secret_log_in(admin: User) -> None:
 def test_public_keys_check_tokens_and_are_never_taken_for_secrets(admin: User) -> None:
     keys = {"RS256": rsa.generate_private_key(65537, 2048), "ES256": ec.generate_private_key(ec.SECP256R1()),
             "ES512": ec.generate_private_key(ec.SECP521R1()), "EdDSA": ed25519.Ed25519PrivateKey.generate()}
-    admin.sql(f"CREATE IDENTITY PROVIDER signed WITH (public_key = '{''.join(map(public_text, keys.values()))}')")
+    admin.sql(f"CREATE IDENTITY PROVIDER signed WITH (public_key = '{''.join(map(public_text, keys.values()))}', roles_claim = 'role')")
     assert admin.node.stop() == 0
     admin.node.start()
     for algorithm, key in keys.items():
@@ -104,6 +107,25 @@ def test_public_keys_check_tokens_and_are_never_taken_for_secrets(admin: User) -
         assert "not signed" in User.bearing(admin.node, f"{signed}.{code}").refusal("SELECT 1", 401)
 
 
+def test_another_key_keeps_the_users_and_a_key_that_goes_ends_the_sessions(bare: Bare) -> None:
+    bare.environment["DATAPRISM_SECRET_NEXT"] = following = SECRET[::-1]
+    admin = serve(bare)
+    bare.token = admin.authorization.split()[1]
+    old, new = (User.bearing(bare, token(role="staff", key=key)) for key in (SECRET, following))
+    assert "not signed" in new.refusal("SELECT 1", 401)
+    with connect(bare, user="token", password=token(role="staff")) as session:
+        admin.sql("ALTER IDENTITY PROVIDER app SET (secret = 'env:DATAPRISM_SECRET_NEXT', former_secret = 'env:DATAPRISM_SECRET_APP')")
+        assert old.sql("SELECT current_user AS name") == new.sql("SELECT current_user AS name") == [{"name": "app:ada"}]
+        assert session.execute(IDS).fetchall() == [(1,), (2,), (4,)]
+        admin.sql("ALTER IDENTITY PROVIDER app SET (secret = 'env:DATAPRISM_SECRET_NEXT')")
+        with pytest.raises(psycopg.Error, match="expired or was revoked"):
+            session.execute(IDS)
+    assert "not signed" in old.refusal("SELECT 1", 401)
+    assert new.sql("SELECT current_user AS name") == [{"name": "app:ada"}]
+    assert "permission denied" in new.refusal("ALTER IDENTITY PROVIDER app SET (secret = 'env:DATAPRISM_SECRET_APP')")
+    assert "does not exist" in admin.refusal("ALTER IDENTITY PROVIDER other SET (secret = 'env:DATAPRISM_SECRET_APP')", 400)
+
+
 def test_a_bad_key_is_refused_and_never_shown(bare: Bare) -> None:
     bare.environment["DATAPRISM_SECRET_SHORT"] = "short"
     admin = serve(bare)
@@ -112,11 +134,12 @@ def test_a_bad_key_is_refused_and_never_shown(bare: Bare) -> None:
     for options, reason in [
         (f"public_key = '{private}'", "BEGIN PUBLIC KEY"), (f"public_key = '{public_text(rsa.generate_private_key(65537, 1024))}'", "2048"),
         (f"secret = '{SECRET}'", "env:"), ("secret = 'env:DATAPRISM_SECRET_APP', public_key = 'x'", "both"), ("role = 'web'", "needs an issuer"),
+        ("secret = 'env:DATAPRISM_SECRET_APP'", "needs a role or a roles_claim"),
         ("secret = 'env:DATAPRISM_SECRET_APP', role = 'wbe'", "does not exist"), ("secret = 'env:DATAPRISM_SECRET_APP', role = 'admin'", "cannot get"),
     ]:
         answer = admin.refusal(f"CREATE IDENTITY PROVIDER other WITH ({options})", 400)
         assert reason in answer and SECRET not in answer and private.splitlines()[1] not in answer, answer
-    admin.sql("CREATE IDENTITY PROVIDER weak WITH (secret = 'env:DATAPRISM_SECRET_SHORT')")
+    admin.sql("CREATE IDENTITY PROVIDER weak WITH (secret = 'env:DATAPRISM_SECRET_SHORT', role = 'staff')")
     with pytest.warns(jwt.InsecureKeyLengthWarning):
         assert "fewer than 32 bytes" in User.bearing(bare, token(role="staff", key="short")).refusal("SELECT 1", 401)
     assert User.bearing(bare, token(role="staff")).sql("SELECT 1 AS one") == [{"one": 1}]
