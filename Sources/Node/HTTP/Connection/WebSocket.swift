@@ -117,8 +117,8 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
 
     /// Asks the client for a sign of life. Returns how many of the earlier pings it has left unanswered.
     func ping() -> Int {
-        // Its answer could not be read meanwhile.
-        guard !isReadHeld else { return 0 }
+        // Its answer could not be read meanwhile, or the ping would wait behind a large message.
+        guard !isReadHeld, channel.isWritable else { return 0 }
         write(WebSocketFrame(fin: true, opcode: .ping, data: ByteBuffer()))
         outlet?.flush()
         unansweredPings += 1

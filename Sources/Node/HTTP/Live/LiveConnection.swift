@@ -165,18 +165,18 @@ struct LiveConnection {
     /// Notes that the calling task is done with its request. Returns false if the request was removed, because its id may
     /// then be that of another request.
     @discardableResult
-    private func finish(_ id: Int, keepsID: Bool = false) -> Bool {
+    private func finish(_ id: Int, keepsID: Bool = false, after failure: Failure? = nil) -> Bool {
         requests.with { requests in
             guard !Task.isCancelled else { return false }
             if keepsID { requests[id]?.task = nil } else { requests[id] = nil }
+            // The client must know of the failure before a wait ends that has left this subscription out.
+            if let failure { sender.send(failure.message(about: id)) }
             for request in requests.values { request.bell?.ring() }
             return true
         }
     }
 
-    private func refuse(_ id: Int, _ failure: Failure) {
-        if finish(id) { sender.send(failure.message(about: id)) }
-    }
+    private func refuse(_ id: Int, _ failure: Failure) { _ = finish(id, after: failure) }
 
     /// The client's rights now, and the settings of its new session.
     private func session(of client: Client) async throws(SessionError) -> (Rights?, SessionSettings) {
