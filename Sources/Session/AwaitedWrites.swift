@@ -178,15 +178,20 @@ extension SQLSession {
         guard settings.awaitsWrites, settings.asOf == nil else { return }
         let awaited = settings.waitFor
         if let pin = transaction?.pin {
-            guard let awaited, awaited.wholeEpoch.withLock({ $0 }) ?? .max > pin.moment.epoch else { return }
+            let lacksSources: Bool = settings.waitsForSources && transaction?.hasAwaitedSources != true
+            guard lacksSources || awaited.map({ $0.wholeEpoch.withLock { $0 } ?? .max > pin.moment.epoch }) == true
+            else { return }
+            let name: String = lacksSources ? "wait_for_sources" : "wait_for"
             throw SessionError(
-                .statement, .activeSQLTransaction, "wait_for was set after the transaction's first query",
-                hint: "All queries of this transaction read one epoch. Set wait_for before the first of them.")
+                .statement, .activeSQLTransaction, "\(name) was set after the transaction's first query",
+                hint: "All queries of this transaction read one epoch. Set \(name) before the first of them.")
         }
         // The first query fixes the epoch for all later ones, which may read any relation.
         let pinsEpoch = !readsNewest
         let read = pinsEpoch ? await platform.catalog().0.limited(to: rights).shown.map(\.id) : relations
-        guard let epoch = try await platform.epoch(withWritesTo: read, settings, before: deadline) else { return }
+        let found: Epoch? = try await platform.epoch(withWritesTo: read, settings, before: deadline)
+        transaction?.hasAwaitedSources = pinsEpoch && settings.waitsForSources
+        guard let epoch: Epoch = found else { return }
         if pinsEpoch { awaited?.wholeEpoch.withLock { $0 = $0 ?? epoch } }
         seen = seen.merging(Frontier(epoch: epoch))
     }

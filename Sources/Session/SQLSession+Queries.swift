@@ -45,7 +45,9 @@ extension SQLSession {
         checking check: (use: RowsUse, catalog: Catalog)? = nil
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
-        if settings.awaitsWrites, pin == nil, !isRerun { try await awaitWrites(under: relations) }
+        // A call of `set_config` fixes no epoch, so that a transaction can still say what its first read waits for.
+        let onlyConfigures: Bool = !readsNewest && plan.argumentsOfSetConfig != nil
+        if settings.awaitsWrites, pin == nil, !isRerun, !onlyConfigures { try await awaitWrites(under: relations) }
         let (plan, loan): (QueryPlan, FunctionLoan?) = try await filled(plan)
         defer { withExtendedLifetime(loan) {} }
         let place: RoleUse.Share? = isLookUp || isRerun ? nil : use.share(.queries, rights)
@@ -66,8 +68,11 @@ extension SQLSession {
         var read: ViewRead
         let isNewest: Bool
         do throws(SessionError) {
-            var point: ReadPoint? = try await readPoint(
-                for: relations, needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now))
+            var point: ReadPoint?
+            if !onlyConfigures {
+                point = try await readPoint(
+                    for: relations, needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now))
+            }
             if let pin { point = .pinned(pin) }
             isNewest = point == nil
             read = try await platform.read(

@@ -44,6 +44,8 @@ final class Transaction {
     var firstCatalog: Catalog?
     /// The rights of all roles when it pinned its epoch.
     var firstPolicy: Policy?
+    /// Whether it has waited for the sources before it pinned its epoch.
+    var hasAwaitedSources: Bool = false
     /// Whether it has changed rows of which its client may not read all columns.
     var hidesRows: Bool = false
     /// What its statements have needed. COMMIT asks again.

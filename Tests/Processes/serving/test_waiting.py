@@ -324,6 +324,16 @@ def test_two_servers_a_polled_table_and_a_pinned_epoch(bare: Bare, pg: Database)
             assert own.execute("SELECT n FROM stock").fetchall() == [(number,)]
             assert refusal(wait_for(own, f"shop={position(pg)}"))[0] == "25001"
             own.execute("ROLLBACK")
+        for name in ("wait_for_sources", "wait_for"):
+            second("UPDATE stock SET n = n + 1")
+            value = "on" if name == "wait_for_sources" else f"depot={position(second)}"
+            with connect(bare) as other:
+                other.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+                other.execute("SELECT set_config(%s, %s, true)", [name, value])
+                assert other.execute("SELECT n FROM stock").fetchall() == [(13 + (name == "wait_for"),)]
+        with connect(bare) as other:
+            other.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; {COUNTER}; SET wait_for_sources = on")
+            assert refusal(other)[0] == "25001"
 
         bare.sql("CREATE SOURCE polled WITH (connection = 'depot', table = 'stock', cursor = 'n', interval = '100 milliseconds')")
         for number in range(20, 25):
