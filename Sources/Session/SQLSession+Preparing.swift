@@ -166,7 +166,7 @@ extension SQLSession {
         let catalog: Catalog = await platform.catalogForQueries()
         guard let shared: SharedPlan = await describeShared(text, declared: declared, catalog) else { return nil }
         let plan = KeptPlan(parameters: shared.parameters, columns: shared.plan.columns)
-        lend(shared, to: plan, nil, catalog)
+        if shared.page.indices.isEmpty { lend(shared, to: plan, [], nil, catalog) }
         let made = PreparedStatement(
             text, shared.statement, parameters: plan.parameters, columns: plan.columns, plan: plan)
         made.shared.keep(shared, on: basis(catalog))

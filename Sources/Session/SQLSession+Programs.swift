@@ -30,9 +30,10 @@ extension SQLSession {
             let program: QueryProgram = plan.program, ticket.serves(program),
             // Only a transaction takes back the first settings if a later one is refused.
             !plan.configures || transaction != nil,
-            let arguments: [Datum] = arguments(of: plan, values), let limits = RunLimits(rights, use)
+            let arguments: [Datum] = arguments(of: plan, values), let page = plan.page.counts(of: plan.plan, values),
+            let limits = RunLimits(rights, use)
         else { return nil }
-        let run = ProgramRun(program, arguments: arguments)
+        let run = ProgramRun(program, arguments: arguments, page: page)
         var outcome: ProgramOutcome = ticket.runAtOnce(run)
         if let rows: QueryResult = outcome.result,
             limit > 0 && rows.rowCount >= limit || rows.batches.reduce(0, { $0 + $1.byteCount }) > Self.bytesAtOnceMax
@@ -70,7 +71,7 @@ extension SQLSession {
         guard let plan else { return nil }
         if !hasDeclined, let result: StatementResult = try await run(plan, values, catalog) { return result }
         plan.hasRunLarge.store(true, ordering: .relaxed)
-        lend(plan, to: kept, arguments(of: plan, values), catalog)
+        lend(plan, to: kept, values, arguments(of: plan, values), catalog)
         return nil
     }
 
@@ -129,9 +130,10 @@ extension SQLSession {
         }
         guard let ticket = await platform.coordinator.ticket(for: program, after: settings.after.merging(seen)),
             Catalog(ticket.catalog) == catalog, platform.caller.stillHas(rights),
-            let arguments: [Datum] = arguments(of: plan, values), let limits = RunLimits(rights, use)
+            let arguments: [Datum] = arguments(of: plan, values), let page = plan.page.counts(of: plan.plan, values),
+            let limits = RunLimits(rights, use)
         else { return nil }
-        let run = ProgramRun(program, arguments: arguments)
+        let run = ProgramRun(program, arguments: arguments, page: page)
         let outcome: ProgramOutcome = await platform.coordinator.run(run, by: ticket, before: deadline)
         guard let answer: QueryResult = finish(run, outcome, of: plan, by: ticket, within: limits) else {
             guard Task.isCancelled || .now >= deadline else { return nil }
@@ -152,10 +154,9 @@ extension SQLSession {
 
     private func arguments(of plan: SharedPlan, _ values: [Datum]) -> [Datum]? {
         plan.arguments(values, rights, shownSettings) {
-            // Outside of a transaction, a request over HTTP reads the log's clock, and waits for a tick.
-            guard transaction != nil || connection != nil else { return nil }
             let now: Int64 = WallClock.microseconds
-            return (transaction?.clock ?? now, now)
+            // Outside of a transaction, a query over HTTP reads the log's clock, and waits for a tick.
+            return (transaction?.clock ?? (transaction != nil || connection != nil ? now : nil), now)
         }
     }
 

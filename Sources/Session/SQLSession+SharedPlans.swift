@@ -101,9 +101,11 @@ extension SQLSession {
 
     /// Lets the ordinary path use the same plan. That path fills in only the client's parameters, so a plan that also has the
     /// session's gets all `arguments` here, and then holds only for these.
-    func lend(_ shared: SharedPlan, to kept: KeptPlan, _ arguments: [Datum]?, _ catalog: Catalog) {
-        guard var fixed: [Int: Datum] = shared.fixed else { return }
+    func lend(_ shared: SharedPlan, to kept: KeptPlan, _ values: [Datum], _ arguments: [Datum]?, _ catalog: Catalog) {
         var plan: QueryPlan = shared.plan
+        guard var fixed: [Int: Datum] = shared.fixed, let page = shared.page.counts(of: plan, values) else { return }
+        (plan.limit, plan.offset) = page
+        for index in shared.page.indices { fixed[index] = values[index] }
         if shared.asksSession {
             guard let arguments else { return }
             plan = plan.given(arguments)

@@ -16,6 +16,8 @@ final class SharedPlan: Sendable {
     let asksSession: Bool
     /// See ``Parameters/fixed``.
     let fixed: [Int: Datum]?
+    /// See ``Parameters/page``.
+    let page: PageParameters
     /// See ``Parameters/hasMixedTypes``.
     let hasMixedTypes: Bool
     /// nil if the query always runs in the ordinary way.
@@ -48,6 +50,7 @@ final class SharedPlan: Sendable {
         parameters = types
         sessionArguments = arguments
         fixed = found.fixed
+        page = found.page
         hasMixedTypes = found.hasMixedTypes
         configures = operands != nil
         program =
@@ -84,7 +87,7 @@ final class SharedPlan: Sendable {
     /// - Parameter clock: `now()` in the query, and in policies. It is asked only if the plan reads it.
     func arguments(
         _ values: [Datum], _ rights: Rights?, _ settings: @autoclosure () -> SessionSettings,
-        clock: () -> (query: Int64, policy: Int64)?
+        clock: () -> (query: Int64?, policy: Int64)?
     ) -> [Datum]? {
         var all: [Datum] = values
         for argument in sessionArguments {
@@ -96,7 +99,7 @@ final class SharedPlan: Sendable {
 
     private func value(
         of argument: SessionArgument, _ rights: Rights?, _ settings: () -> SessionSettings,
-        _ clock: () -> (query: Int64, policy: Int64)?
+        _ clock: () -> (query: Int64?, policy: Int64)?
     ) -> Datum? {
         func setting(_ text: String?, _ isOptional: Bool) -> Datum? {
             text.map(Datum.text) ?? (isOptional ? .null : nil)
@@ -110,7 +113,7 @@ final class SharedPlan: Sendable {
         case .shownUser: shown(rights?.user)
         case .shownLogin: shown(rights?.login.user)
         case .shownSetting(let name, let isOptional): setting(settings().text(of: name), isOptional)
-        case .clock: clock().map { .timestamptz($0.query) }
+        case .clock: clock()?.query.map(Datum.timestamptz)
         case .policyClock: clock().map { .timestamptz($0.policy) }
         }
     }

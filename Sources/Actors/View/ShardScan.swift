@@ -105,17 +105,20 @@ extension ViewShard {
             guard let rows: [Delta] = await rows(asOf: epoch, key: keys) else { return nil }
             try push(rows)
             return try runner.finish()
-        case .index(let scan):
-            // If the conditions leave too few of the first rows, the scan begins again with more.
-            var count: Int = access.limit ?? .max
-            while let (found, others, isAll) = await rows(asOf: epoch, scan, for: access, first: count, needed: needed)
-            {
-                try push(found)
-                if isAll || runner.passed >= access.limit ?? .max {
-                    try push(others)
-                    return try runner.finish()
+        case .index(let best):
+            for scan in [best, access.orderedScan].compactMap(\.self) {
+                // If the conditions leave too few of the first rows, the scan begins again with more.
+                var count: Int = access.limit ?? .max
+                while let (found, others, isAll) = await rows(
+                    asOf: epoch, scan, for: access, first: count, needed: needed)
+                {
+                    try push(found)
+                    if isAll || runner.passed >= access.limit ?? .max {
+                        try push(others)
+                        return try runner.finish()
+                    }
+                    (runner, count) = (try FragmentRunner(fragment, in: room, isCancelled: isOver), 8 * count)
                 }
-                (runner, count) = (try FragmentRunner(fragment, in: room, isCancelled: isOver), 8 * count)
             }
         }
         let (slotEnd, layout, bytes): (Int32, Int, Int) = await extent

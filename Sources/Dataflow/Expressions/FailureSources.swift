@@ -50,6 +50,14 @@ extension CatalogState {
             }
     }
 
+    /// The materialized views in which rows may have failed that this one lacks, the nearest first.
+    package func sourcesOfMissingRows(in view: RelationID) -> [RelationID] {
+        guard let relation: Relation = self[view], relation.kind == .materializedView, let node = relation.node else {
+            return []
+        }
+        return materializedViews(upTo: node).filter { self[$0].map(mayHaveDeadLetters) == true }
+    }
+
     /// Whether an expression can fail rows on their way into a materialized view.
     package func mayFailRows(of view: Relation) -> Bool {
         view.kind == .materializedView

@@ -27,6 +27,8 @@ package final class ProgramRun: @unchecked Sendable {
     }
 
     private let program: QueryProgram
+    /// The program's plan, with the LIMIT and OFFSET of this run.
+    private let plan: QueryPlan
     private let arguments: [Datum]
     private let steps: ProgramSteps
     private let notesProbes: Bool
@@ -49,7 +51,14 @@ package final class ProgramRun: @unchecked Sendable {
     private static let visitsMax: Int = 1_000
 
     /// Each argument is NULL, or has the type that the plan gives it.
-    package init(_ program: QueryProgram, arguments: [Datum], notesProbes: Bool = false) {
+    ///
+    /// - Parameter page: takes the place of the plan's LIMIT and OFFSET.
+    package init(
+        _ program: QueryProgram, arguments: [Datum], page: (limit: Int?, offset: Int)? = nil, notesProbes: Bool = false
+    ) {
+        var plan: QueryPlan = program.plan
+        if let page { (plan.limit, plan.offset) = page }
+        self.plan = plan
         self.program = program
         self.arguments = arguments
         self.notesProbes = notesProbes
@@ -87,7 +96,6 @@ package final class ProgramRun: @unchecked Sendable {
     private func attempt() -> RunProgress {
         do throws(RunHalt) {
             if constants.isEmpty { try computeConstants() }
-            let plan: QueryPlan = program.plan
             var wanted = WantedRows()
             if let limit: Int = plan.limit, limit <= Delta.rowsMax, plan.offset <= Delta.rowsMax {
                 wanted.ask(forFirst: limit + plan.offset, by: plan.orderBy)
@@ -124,7 +132,7 @@ package final class ProgramRun: @unchecked Sendable {
 
     private func arranged(_ rows: Delta?) throws(RunHalt) -> QueryResult {
         do throws(QueryError) {
-            return try QueryRunner.arrange(rows.map { [$0] } ?? [], program.plan, { steps.stop.endsWork() }) { bytes in
+            return try QueryRunner.arrange(rows.map { [$0] } ?? [], plan, { steps.stop.endsWork() }) { bytes in
                 peakBytes = max(peakBytes, bytes)
                 return QueryRunner.tooMuchMemory(bytes, limit: QueryProgram.bytesMax)
             }

@@ -134,9 +134,7 @@ package final class QueryProgram: Sendable {
         var always: Set<RelationID> = []
         var ifEmpty: Set<RelationID> = []
         for view in views {
-            let sources: [RelationID] = (view.node.map(catalog.materializedViews(upTo:)) ?? []).filter {
-                catalog[$0].map(catalog.mayHaveDeadLetters) == true
-            }
+            let sources: [RelationID] = catalog.sourcesOfMissingRows(in: view.id)
             let matters: Bool = hasUnion || effects.negated.contains(view.id) || effects.counted.contains(view.id)
             if matters { always.formUnion(sources) } else { ifEmpty.formUnion(sources) }
         }

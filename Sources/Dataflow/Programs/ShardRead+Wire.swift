@@ -14,6 +14,7 @@ extension ShardRead {
         numbers += [columns.count] + columns + [key.count] + key
         add(access.order)
         if case .index(let scan) = access.path { add(scan.keys) } else { add([]) }
+        add(access.orderedScan?.keys ?? [])
         numbers.append(access.ranges.count)
         for (column, range) in access.ranges {
             numbers += [column, range.values == nil ? 0 : 1] + [range.low, range.high].map(Self.number)
@@ -118,13 +119,13 @@ extension ShardRead {
             let columns: [Int] = try list { try $0.column() }
             let key: [Int] = try list { try $0.column() }
             var wanted = WantedRows(order: try list { try $0.sortKey() }, limit: limit < 0 ? nil : limit)
-            let index: [SortKey] = try list { try $0.sortKey() }
+            let indexes: [[SortKey]] = [try list { try $0.sortKey() }, try list { try $0.sortKey() }]
             for (column, range) in try list({ try $0.range() }) { wanted.ranges[column] = range }
             wanted.bounds = try list { try $0.bound() }
             guard numbers.isEmpty, values.isEmpty else { throw MalformedRead() }
             return ShardRead(
                 relation: relation, isOfErrors: isOfErrors, columns: columns, key: key,
-                access: RowAccess(wanted, types: types, key: key, indexes: index.isEmpty ? [] : [index]))
+                access: RowAccess(wanted, types: types, key: key, indexes: indexes.filter { !$0.isEmpty }))
         }
     }
 }

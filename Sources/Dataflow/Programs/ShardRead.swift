@@ -96,6 +96,9 @@ extension ShardRows {
                 }
                 break
             }
+            if let outcome: ShardRead.ReadOutcome = rowsInOrder(asOf: epoch, for: read, insteadOf: scan, index) {
+                return outcome
+            }
             let wanted: Int = read.access.limit ?? .max
             var count: Int = wanted
             while true {
@@ -119,6 +122,23 @@ extension ShardRows {
             finding.examined = max(finding.examined, Int(slotEnd))
         }
         return .found(finding)
+    }
+
+    /// Reads by the index that gives the order. nil if the scan of the other index is the better way.
+    private func rowsInOrder(asOf epoch: Int64, for read: ShardRead, insteadOf scan: IndexScan, _ index: RowIndex)
+        -> ShardRead.ReadOutcome?
+    {
+        guard let ordered: IndexScan = read.access.orderedScan, let limit: Int = read.access.limit else { return nil }
+        let count: Int? = scan.slots(of: index, for: read.access, first: .max, most: rowsMaxOfRead)?.slots.count
+        // In the order, a wanted row comes about once in `slotEnd / count` rows.
+        if let count, count * count <= limit * Int(slotEnd) { return nil }
+        let access = RowAccess(read.access.wanted, types: read.access.types, key: [], indexes: [ordered.keys])
+        let outcome: ShardRead.ReadOutcome = rows(
+            asOf: epoch,
+            for: ShardRead(
+                relation: read.relation, isOfErrors: false, columns: read.columns, key: read.key, access: access))
+        if case .found = outcome { return outcome }
+        return count == nil ? outcome : nil
     }
 
     /// How many rows one read may look at.

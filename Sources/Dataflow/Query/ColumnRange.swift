@@ -107,6 +107,13 @@ struct RangeFinder {
             guard let column: Int = origins[index] else { return }
             ranges[column, default: ColumnRange()].add("=", Column.repeating(.boolean(true), type: .boolean, count: 1))
         case .literal(let value, _): if value != .boolean(true) { isEmpty = true }
+        case .slot(.outer, let number, _): if constants[number].datum(at: 0) != .boolean(true) { isEmpty = true }
+        case .or(let all) where all.contains { $0.constantNumber != nil }:
+            // As in `$1 IS NULL OR id > $1`.
+            guard !all.compactMap(\.constantNumber).contains(where: { constants[$0].datum(at: 0) == .boolean(true) })
+            else { return }
+            let open: [Expression] = all.filter { $0.constantNumber == nil }
+            filter(open.count > 1 ? .or(open) : open.first ?? .literal(.boolean(false), type: .boolean))
         case .or(let all):
             let parts: [Comparison] = all.compactMap(comparison)
             guard parts.count == all.count, let column: Int = parts.first?.column,

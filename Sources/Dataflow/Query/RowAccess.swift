@@ -21,6 +21,9 @@ package struct RowAccess: Sendable {
     let types: [DataType]
     fileprivate let searches: [SortKey: SearchQuery]
     package private(set) var path: Path = .all
+    /// An index that gives the wanted order, if that of ``path`` does not. It is the better way where the other one finds
+    /// many rows, as for a page of a large tenant.
+    package private(set) var orderedScan: IndexScan?
 
     /// The most keys that are looked up one by one.
     private static let keysMax: Int = 1 << 16
@@ -50,7 +53,7 @@ package struct RowAccess: Sendable {
         {
             path = .keys(keys)
         } else {
-            path = indexPath(fragment.indexes ?? [], key: key, keyOrder)
+            chooseIndex(among: fragment.indexes ?? [], key: key, keyOrder)
         }
     }
 
@@ -64,7 +67,7 @@ package struct RowAccess: Sendable {
         } else if !key.isEmpty, let keys: [Column] = self.keys(key, most: Delta.rowsMax) {
             path = .keys(keys)
         } else {
-            path = indexPath(indexes, key: key, .kept)
+            chooseIndex(among: indexes, key: key, .kept)
         }
     }
 
@@ -73,14 +76,16 @@ package struct RowAccess: Sendable {
         key.map { SortKey(column: $0, descending: false, nullsFirst: false) }
     }
 
-    private func indexPath(_ indexes: [[SortKey]], key: [Int], _ keyOrder: KeyOrderIndex) -> Path {
+    private mutating func chooseIndex(among indexes: [[SortKey]], key: [Int], _ keyOrder: KeyOrderIndex) {
         var scans: [IndexScan] = indexes.compactMap { IndexScan($0, self) }
         if !key.isEmpty, keyOrder != .impossible, let scan = IndexScan(Self.order(ofKey: key), self),
             keyOrder == .kept || !scan.onlyOrders
         {
             scans.append(scan)
         }
-        return scans.max { $0.worth < $1.worth }.map(Path.index) ?? .all
+        guard let best: IndexScan = scans.max(by: { $0.worth < $1.worth }) else { return }
+        path = .index(best)
+        if best.ordering == 0 { orderedScan = scans.filter { $0.ordering > 0 }.max { $0.worth < $1.worth } }
     }
 
     /// All combinations of the values that these columns may have.

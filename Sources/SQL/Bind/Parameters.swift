@@ -4,7 +4,7 @@ internal import Synchronization
 /// `$1` and so on, for one binding of a statement. It finds their types, and notes what the plan has made of them.
 ///
 /// A parameter stays in the plan as a call without operands, so the plan serves all values. Only where the planner needs
-/// a constant, as after LIMIT, is the value used. The plan then holds as long as that parameter has this value.
+/// a constant, as after the LIMIT of a sub-query, is the value used. The plan then holds as long as that parameter has this value.
 package final class Parameters: Sendable {
     @TaskLocal static var current: Parameters?
 
@@ -19,6 +19,7 @@ package final class Parameters: Sendable {
         /// What policies have asked of the session, with its present values. nil if they get literals.
         var session: [(argument: SessionArgument, value: Datum)]?
         var readsRoles: Bool = false
+        var page: PageParameters = PageParameters()
     }
 
     private let state: Mutex<State>
@@ -44,6 +45,19 @@ package final class Parameters: Sendable {
 
     /// Whether the plan has the names of the user's roles in it.
     package var readsRoles: Bool { state.withLock { $0.readsRoles } }
+
+    /// The parameters that stand for the query's own LIMIT and OFFSET. The plan has 1 for these.
+    package var page: PageParameters { state.withLock { $0.page } }
+
+    /// Notes a count of the query's own LIMIT or OFFSET. Returns false if the plan must have its value.
+    func takesAsArgument(_ count: Expression, isOffset: Bool) -> Bool {
+        state.withLock { state in
+            guard state.session != nil, let index: Int = count.unwidened.parameterIndex, index < state.types.count
+            else { return false }
+            if isOffset { state.page.offset = index } else { state.page.limit = index }
+            return true
+        }
+    }
 
     /// Whether a parameter stands in places that ask for different types. A quoted text could have each of them.
     package var hasMixedTypes: Bool {
@@ -155,6 +169,30 @@ package final class Parameters: Sendable {
             }
             return .literal(value, type: part.type)
         }
+    }
+}
+
+/// The numbers of the parameters after a query's own LIMIT and OFFSET, from 0.
+package struct PageParameters: Sendable {
+    package var limit: Int?
+    package var offset: Int?
+
+    package var indices: [Int] { [limit, offset].compactMap(\.self) }
+
+    /// The LIMIT and OFFSET of a plan with these values. nil if one is negative.
+    package func counts(of plan: QueryPlan, _ values: [Datum]) -> (limit: Int?, offset: Int)? {
+        func number(_ index: Int) -> Int? {
+            switch values[index] {
+            case .smallint(let value): Int(value)
+            case .integer(let value): Int(value)
+            case .bigint(let value): Int(value)
+            default: nil
+            }
+        }
+        var counts: (limit: Int?, offset: Int) = (plan.limit, plan.offset)
+        if let limit { counts.limit = number(limit) }
+        if let offset { counts.offset = number(offset) ?? 0 }
+        return counts.limit ?? 0 >= 0 && counts.offset >= 0 ? counts : nil
     }
 }
 

@@ -70,6 +70,37 @@ def test_the_newest_rows_of_several_boards_are_read_from_the_top_of_each(board):
     assert spent["small"] == 1 and spent["rows"] < 500
 
 
+def test_limit_and_offset_are_arguments(board):
+    text = "SELECT id FROM items WHERE board = %s::int ORDER BY rank DESC LIMIT %s OFFSET %s"
+    ids = [(i,) for i in range(4991, 0, -10)]
+    with log_in(board, "ada") as ada:
+        assert ask(ada, text, 1, 1, 0) == ids[:1]
+        with counting(board) as spent:
+            for limit, offset in [(0, 0), *((3 + page % 4, 5 * page) for page in range(50)), (10, 495), (10, 600)]:
+                assert ask(ada, text, 1, limit, offset) == ids[offset:offset + limit]
+        assert (spent["plans"], spent["ordinary"]) == (0, 0)
+        assert ask(ada, text, 1, None, 498) == ids[498:] and ask(ada, text, 1, 2, None) == ids[:2]
+        for counts, clause in (((-1, 0), "LIMIT"), ((1, -1), "OFFSET")):
+            with pytest.raises(psycopg.DataError, match=f"{clause} must not be negative"):
+                ask(ada, text, 1, *counts)
+        # These take the ordinary path, with the shared plan.
+        large = "SELECT a.id FROM items a JOIN items b USING (board) WHERE board = %s::int ORDER BY a.id + b.id, a.id LIMIT %s OFFSET %s"
+        assert [ask(ada, large, 1, *counts) for counts in ((1, 0), (2, 1), (3, 0))] == [[(1,)], [(1,), (11,)], [(1,), (1,), (11,)]]
+
+
+@pytest.mark.parametrize("condition", ["firm = %(firm)s AND id > %(after)s", "firm = %(firm)s AND (%(after)s::int IS NULL OR id > %(after)s)"])
+def test_a_page_of_a_large_tenant_is_read_in_the_order_of_the_key(bare, condition):
+    with connect(bare.start()) as link:
+        link.execute("""CREATE TABLE files (id int PRIMARY KEY, firm int); CREATE INDEX ON files (firm);
+            INSERT INTO files SELECT i, CASE WHEN i % 1000 = 1 THEN 2 ELSE i % 2 END FROM generate_series(1, 30000) i""")
+        text = f"SELECT id FROM files WHERE {condition} ORDER BY id LIMIT 10"
+        for firm, step, first in ((0, 2, 20002), (2, 1000, 20001)):
+            with counting(bare) as spent:
+                found = link.execute(text, {"firm": firm, "after": 20000}, prepare=True).fetchall()
+            assert found == [(first + step * row,) for row in range(10)]
+            assert spent["small"] == 1 and spent["rows"] < 300
+
+
 def test_a_pool_plans_once_for_all_tenants(board):
     def transaction(link, number):
         with link.transaction():
@@ -159,6 +190,7 @@ def test_requests_over_http_share_a_plan(board):
         assert status == 200 and headers["dataprism-frontier"]
         return [tuple(json.loads(line).values()) for line in body.splitlines()]
 
+    board.sql("CREATE POLICY in_time ON items AS RESTRICTIVE USING (now() > '2020-01-01')")
     assert get("ada", 1) == page_of(1)
     with counting(board) as spent:
         assert [get("bob", 2), get("bob", 1)] == [page_of(2), []]
@@ -170,13 +202,13 @@ def test_a_named_query_is_planned_once(board):
         AS 'SELECT id FROM items WHERE board = of_board ORDER BY rank DESC LIMIT most'""")
 
     def call(name, number):
-        status, _, body = User.named(board, name, PASSWORD).request("POST", "/queries/newest", json.dumps({"of_board": number, "most": 2}).encode())
+        status, _, body = User.named(board, name, PASSWORD).request("POST", "/queries/newest", json.dumps({"of_board": number, "most": number + 1}).encode())
         assert status == 200, body
         return [json.loads(line)["id"] for line in body.splitlines()]
 
     assert call("ada", 1) == [4991, 4981]
     with counting(board) as spent:
-        assert [call("bob", 2), call("bob", 1)] == [[4992, 4982], []]
+        assert [call("bob", 2), call("bob", 1)] == [[4992, 4982, 4972], []]
     assert (spent["plans"], spent["small"]) == (0, 2)
 
 

@@ -44,6 +44,7 @@ FILTERS = (
     "d.level IS NULL", "d.owner = %(who)s", "d.owner = current_user", "d.team = current_setting('app.team')::int", "d.price = %(level)s / 2.0",
     "d.parent = %(id)s", "(d.level, d.id) < (%(level)s, %(id)s)", "(d.team, d.level) >= (%(team)s, %(level)s)",
     "(d.level < %(level)s OR d.level = %(level)s AND d.id > %(id)s)", "(d.team = %(team)s OR d.id = %(id)s)", "d.id %% 50 = %(team)s",
+    "(%(maybe)s::int IS NULL OR d.team = %(maybe)s::int)", "(%(level)s > 4 OR d.id > %(id)s OR %(maybe)s::int < 3)", "%(maybe)s::int > 2",
     "EXISTS (SELECT FROM notes n WHERE n.doc = d.id AND n.stars > %(level)s)", "NOT EXISTS (SELECT FROM notes n WHERE n.doc = d.id AND n.author = d.owner)",
     "d.id IN (SELECT doc FROM notes WHERE stars = %(level)s AND author = %(who)s)", "d.level NOT IN (SELECT stars FROM notes WHERE doc = %(id)s)",
     "d.level > (SELECT count(*) FROM members WHERE who = %(who)s)",

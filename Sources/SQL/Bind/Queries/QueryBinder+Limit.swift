@@ -23,10 +23,17 @@ extension QueryBinder {
         -> BoundQuery
     {
         let binder = ExpressionBinder(scope: query.scope, clause: "LIMIT", queries: self)
-        let counts = (
-            offset: try count(syntax.offset, "OFFSET", binder), limit: try count(syntax.limit, "LIMIT", binder)
-        )
         let isPresented = isTop && mode == .adHoc && readsAsClient
+        let offsetValue: Expression? = try value(syntax.offset, "OFFSET", binder)
+        let limitValue: Expression? = try value(syntax.limit, "LIMIT", binder)
+        // Counts that only affect the presentation need no plan of their own.
+        let arguments: Parameters? =
+            isPresented && !keepsOrder && !syntax.hasTies && offsetValue?.isConstant != false
+                && limitValue?.isConstant != false ? Parameters.current : nil
+        let counts = (
+            offset: try count(offsetValue, "OFFSET", at: syntax.offset?.location, arguments),
+            limit: try count(limitValue, "LIMIT", at: syntax.limit?.location, arguments)
+        )
         if syntax.hasTies, query.orderBy.isEmpty {
             throw Failure(.syntaxError, "WITH TIES cannot be specified without ORDER BY clause", at: nil)
         }
@@ -162,11 +169,11 @@ extension QueryBinder {
             type: value.type)
     }
 
-    /// The number after LIMIT or OFFSET.
-    private func count(_ syntax: ExpressionSyntax?, _ clause: String, _ binder: ExpressionBinder) throws(Failure)
-        -> RowCount
+    /// The expression after LIMIT or OFFSET.
+    private func value(_ syntax: ExpressionSyntax?, _ clause: String, _ binder: ExpressionBinder) throws(Failure)
+        -> Expression?
     {
-        guard let syntax else { return .constant(nil) }
+        guard let syntax else { return nil }
         binder.clause = clause
         let known = binder.references.count
         let bound = try binder.bind(syntax)
@@ -180,17 +187,26 @@ extension QueryBinder {
                 .datatypeMismatch, "argument of \(clause) must be type bigint, not type \(bound.typeName)",
                 at: syntax.location)
         }
+        return value
+    }
+
+    /// - Parameter arguments: given if a parameter may stay one.
+    private func count(_ value: Expression?, _ clause: String, at location: Int?, _ arguments: Parameters?)
+        throws(Failure) -> RowCount
+    {
+        guard let value else { return .constant(nil) }
         guard value.isConstant else { return .computed(value) }
+        if arguments?.takesAsArgument(value, isOffset: clause == "OFFSET") == true { return .constant(1) }
         switch ConstantFolding.value(of: value) {
         case .success(.bigint(let number)):
             guard number >= 0 else {
                 throw Failure(
                     clause == "LIMIT" ? .invalidRowCountInLimitClause : .invalidRowCountInResultOffsetClause,
-                    "\(clause) must not be negative", at: syntax.location)
+                    "\(clause) must not be negative", at: location)
             }
             return .constant(Int(number))
         case .success: return .constant(nil)
-        case .failure(let error): throw Failure(error.code, error.message, at: syntax.location)
+        case .failure(let error): throw Failure(error.code, error.message, at: location)
         }
     }
 }
