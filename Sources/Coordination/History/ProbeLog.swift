@@ -8,15 +8,16 @@ package final class ProbeLog: Sendable {
     /// The log of the query that the task runs. nil unless somebody wants its probes.
     @TaskLocal package static var current: ProbeLog?
 
-    private let noted: Mutex<[ShardProbe]> = Mutex([])
+    private let noted: Mutex<[RelationID: [ShardProbe]]> = Mutex([:])
 
     package init() {}
 
     /// The probes of the run. A relation that it has not read from shards, such as a table without a key, counts as a whole.
     package func probes(of relations: [RelationID]) -> [ShardProbe] {
-        let all: [ShardProbe] = noted.withLock { $0 }
-        return all + relations.filter { id in !all.contains { $0.relation == id } }.map { ShardProbe($0) }
+        let all: [RelationID: [ShardProbe]] = noted.withLock { $0 }
+        return all.values.joined() + relations.filter { all[$0] == nil }.map { ShardProbe($0) }
     }
 
-    func add(_ probes: [ShardProbe]) { noted.withLock { $0 += probes } }
+    /// A read whose conditions are never true has no probes.
+    func add(_ probes: [ShardProbe], of relation: RelationID) { noted.withLock { $0[relation, default: []] += probes } }
 }

@@ -52,6 +52,13 @@ extension Coordinator {
         try await subscriptions.changes(of: relations, after: former, upTo: end)
     }
 
+    /// Those of these materialized views that lack rows at an epoch, because rows have failed in them or on their way there.
+    package func viewsLackingRows(among views: [RelationID], at pin: PinnedEpoch) async throws(CoordinationError)
+        -> [RelationID]
+    {
+        try await subscriptions.viewsLackingRows(among: views, at: pin)
+    }
+
     /// nil unless the shards still have these changes.
     package func keptChanges(of relation: RelationID, after epoch: Epoch, upTo end: Epoch)
         async throws(CoordinationError) -> [Delta]?
@@ -153,6 +160,20 @@ extension Coordinator {
         // Another node may have revoked a right before these rows were written.
         if hasNews, context.cluster != nil, state.access.hasUsers { try await control.readOn() }
         return result
+    }
+
+    fileprivate func viewsLackingRows(among views: [RelationID], at pin: PinnedEpoch) async throws(CoordinationError)
+        -> [RelationID]
+    {
+        var serving: Serving = try serving()
+        serving.epoch = pin.moment.epoch
+        var lacking: [RelationID] = []
+        for view in views {
+            for source in state.catalog.sourcesOfMissingRows(in: view) where lacking.last != view {
+                if try await !serving.holds(setOffBy: source).isEmpty { lacking.append(view) }
+            }
+        }
+        return lacking
     }
 
     /// - Throws: `superseded` if the shards cannot be reached.

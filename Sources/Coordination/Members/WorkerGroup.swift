@@ -23,7 +23,7 @@ struct WorkerGroup: Sendable {
 
     func rows(_ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch) async throws(CoordinationError) -> [Delta]
     {
-        if kind == .views { ProbeLog.current?.add([ShardProbe(name)]) }
+        if kind == .views { ProbeLog.current?.add([ShardProbe(name)], of: name) }
         return try await each { member async throws(CoordinationError) in
             try await member.rows(kind, of: name, asOf: epoch)
         }.flatMap { $0 }
@@ -57,7 +57,7 @@ struct WorkerGroup: Sendable {
             case .failure: return part
             }
         }
-        if kind == .views { ProbeLog.current?.add(fragment.probes(of: name, results: rows)) }
+        if kind == .views { ProbeLog.current?.add(fragment.probes(of: name, results: rows), of: name) }
         return .success(rows)
     }
 

@@ -14,10 +14,8 @@ extension CatalogState {
         var sources: [RelationID: [RelationID]] = [:]
         for view in views {
             let isEmpty: Bool = read.rows[view.id]?.allSatisfy { $0.count == 0 } == true
-            guard isEmpty || effects.negated.contains(view.id) || effects.counted.contains(view.id),
-                let node: OperatorID = view.node
-            else { continue }
-            sources[view.id] = materializedViews(upTo: node).filter { self[$0].map(mayHaveDeadLetters) == true }
+            guard isEmpty || effects.negated.contains(view.id) || effects.counted.contains(view.id) else { continue }
+            sources[view.id] = sourcesOfMissingRows(in: view.id)
         }
         return sources
     }

@@ -1,15 +1,15 @@
+/// An interval includes its bounds. Each bound is a column of one row, or nil for none.
+struct ValueInterval {
+    var low: Column?
+    var high: Column?
+    var hasNull: Bool
+
+    var boundCount: Int { (low == nil ? 0 : 1) + (high == nil ? 0 : 1) }
+}
+
 /// Items with intervals of one column's values. It is a treap in the order of the lower bounds, whose nodes know the highest
 /// upper bound below them.
 struct IntervalTree<Item: AnyObject> {
-    /// It includes its bounds. Each bound is a column of one row, or nil for none.
-    struct ValueInterval {
-        var low: Column?
-        var high: Column?
-        var hasNull: Bool
-
-        var boundCount: Int { (low == nil ? 0 : 1) + (high == nil ? 0 : 1) }
-    }
-
     private final class IntervalNode {
         let item: Item
         let interval: ValueInterval
@@ -70,16 +70,19 @@ struct IntervalTree<Item: AnyObject> {
         root = Self.joined(before, Self.split(rest) { $0.item === item }.after)
     }
 
-    /// Visits the items whose intervals have the value of this row.
-    func forEach(containing column: Column, _ row: Int, _ visit: (Item) -> Void) {
-        let isNull: Bool = column.isNull(row)
+    /// Visits the items whose intervals have the value of this row. Without a column, that is NULL.
+    func forEach(containing column: Column?, _ row: Int, _ visit: (Item) -> Void) {
+        let values: Column? = column?.isNull(row) == false ? column : nil
         func reaches(_ interval: ValueInterval) -> Bool {
-            isNull ? interval.hasNull : interval.high.map { RowOrder.compareValues(column, row, $0, 0) <= 0 } != false
+            guard let values else { return interval.hasNull }
+            return interval.high.map { RowOrder.compareValues(values, row, $0, 0) <= 0 } != false
         }
         func search(_ node: IntervalNode?) {
             guard let node, reaches(node.reach) else { return }
             search(node.left)
-            if !isNull, let low: Column = node.interval.low, RowOrder.compareValues(column, row, low, 0) < 0 { return }
+            if let values, let low: Column = node.interval.low, RowOrder.compareValues(values, row, low, 0) < 0 {
+                return
+            }
             if reaches(node.interval) { visit(node.item) }
             search(node.right)
         }

@@ -1,67 +1,98 @@
 /// Finds the readers whose probes cover changed rows of one relation. That takes as long with many other readers as with none.
 ///
-/// A probe is found by the hash of the values that it names, or else by the bounds of one column.
+/// A probe is found by the hash of the values that it names, and among those with equal values by the bounds of one column.
 package final class ProbeIndex<Reader: AnyObject> {
     /// One probe of one reader. Give it back to ``ProbeIndex/remove(_:)`` before the reader is released.
     package final class ListedProbe {
-        fileprivate enum ListingPlace {
-            case all
-            case keys(columns: [Int], hashes: [UInt64])
-            case bounds(column: Int, IntervalTree<ListedProbe>.ValueInterval)
-            case unlisted
-        }
-
         fileprivate unowned let reader: Reader
         package let probe: ShardProbe
-        fileprivate let place: ListingPlace
+        /// nil if it covers all rows.
+        fileprivate let shape: ProbeShape?
+        fileprivate let hashes: [UInt64]
 
-        fileprivate init(_ reader: Reader, _ probe: ShardProbe, _ place: ListingPlace) {
+        fileprivate init(_ reader: Reader, _ probe: ShardProbe) {
             self.reader = reader
             self.probe = probe
-            self.place = place
+            guard !probe.ranges.isEmpty || !probe.last.isEmpty else {
+                shape = nil
+                hashes = []
+                return
+            }
+            // All columns with one value count, because any of them may be the one that tells the readers apart.
+            let lists: [(column: Int, values: Column)] = probe.lists.filter { $0.values.count <= valuesMax }
+            let several = lists.filter { $0.values.count > 1 }.max { $0.values.count < $1.values.count }
+            let used = lists.filter { $0.values.count == 1 || $0.column == several?.column }
+            let count: Int = several?.values.count ?? 1
+            let columns: [Column] = used.map { $1.count == count ? $1 : $1.repeated(count) }
+            let all: [UInt64] = ProbeIndex.hashes(of: columns, count: count)
+            hashes = count == 1 ? all : Array(Set(all))
+            let listed: [Int] = used.map(\.column)
+            let bounded: Int? = Set(Array(probe.ranges.keys) + probe.last.prefix(1).map(\.key.column))
+                .subtracting(listed).max { (probe.interval($0).boundCount, $1) < (probe.interval($1).boundCount, $0) }
+            shape = ProbeShape(listed: listed, bounded: bounded)
         }
 
         package var relation: RelationID { probe.relation }
     }
 
+    /// The columns by which probes are found.
+    fileprivate struct ProbeShape: Hashable {
+        let listed: [Int]
+        let bounded: Int?
+    }
+
+    /// The probes of one shape that name the same values.
+    private struct ProbeBucket {
+        /// Most buckets have only these, which take less memory than the nodes of a tree.
+        var first: [ListedProbe] = []
+        var others: IntervalTree<ListedProbe> = IntervalTree()
+    }
+
     /// A longer list of values is found by its bounds.
     private static var valuesMax: Int { 10_001 }
+    private static var firstProbesMax: Int { 8 }
 
     private var readingAll: [ObjectIdentifier: ListedProbe] = [:]
-    /// By the columns that have values, and then by the hash of these.
-    private var byKeys: [[Int]: [UInt64: [ListedProbe]]] = [:]
-    private var byBounds: [Int: IntervalTree<ListedProbe>] = [:]
-    /// Probes that neither values nor bounds can find.
-    private var unlisted: [ObjectIdentifier: ListedProbe] = [:]
+    /// By the hash of the listed columns' values.
+    private var buckets: [ProbeShape: [UInt64: ProbeBucket]] = [:]
 
     package init() {}
 
     package func add(_ probe: ShardProbe, of reader: Reader) -> ListedProbe {
-        let entry = ListedProbe(reader, probe, Self.place(of: probe))
-        switch entry.place {
-        case .all: readingAll[ObjectIdentifier(entry)] = entry
-        case .unlisted: unlisted[ObjectIdentifier(entry)] = entry
-        case .keys(let columns, let hashes):
-            for hash in hashes { byKeys[columns, default: [:]][hash, default: []].append(entry) }
-        case .bounds(let column, let interval): byBounds[column, default: IntervalTree()].insert(entry, interval)
+        let entry = ListedProbe(reader, probe)
+        guard let shape: ProbeShape = entry.shape else {
+            readingAll[ObjectIdentifier(entry)] = entry
+            return entry
+        }
+        change(bucketsOf: entry, shape) { bucket in
+            guard bucket.first.count == Self.firstProbesMax else { return bucket.first.append(entry) }
+            bucket.others.insert(entry, probe.interval(shape.bounded))
         }
         return entry
     }
 
     package func remove(_ entry: ListedProbe) {
-        switch entry.place {
-        case .all: readingAll[ObjectIdentifier(entry)] = nil
-        case .unlisted: unlisted[ObjectIdentifier(entry)] = nil
-        case .keys(let columns, let hashes):
-            for hash in hashes {
-                byKeys[columns]?[hash]?.removeAll { $0 === entry }
-                if byKeys[columns]?[hash]?.isEmpty == true { byKeys[columns]?[hash] = nil }
-            }
-            if byKeys[columns]?.isEmpty == true { byKeys[columns] = nil }
-        case .bounds(let column, let interval):
-            byBounds[column]?.remove(entry, interval)
-            if byBounds[column]?.isEmpty == true { byBounds[column] = nil }
+        guard let shape: ProbeShape = entry.shape else {
+            readingAll[ObjectIdentifier(entry)] = nil
+            return
         }
+        change(bucketsOf: entry, shape) { bucket in
+            if let place: Int = bucket.first.firstIndex(where: { $0 === entry }) {
+                bucket.first.remove(at: place)
+            } else {
+                bucket.others.remove(entry, entry.probe.interval(shape.bounded))
+            }
+        }
+    }
+
+    private func change(bucketsOf entry: ListedProbe, _ shape: ProbeShape, _ body: (inout ProbeBucket) -> Void) {
+        var own: [UInt64: ProbeBucket] = buckets.removeValue(forKey: shape) ?? [:]
+        for hash in entry.hashes {
+            var bucket: ProbeBucket = own.removeValue(forKey: hash) ?? ProbeBucket()
+            body(&bucket)
+            if !bucket.first.isEmpty || !bucket.others.isEmpty { own[hash] = bucket }
+        }
+        if !own.isEmpty { buckets[shape] = own }
     }
 
     /// Calls `visit` once for each reader that has asked for any of these rows, with those rows.
@@ -73,13 +104,16 @@ package final class ProbeIndex<Reader: AnyObject> {
             guard found[id]?.rows.last != Int32(row), entry.probe.covers(rows.columns, row: row) else { return }
             found[id, default: (entry.reader, [])].rows.append(Int32(row))
         }
-        let keyed: [(hashes: [UInt64], entries: [UInt64: [ListedProbe]])] = byKeys.map { columns, entries in
-            (Self.hashes(of: columns.map { rows.columns[$0] }, count: rows.count), entries)
+        let shapes: [(hashes: [UInt64], bounded: Column?, buckets: [UInt64: ProbeBucket])] = buckets.map { shape, own in
+            let hashes: [UInt64] = Self.hashes(of: shape.listed.map { rows.columns[$0] }, count: rows.count)
+            return (hashes, shape.bounded.map { rows.columns[$0] }, own)
         }
-        for row in 0..<(keyed.isEmpty && byBounds.isEmpty && unlisted.isEmpty ? 0 : rows.count) {
-            for (hashes, entries) in keyed { for entry in entries[hashes[row]] ?? [] { test(entry, row) } }
-            for (column, tree) in byBounds { tree.forEach(containing: rows.columns[column], row) { test($0, row) } }
-            for entry in unlisted.values { test(entry, row) }
+        for row in 0..<rows.count {
+            for shape in shapes {
+                guard let bucket: ProbeBucket = shape.buckets[shape.hashes[row]] else { continue }
+                for entry in bucket.first { test(entry, row) }
+                bucket.others.forEach(containing: shape.bounded, row) { test($0, row) }
+            }
         }
         var wantingAll: Set<ObjectIdentifier> = []
         for entry in readingAll.values where wantingAll.insert(ObjectIdentifier(entry.reader)).inserted {
@@ -90,33 +124,22 @@ package final class ProbeIndex<Reader: AnyObject> {
         }
     }
 
-    private static func place(of probe: ShardProbe) -> ListedProbe.ListingPlace {
-        guard !probe.ranges.isEmpty || !probe.last.isEmpty else { return .all }
-        // All columns with one value count, because any of them may be the one that tells the readers apart.
-        let lists: [(column: Int, values: Column)] = probe.lists.filter { $0.values.count <= valuesMax }
-        let several = lists.filter { $0.values.count > 1 }.max { $0.values.count < $1.values.count }
-        let used = lists.filter { $0.values.count == 1 || $0.column == several?.column }
-        if !used.isEmpty {
-            let count: Int = several?.values.count ?? 1
-            let columns: [Column] = used.map { _, values in
-                values.count == count ? values : .repeating(values.datum(at: 0), type: values.type, count: count)
-            }
-            return .keys(columns: used.map(\.column), hashes: Array(Set(hashes(of: columns, count: count))))
-        }
-        var intervals: [Int: IntervalTree<ListedProbe>.ValueInterval] = probe.ranges.mapValues {
-            IntervalTree<ListedProbe>.ValueInterval(low: $0.low?.value, high: $0.high?.value, hasNull: false)
-        }
-        if let (key, value) = probe.last.first, !value.isNull(0) {
-            var interval = intervals[key.column] ?? IntervalTree<ListedProbe>.ValueInterval(hasNull: key.nullsFirst)
-            if key.descending { interval.low = value } else { interval.high = value }
-            intervals[key.column] = interval
-        }
-        let narrowest = intervals.max { ($0.value.boundCount, $1.key) < ($1.value.boundCount, $0.key) }
-        return narrowest.map { .bounds(column: $0.key, $0.value) } ?? .unlisted
-    }
-
     private static func hashes(of columns: [Column], count: Int) -> [UInt64] {
+        guard !columns.isEmpty else { return Array(repeating: 0, count: count) }
         let keys: EncodedKeys = KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: count)
         return withExtendedLifetime(keys) { (0..<count).map { keys.hash(at: $0) } }
+    }
+}
+
+extension ShardProbe {
+    /// The values that covered rows can have in a column. Without a column, it has everything.
+    fileprivate func interval(_ column: Int?) -> ValueInterval {
+        let range: ColumnRange? = column.flatMap { ranges[$0] }
+        var interval = ValueInterval(low: range?.low?.value, high: range?.high?.value, hasNull: range == nil)
+        if let (key, value) = last.first, key.column == column, !value.isNull(0) {
+            if key.descending { interval.low = value } else { interval.high = value }
+            interval.hasNull = interval.hasNull && key.nullsFirst
+        }
+        return interval
     }
 }

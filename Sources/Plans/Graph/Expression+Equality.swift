@@ -20,6 +20,19 @@ extension Expression {
     }
 }
 
+extension GraphNode {
+    /// Constant rows are compared as literals are.
+    package static func == (first: GraphNode, second: GraphNode) -> Bool {
+        guard first.id == second.id, first.inputs == second.inputs, first.types == second.types,
+            first.owner == second.owner
+        else { return false }
+        guard case .values(let rows) = first.kind, case .values(let others) = second.kind else {
+            return first.kind == second.kind
+        }
+        return rows.elementsEqual(others) { row, other in row.elementsEqual(other) { $0.isIdentical(to: $1) } }
+    }
+}
+
 extension Datum {
     /// Whether both are the same value in the same form. Swift's own equality does not say that: it takes −0 for 0, and
     /// an accented letter for a letter with an accent behind it, and a NaN differs from itself.

@@ -215,8 +215,7 @@ final class LiveOutbox: Sendable {
         }
         // The failure takes the place of the changes, and comes before all later ones.
         merged.items += slow.map { item, reason in
-            let error = SessionError(.node(.tooLarge), .programLimitExceeded, "the subscriber is too slow: \(reason)")
-            return QueuedItem(serial: item.serial, id: item.id, content: .failure(error))
+            QueuedItem(serial: item.serial, id: item.id, content: .failure(.tooSlow(reason)))
         }
         change { state in
             state.queue.insert(merged, at: state.mergingAt ?? 0)
@@ -253,5 +252,12 @@ extension LiveUpdate {
         self.init(
             id: last.id, isReset: reset != nil, token: last.token,
             changes: .merged(updates[(reset ?? 0)...].map(\.changes)))
+    }
+}
+
+extension SessionError {
+    /// The client may resume after its last token.
+    static func tooSlow(_ reason: String) -> SessionError {
+        SessionError(.overload, .programLimitExceeded, "the subscriber is too slow: \(reason)")
     }
 }

@@ -214,12 +214,13 @@ extension LiveQueries {
     // MARK: Queries
 
     private func makeQuery(_ binding: Binding, at step: LiveStep) -> SharedQuery {
-        let query = SharedQuery(binding.key, binding.prepared)
+        let query = SharedQuery(binding.key, binding.prepared, step.catalog)
         let id = ObjectIdentifier(query)
         queries[binding.key] = query
         for (name, tokens) in binding.tokens {
             let relation: FollowedRelation = followed[name] ?? FollowedRelation(tokens, after: step.epoch, in: memory)
             relation.readers[id] = query
+            if query.completeViews.contains(name) { relation.readersOfAllRows[id] = query }
             followed[name] = relation
         }
         if binding.prepared.readsClock {
@@ -229,10 +230,7 @@ extension LiveQueries {
         }
         query.backlog = SharedQuery.Backlog(since: step, needsRun: true)
         query.isRunning = true
-        query.firstRun = Task {
-            await run(query, at: step)
-            query.firstRun = nil
-        }
+        query.longRun = Task { await run(query, at: step) }
         return query
     }
 
@@ -250,13 +248,14 @@ extension LiveQueries {
         let id = ObjectIdentifier(query)
         index([], of: query)
         for name in query.prepared.relations { followed[name]?.readers[id] = nil }
+        for name in query.completeViews { followed[name]?.readersOfAllRows[id] = nil }
         queries[query.key] = nil
         due[id] = nil
         timed[id] = nil
         query.isRetired = true
         query.failure = error
         query.backlog = nil
-        query.firstRun?.cancel()
+        query.longRun.take()?.cancel()
         query.wakeWaiting()
         if !toReview.isEmpty { coordinator.commitBell.ring() }
     }

@@ -51,7 +51,7 @@ extension LiveQueries {
             let before: Rights? = group.rights
             if last !== newest || before?.expires ?? .max <= now { check(group, under: newest) }
             firstExpiry = min(firstExpiry, group.rights?.expires ?? .max)
-            guard let before, let after: Rights = group.rights else { continue }
+            guard last !== newest, let before, let after: Rights = group.rights else { continue }
             let concerns: (Set<String>) -> Bool = {
                 !$0.isDisjoint(with: after.login.roles.union(after.roles).union(after.scope ?? []))
             }
@@ -208,8 +208,9 @@ extension LiveQueries {
         defer { turnstile.leave(turn) }
         guard let start: LiveBaseline = try await join(subscribers, binding) else { return }
         defer { stopJoining(subscribers) }
+        let rows: LiveChanges = try await allRows(at: start)
         var update = QueryUpdate(
-            after: baseline.step.epoch, epoch: start.step.epoch, changes: try await allRows(at: start), isMove: true)
+            after: baseline.step.epoch, epoch: start.step.epoch, changes: rows, checksumAfterMove: rows.checksum)
         if let difference: LiveChanges = try await difference(from: baseline, to: start, update.changes) {
             update.changes = difference
         } else {

@@ -5,8 +5,9 @@ internal import Log
 
 /// Has queries catch up, and hands their changes to the groups.
 ///
-/// A round brings some queries to one step. The loop waits for a quick round of the cheapest ones. The others go to a slow round
-/// beside it, which then rests for as long as it took. So a dear query delays only its own subscribers, and skips epochs.
+/// A round brings some queries to one step. The loop waits for a quick round of the cheapest ones. The others go to slow rounds
+/// beside it, one for each order of magnitude of their cost, which then rest for as long as they took. So a dear query delays
+/// only queries that are about as dear, and skips epochs.
 extension LiveQueries {
     /// The queries of a round that no task has begun yet.
     private final class QueryRound {
@@ -45,34 +46,41 @@ extension LiveQueries {
             return cost < Self.quickCostMax
         }
         let rest: ArraySlice<SharedQuery> = all[quick.endIndex...]
-        let takesRest: Bool = !rest.isEmpty && !hasSlowRound
-        if takesRest {
-            hasSlowRound = true
+        for (costClass, queries) in Dictionary(grouping: rest, by: \.costClass)
+        where slowRounds.insert(costClass).inserted {
             let began: ContinuousClock.Instant = .now
-            let done: Doorbell = begin(QueryRound(Array(rest), at: step), tasks: 2)
+            let done: Doorbell = begin(QueryRound(queries, at: step), isSlow: true)
             Task {
-                await done.wait()
+                // A query that has become dearer does not hold up its former class.
+                await done.wait(atMost: queries.reduce(Self.quickWaitMax) { $0 + $1.cost * 4 })
                 await Doorbell().wait(atMost: .now - began)
-                hasSlowRound = false
+                slowRounds.remove(costClass)
                 coordinator.commitBell.ring()
             }
         }
         guard !quick.isEmpty else { return false }
-        await begin(QueryRound(Array(quick), at: step), tasks: 4).wait(atMost: Self.quickWaitMax)
-        return !takesRest && rest.first?.cost ?? Self.quickCostMax < Self.quickCostMax
+        await begin(QueryRound(Array(quick), at: step), isSlow: false).wait(atMost: Self.quickWaitMax)
+        return rest.first.map { !$0.isRunning && $0.backlog != nil && $0.cost < Self.quickCostMax } == true
     }
 
     /// Returns the bell that rings at the round's end.
-    private func begin(_ round: QueryRound, tasks: Int) -> Doorbell {
+    private func begin(_ round: QueryRound, isSlow: Bool) -> Doorbell {
         for query in round.open {
             due[ObjectIdentifier(query)] = nil
             query.isRunning = true
         }
         let done = Doorbell()
-        round.taskCount = min(tasks, round.open.count)
+        round.taskCount = min(isSlow ? 2 : 4, round.open.count)
         for _ in 0..<round.taskCount {
             Task {
-                while let query: SharedQuery = round.open.popLast() { await run(query, at: round.step) }
+                while let query: SharedQuery = round.open.popLast() {
+                    guard isSlow else {
+                        await run(query, at: round.step)
+                        continue
+                    }
+                    query.longRun = Task { await run(query, at: round.step) }
+                    await query.longRun?.value
+                }
                 round.taskCount -= 1
                 if round.taskCount == 0 { done.ring() }
             }
@@ -89,8 +97,7 @@ extension LiveQueries {
         do {
             outcome = try await Self.outcome(
                 of: query.prepared.under(step.catalog), query.key, from: query.content, backlog.changes,
-                needsRun: backlog.needsRun,
-                at: step.pin, step.catalog, sessions)
+                needsRun: backlog.needsRun, completeViews: query.completeViews, at: step.pin, step.catalog, sessions)
         } catch { return retire(query, after: error) }
         guard !query.isRetired else { return }
         guard !outcome.isOtherQuery else { return retire(query) }
@@ -100,6 +107,7 @@ extension LiveQueries {
         query.content = outcome.content
         query.backlog = nil
         query.isRunning = false
+        query.longRun = nil
         if let changes: LiveChanges = outcome.changes {
             publish(QueryUpdate(after: backlog.since.epoch, epoch: step.epoch, changes: changes), of: query)
         }
@@ -112,8 +120,8 @@ extension LiveQueries {
 
     @concurrent private static func outcome(
         of prepared: PreparedQuery, _ key: SharedQuery.QueryKey, from content: SharedQuery.QueryContent?,
-        _ changes: [Delta],
-        needsRun: Bool, at pin: PinnedEpoch, _ catalog: CatalogState, _ sessions: Sessions
+        _ changes: [Delta], needsRun: Bool, completeViews: [RelationID], at pin: PinnedEpoch, _ catalog: CatalogState,
+        _ sessions: Sessions
     ) async throws(SessionError) -> RunOutcome {
         let memory: MemoryBudget = sessions.coordinator.memory
         // No row of the epoch was written after this time. A tick for each query would burden the log.
@@ -123,7 +131,15 @@ extension LiveQueries {
         switch content {
         case .rowByRow(let query)?: rowByRow = query
         case .rows(let rows)?: before = rows
-        case nil: rowByRow = key.isOrdered ? nil : prepared.rowByRow(over: key.subject, catalog)
+        case nil:
+            rowByRow = key.isOrdered ? nil : prepared.rowByRow(over: key.subject, catalog)
+            guard rowByRow != nil, !completeViews.isEmpty else { break }
+            // Only a run of the whole query minds failed rows.
+            do {
+                let lacking: [RelationID] = try await sessions.coordinator.viewsLackingRows(
+                    among: completeViews, at: pin)
+                if !lacking.isEmpty { rowByRow = nil }
+            } catch { throw SessionError(error) }
         }
         guard var query: RowByRowQuery = rowByRow else {
             let run: PreparedQuery.Run = try await prepared.run(among: sessions, at: pin, clock: clock)
@@ -187,10 +203,15 @@ extension LiveQueries {
         }
         for listener in query.listeners.values {
             if listener.baseline == nil { listener.pending.append(update) } else { listener.withheld.append(update) }
-            if let subscriber: Subscriber = listener.subscriber,
-                let error: SessionError = excess(of: query, for: subscriber)
-            {
+            guard let subscriber: Subscriber = listener.subscriber else { continue }
+            if let error: SessionError = excess(of: query, for: subscriber) {
                 fail(subscriber, error)
+            } else if listener.pending.count + listener.withheld.count > 1,
+                listener.waitingBytes - update.changes.byteCount > subscriber.request.budget
+            {
+                let reason: String =
+                    "more than its budget of \(subscriber.request.budget) bytes waits for a slow query of its connection"
+                fail(subscriber, .tooSlow(reason))
             }
         }
     }
@@ -241,7 +262,8 @@ extension LiveQueries {
             let reset: Int? = ready.lastIndex(where: \.isReset)
             let parts: [LiveChanges] = ready[(reset ?? 0)...].map(\.changes)
             for update in ready where !update.isFirst {
-                subscriber.checksum = (update.isReset ? 0 : subscriber.checksum).map { $0 &+ update.changes.checksum }
+                subscriber.checksum =
+                    update.checksumAfterMove ?? subscriber.checksum.map { $0 &+ update.changes.checksum }
             }
             let changes: LiveChanges = parts.isEmpty ? noChanges(of: listener.query) : .merged(parts)
             let update = LiveUpdate(
@@ -283,6 +305,11 @@ extension LiveQueries {
             checksum: subscriber.checksum, columnsHash: subscriber.columnsHash)
         return group.signer?.signed(text) ?? text
     }
+}
+
+extension SharedQuery {
+    /// 0 up to a tenth of a second, 1 up to a second, and so on.
+    fileprivate var costClass: Int { [0.1, 1, 10].count { cost > .seconds($0) } }
 }
 
 extension PreparedQuery {

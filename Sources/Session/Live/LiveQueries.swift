@@ -36,7 +36,8 @@ actor LiveQueries {
     /// The subscribers that have a baseline, and no task yet that moves them.
     var toReview: [Subscriber] = []
     var former = FormerResults()
-    var hasSlowRound: Bool = false
+    /// The classes of cost that have a slow round, or rest after one.
+    var slowRounds: Set<Int> = []
     /// When the first log-in expires, in microseconds since 1970.
     var firstExpiry: Int64 = .max
     var figures = LiveFigures()
@@ -103,10 +104,20 @@ actor LiveQueries {
     private func advance() async throws(CoordinationError) {
         var asked: [RelationID] = Array(followed.keys)
         var next: EpochChanges = try await coordinator.changes(of: asked, after: step?.pin, upTo: nil)
+        var checked: [RelationID] = []
+        var lacking: [RelationID] = []
         // A query may have begun at the former step meanwhile.
-        while case let more = followed.keys.filter({ !asked.contains($0) }), !more.isEmpty {
+        while true {
+            let more: [RelationID] = followed.keys.filter { !asked.contains($0) }
+            let views: [RelationID] = next.changes.compactMap { id, change in
+                if case .failed = change { return nil }
+                return followed[id]?.readersOfAllRows.isEmpty == false && !checked.contains(id) ? id : nil
+            }
+            guard !more.isEmpty || !views.isEmpty else { break }
             asked += more
-            next = try await coordinator.changes(of: more, after: step?.pin, upTo: next)
+            checked += views
+            if !more.isEmpty { next = try await coordinator.changes(of: more, after: step?.pin, upTo: next) }
+            if !views.isEmpty { lacking += try await coordinator.viewsLackingRows(among: views, at: next.pin) }
         }
         // From here on, nothing is awaited. Until `step` moves, a baseline has the rows from before these changes.
         let now = LiveStep(next)
@@ -118,6 +129,8 @@ actor LiveQueries {
                     retire(query)
                 }
             }
+            // Their first runs at the new step fail, and say why.
+            for query in lacking.compactMap({ followed[$0]?.readersOfAllRows.values }).joined() { retire(query) }
             for (id, change) in next.changes { route(change, of: id, from: last, to: now) }
         }
         step = now

@@ -63,6 +63,8 @@ final class SharedQuery {
     let prepared: PreparedQuery
     /// The plain views and functions that it names. An expectation can hold these.
     let inlined: [RelationID]
+    /// The materialized views whose failed rows could make its rows wrong. It fails while they have any.
+    let completeViews: [RelationID]
     /// nil until its first run has ended.
     var content: QueryContent?
     var backlog: Backlog?
@@ -79,14 +81,19 @@ final class SharedQuery {
     var waiting: [Doorbell] = []
     /// How many subscriptions are about to listen.
     var joiners: Int = 0
-    var firstRun: Task<Void, Never>?
+    /// Set during a run that may take long.
+    var longRun: Task<Void, Never>?
     /// How often its rows have changed.
     var version: Int = 0
     /// All its rows, for the next subscriber that begins before they change.
     weak var allRows: LiveChanges?
     var readingAllRows: Task<Result<LiveChanges, SessionError>, Never>?
 
-    init(_ key: QueryKey, _ prepared: PreparedQuery) {
+    init(_ key: QueryKey, _ prepared: PreparedQuery, _ catalog: CatalogState) {
+        let effects = MissingRowEffects(of: prepared.plan)
+        completeViews = effects.negated.union(prepared.plan.inlined == nil ? [] : effects.counted).filter {
+            !catalog.sourcesOfMissingRows(in: $0).isEmpty
+        }
         self.key = key
         self.prepared = prepared
         inlined = prepared.plan.inlined?.views ?? []
@@ -119,7 +126,10 @@ struct QueryUpdate {
     var isFirst: Bool = false
     var isReset: Bool = false
     /// Whether it leads to the rows of other rights or definitions.
-    var isMove: Bool = false
+    /// It then has the checksum of those rows.
+    var checksumAfterMove: UInt64?
+
+    var isMove: Bool { checksumAfterMove != nil }
 }
 
 /// The rows that some subscribers had when they stopped following a query.
@@ -152,6 +162,11 @@ final class Listener {
     init(_ query: SharedQuery, _ subscriber: Subscriber) {
         self.query = query
         self.subscriber = subscriber
+    }
+
+    /// The bytes of the changes that wait here, apart from all rows for a start.
+    var waitingBytes: Int {
+        [pending, withheld].joined().reduce(0) { $0 + ($1.isFirst || $1.isMove ? 0 : $1.changes.byteCount) }
     }
 
     /// Whether the client can be given its rows of this epoch.
@@ -229,6 +244,8 @@ final class FollowedRelation {
     let index: ProbeIndex<SharedQuery> = ProbeIndex()
     var recent: RecentChanges
     var readers: [ObjectIdentifier: SharedQuery] = [:]
+    /// The readers that have it among their ``SharedQuery/completeViews``.
+    var readersOfAllRows: [ObjectIdentifier: SharedQuery] = [:]
     /// When it last had a reader.
     var wanted: ContinuousClock.Instant = .now
 

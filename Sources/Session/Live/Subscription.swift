@@ -45,9 +45,9 @@ package final class Subscription: Sendable {
             return LiveEvent(epoch: batch.epoch, position: batch.position, update: batch.updates[0])
         } catch {
             var ended: SessionError = error
-            if case .node(let code) = error.origin, code != .relationUnknown, error.hint != LiveQueries.beginAgain,
-                let token: String = lastToken.withLock({ $0 })
-            {
+            let mayResume: Bool =
+                if case .node(let code) = error.origin { code != .relationUnknown } else { error.origin == .overload }
+            if mayResume, error.hint != LiveQueries.beginAgain, let token: String = lastToken.withLock({ $0 }) {
                 ended.hint = "Subscribe again, on any node, after the last token that you got: \(token)"
             }
             throw ended

@@ -107,6 +107,36 @@ def test_each_alternative_of_a_policy_wakes_only_its_own_user(bare: Bare, stack:
     assert tracker.runs("UPDATE tasks SET project = 2 WHERE id = 10", views[2]) == 1
 
 
+def test_many_pages_of_one_tenant_each_get_their_own_changes(tracker: Tracker) -> None:
+    tracker.admin.sql("UPDATE tasks SET project = 0")
+    forms = ("id >= {0} ORDER BY id LIMIT 2", "id <= {0} + 1 ORDER BY id DESC LIMIT 2", "id BETWEEN {0} AND {0} + 1")
+    pages = {n: tracker.follow("admin", f"SELECT id, title FROM tasks WHERE project = 0 AND {forms[n % 3].format(2 * n)}") for n in range(10, 40)}
+    for n, page in pages.items():
+        assert tracker.runs(f"UPDATE tasks SET title = 'new' WHERE id = {2 * n + n % 2}", page) == 1
+        assert (2 * n + n % 2, "new") in page.rows
+
+
+def test_a_failed_row_in_a_policy_ends_the_subscriptions_that_a_query_would_refuse(bare: Bare, stack: ExitStack) -> None:
+    bare.start().sql("""CREATE TABLE bans (login text PRIMARY KEY, days text);
+        CREATE MATERIALIZED VIEW banned AS SELECT login FROM bans WHERE days::int > 0; GRANT SELECT ON banned TO PUBLIC""")
+    tracker = Tracker(bare, stack, "NOT EXISTS (SELECT FROM banned WHERE login = current_user)")
+    subjects = ("tasks", "SELECT id FROM tasks ORDER BY id LIMIT 1")
+    following = [tracker.follow(1, subject) for subject in subjects]
+    tracker.admin.sql("INSERT INTO bans VALUES ('u1', 'for ever'); INSERT INTO tasks VALUES (-1, 1, 'u1', 'after the ban')")
+    for subject, events in zip(subjects, following):
+        with pytest.raises(Ended, match="55000"):
+            events.change()
+        with pytest.raises(Refused, match="55000"):
+            tracker.follow(1, subject)
+    tracker.admin.sql("UPDATE bans SET days = '0'")
+    assert len(tracker.follow(1, "tasks").rows) == 10 * PROJECTS + 1
+
+
+def test_constant_rows_that_only_look_alike_are_not_shared(tracker: Tracker) -> None:
+    for name in ("caf\u00e9", "cafe\u0301"):
+        assert set(tracker.follow("admin", f"SELECT id, name FROM tasks, (VALUES ('{name}'), ('x')) v (name) WHERE id = 1").rows) == {(1, name), (1, "x")}
+
+
 def test_a_membership_concerns_only_its_user(tracker: Tracker) -> None:
     views = [tracker.follow(n, "tasks") for n in range(5)]
     # The sub-query runs once for the former rows, and once for the new ones.
@@ -148,12 +178,16 @@ def test_a_limit_on_queries_ends_no_subscription(tracker: Tracker) -> None:
 
 
 def test_a_slow_query_holds_up_no_other_subscriber(tracker: Tracker) -> None:
-    tracker.follow("admin", "SELECT count(pg_sleep(CASE title WHEN 'slow' THEN 600 ELSE 0 END)::text) FROM tasks WHERE id = 1")
+    tracker.follow("admin", "SELECT count(pg_sleep(CASE title WHEN 'slow' THEN 600 ELSE 0.03 END)::text) FROM tasks WHERE id = 1")
     quick = tracker.follow(1, "tasks")
+    middling = tracker.follow("admin", "SELECT count(pg_sleep(0.03)::text), max(title) FROM tasks WHERE id = 13")
     for title in ("slow", "later", "last"):
-        tracker.admin.sql(f"UPDATE tasks SET title = '{title}' WHERE id = {1 if title == 'slow' else 13}")
-        assert quick.change()[-1][-1] == title
-    assert any("pg_sleep" in row["statement"] for row in tracker.admin.sql("TABLE dataprism.queries")[:1])
+        tracker.admin.sql(f"UPDATE tasks SET title = '{title}' WHERE id IN (13, {1 if title == 'slow' else 13})")
+        assert quick.change()[-1][-1] == middling.change()[-1][-1] == title
+    sleeping = "SELECT 1 FROM dataprism.queries WHERE statement LIKE 'SELECT count(pg_sleep(CASE%'"
+    assert tracker.admin.sql(sleeping)
+    tracker.stack.close()
+    until("the end of the slow query", lambda: not tracker.admin.sql(sleeping))
 
 
 def test_where_and_key_choose_among_the_rows_that_a_policy_leaves(tracker: Tracker) -> None:
