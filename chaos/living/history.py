@@ -1,196 +1,219 @@
 """One random history of `chaos/live`."""
 
-import json
-import queue
-import time
-from collections import Counter
+import dataclasses
 from pathlib import Path
-from urllib.parse import urlencode
+from random import Random
 
-import psycopg
+from testbed.support import until
 
-from testbed.node import Node, Refused
-from testbed.pace import PATIENCE_SECONDS
-from testbed.support import Bare, Cluster, until
+from . import subjects, writes
+from .checks import Checks
+from .clients import Client, Subscription
+from .pages import Page
+from .policies import Policies
+from .schema import CARDS, GUESTS, KINDS, LOGINS, USERS
+from .site import Site
+from .streams import EventStream, PostgresStream
 
-from .dice import CARDS, SCHEMA, USERS, Dice
-from .followers import Follower
-
-FOLLOWERS_MAX, HEARTBEAT_SECONDS = 12, 10
-STEPS = {"write": 20, "transaction": 5, "burst": 3, "subscribe": 6, "leave": 4, "come_back": 5, "policy": 3, "role": 1, "index": 1, "release": 0.5, "restart": 0.3}
-
-
-class Fault(Exception):
-    pass
+FIRST_CLIENTS, SUBSCRIPTIONS_MAX = 5, 14
+STEPS = {"write": 20, "transaction": 5, "burst": 3, "subscribe": 5, "leave": 2, "come_back": 4, "blink": 4, "navigate": 2, "renew": 2, "borrow": 2,
+         "policy": 4, "role": 1, "revoke": 0.7, "index": 1, "release": 0.5, "restart": 0.3}
+INDEXES = {"by_project": "tasks (project, score DESC)", "by_page": "tasks (project, id)", "by_task": "notes (task)", "by_score": "tasks (score)",
+           "by_amount": "tasks (amount)", "by_weight": "tasks (weight)", "by_owner": "tasks (owner)"}
 
 
 class History:
     def __init__(self, seed: int, folder: Path, node_count: int, is_verbose: bool) -> None:
-        self.dice, self.is_verbose = Dice(seed), is_verbose
-        self.cluster = Cluster(folder) if node_count > 1 else None
-        self.nodes: list[Node] = [self.cluster.add() for _ in range(node_count)] if self.cluster else [Bare(folder)]
-        self.followers: list[Follower] = []
-        self.secrets: dict[str, str] = {}
+        self.dice, self.is_verbose = Random(seed), is_verbose
+        self.site = Site(folder, node_count)
+        self.checks, self.policies = Checks(self.site), Policies(self.dice)
+        self.clients: list[Client] = []
         self.indexes: set[str] = set()
         self.number = 0
-        self.counts: Counter[str] = Counter()
 
     def close(self) -> None:
-        for follower in self.followers:
-            follower.leave()
-        for node in self.nodes:
-            if node.process and node.process.poll() is None:
-                node.kill()
+        for client in self.clients:
+            client.leave()
+        self.site.close()
 
     def run(self, steps: int) -> None:
-        for node in self.nodes:
-            node.start()
-        if self.cluster:
-            self.cluster.settle()
-        first = self.nodes[0]
-        first.sql(SCHEMA)
-        first.sql(f"CREATE USER {USERS[0]} IN ROLE people")
-        first.token = Path(first.data, "admin.token").read_text().strip()
-        for user in USERS:
-            self.secrets[user] = first.sql(f"CREATE USER {user} IN ROLE people; " * (user != USERS[0]) + f"CREATE TOKEN FOR {user}")[-1]["token"]
-        first.sql("CREATE USER root IN ROLE admin")
-        self.secrets["admin"] = first.sql("CREATE TOKEN FOR root")[0]["token"]
-        for node in self.nodes:
-            node.token = self.secrets["admin"]
-        self.execute(*(self.dice.write() for _ in range(30)), self.dice.policy(), self.dice.policy())
+        self.site.start()
+        self.execute("BEGIN", *(self.random_write() for _ in range(45)), "COMMIT")
+        self.redefine(self.policies.permissive("tasks"), self.policies.change())
         for self.number in range(1, steps + 1):
-            name = "subscribe" if self.number <= FOLLOWERS_MAX // 2 else self.dice.choices(list(STEPS), list(STEPS.values()))[0]
+            name = "subscribe" if self.number <= FIRST_CLIENTS else self.dice.choices(list(STEPS), list(STEPS.values()))[0]
             getattr(self, name)()
-            for follower in self.followers:
-                if follower.node:
-                    self.check(follower, is_one_change=name not in ("burst", "come_back", "restart"))
+            self.check(is_one_change=name not in ("burst", "restart"))
 
     def say(self, text: str) -> None:
         if self.is_verbose:
             print(f"{self.number}: {text}", flush=True)
 
+    def check(self, is_one_change: bool = True) -> None:
+        self.checks.run(self.clients, is_one_change)
+
     def execute(self, *statements: str) -> None:
-        """Returns when all nodes show the effect."""
         for text in statements:
             self.say(text)
-        # A query behind the statements waits for their epoch.
-        _, headers, _ = self.ask(self.nodes[0], "admin", "; ".join((*statements, "SELECT count(*) FROM members")))
-        for node in self.nodes[1:]:
-            mark = "SELECT (SELECT string_agg(qual, ' ' ORDER BY tablename, policyname) FROM pg_policies) AS policies, (SELECT count(*) FROM pg_auth_members) AS members"
-            until("the other node", lambda node=node: self.ask(node, "admin", mark)[2] == self.ask(self.nodes[0], "admin", mark)[2])
-            until("the other node's epoch", lambda node=node: int(self.ask(node, "admin", "TABLE members")[1]["dataprism-epoch"]) >= int(headers["dataprism-epoch"]))
+        self.site.execute(*statements)
 
-    def ask(self, node: Node, user: str, text: str, arguments: tuple[int, ...] = ()) -> tuple[int, dict[str, str], bytes]:
-        path = "/sql?" + urlencode([("arg", value) for value in arguments])
-        answer = node.request("POST", path, text.encode(), {"Authorization": f"Bearer {self.secrets[user]}"})
-        if answer[0] != 200:
-            raise Refused(answer[0], answer[2])
-        return answer
+    def disturb(self, concerned: list[Client]) -> None:
+        self.checks.is_disturbed = True
+        for client in concerned:
+            client.is_moving = True
 
-    # Checks
+    def redefine(self, *statements: str) -> None:
+        self.disturb(self.clients)
+        self.execute(*statements)
 
-    def check(self, follower: Follower, is_one_change: bool) -> None:
-        answer = until("a fresh answer", lambda: self.ask(self.nodes[0], follower.user, follower.subject.query, follower.subject.arguments))
-        before, follower.wanted = follower.wanted, Counter(tuple(json.loads(line).values()) for line in answer[2].splitlines())
-        # After several changes, an event with the wanted rows need not be the last one.
-        pause = 0 if is_one_change else 0.05
-        while True:
-            is_right = follower.rows == follower.wanted
-            try:
-                event = follower.news.get(timeout=pause if is_right else PATIENCE_SECONDS / 4) if pause or not is_right else follower.news.get_nowait()
-            except queue.Empty:
-                if is_right:
-                    break
-                raise Fault(f"{follower} has {dict(follower.rows)}, and a fresh query gives {dict(follower.wanted)}") from None
-            if isinstance(event, Exception):
-                raise Fault(f"the subscription of {follower} has ended: {event}")
-            follower.rows, follower.token, has_changes, is_reset = event
-            follower.empty_count += not has_changes
-            self.counts["events"] += 1
-            self.counts["resets"] += is_reset
-            if min(follower.rows.values(), default=1) < 0 or is_one_change and follower.is_settled and follower.rows not in (before, follower.wanted):
-                raise Fault(f"{follower} has got {dict(follower.rows)} between {dict(before)} and {dict(follower.wanted)}")
-            if follower.empty_count > 2 + (time.monotonic() - follower.began) / HEARTBEAT_SECONDS:
-                raise Fault(f"{follower} has got {follower.empty_count} empty events")
-        follower.is_settled = is_one_change and (follower.is_settled or before != follower.wanted)
-        self.counts["comparisons"] += 1
+    def random_write(self) -> str:
+        text = writes.write(self.dice)
+        # After a correction of a table without a key, the node does not find the former rows of its queries.
+        self.checks.is_disturbed |= self.policies.depend_on(text) or text.startswith(("UPDATE visits", "DELETE FROM visits"))
+        return text
 
-    # Steps
+    def random_subject(self, is_for_page: bool) -> subjects.Subject:
+        # Equal subscriptions share their work.
+        others = [each.subject for client in self.clients for each in client.subscriptions]
+        return self.dice.choice(others) if others and self.dice.random() < 0.25 else subjects.subject(self.dice, is_for_page)
+
+    def open_page(self) -> Page | None:
+        return self.dice.choice([client for client in self.clients if isinstance(client, Page) and client.node] or [None])
+
+    def connect(self, client: Client) -> None:
+        client.leave()
+        node = self.dice.choice(self.site.nodes)
+        for each in client.subscriptions:
+            self.say(f"{client} subscribes on port {node.port} to {each.subject} after '{each.token}'")
+        client.is_settled = True
+        client.connect(node, self.site.secrets[client.user])
+
+    def add(self, user: str, followed: list[subjects.Subject], is_page: bool) -> Client:
+        while sum(len(client.subscriptions) for client in self.clients) + len(followed) > SUBSCRIPTIONS_MAX:
+            self.clients.pop(self.dice.randrange(len(self.clients))).leave()
+        kind = EventStream if followed[0].parameters else self.dice.choice((EventStream, PostgresStream))
+        self.clients.append(Page(user, followed) if is_page else kind(user, followed, accepts_reset=self.dice.random() < 0.5))
+        return self.clients[-1]
+
+    # Steps that change rows
 
     def write(self) -> None:
-        self.execute(self.dice.write())
+        self.execute(self.random_write())
 
     def transaction(self) -> None:
-        self.execute("BEGIN", *(self.dice.write() for _ in range(self.dice.randint(2, 5))), "COMMIT")
+        self.execute("BEGIN", *(self.random_write() for _ in range(self.dice.randint(2, 5))), "COMMIT")
 
     def burst(self) -> None:
         """Rights change, and subscribers come, while others have yet to catch up."""
         for _ in range(self.dice.randint(3, 10)):
             if self.dice.random() < 0.15:
-                self.come_back()
-            text = self.dice.policy() if self.dice.random() < 0.1 else self.dice.write()
-            self.say(text)
-            self.ask(self.nodes[0], "admin", text)
+                self.dice.choice((self.come_back, self.come_back, self.renew))()
+            if is_policy := self.dice.random() < 0.1:
+                self.disturb(self.clients)
+            self.say(text := self.policies.change() if is_policy else self.random_write())
+            self.site.send(text)
         self.execute("UPDATE members SET project = project WHERE false")
 
+    # Steps that change rights, definitions or nodes
+
     def policy(self) -> None:
-        self.execute(self.dice.policy())
+        self.redefine(self.policies.change())
 
     def role(self) -> None:
-        self.execute(self.dice.choice(("GRANT leads TO {}", "REVOKE leads FROM {}")).format(self.dice.choice(USERS)))
+        self.redefine(self.dice.choice(("GRANT leads TO {}", "REVOKE leads FROM {}")).format(self.dice.choice(USERS)))
+
+    def revoke(self) -> None:
+        """Just the subscriptions end whose queries are denied now. They resume when the right is back."""
+        relation = self.dice.choice((*KINDS, "urgent", "blocked"))
+        self.redefine(f"REVOKE SELECT ON {relation} FROM people")
+        self.check()
+        for step in (self.write, self.come_back, lambda: self.redefine(f"GRANT SELECT ON {relation} TO people")):
+            step()
+            self.check()
+        for client in self.clients:
+            for each in client.subscriptions:
+                if client.node and each not in client.open.values():
+                    self.say(f"{client} subscribes again to {each.subject} after '{each.token}'")
+                    client.subscribe(each)
 
     def index(self) -> None:
-        name, definition = self.dice.choice((("by_project", "tasks (project, score DESC)"), ("by_task", "notes (task)"), ("by_score", "tasks (score)")))
-        self.execute(f"DROP INDEX {name}" if name in self.indexes else f"CREATE INDEX {name} ON {definition}")
+        name = self.dice.choice(list(INDEXES))
+        self.redefine(f"DROP INDEX {name}" if name in self.indexes else f"CREATE INDEX {name} ON {INDEXES[name]}")
         self.indexes ^= {name}
 
     def release(self) -> None:
-        self.execute(f"CREATE OR REPLACE MATERIALIZED VIEW cards AS {CARDS.format(shift=self.dice.randrange(3))}", "TABLE cards")
-
-    def subscribe(self) -> None:
-        if len(self.followers) == FOLLOWERS_MAX:
-            self.followers.pop(self.dice.randrange(FOLLOWERS_MAX)).leave()
-        # Equal subscriptions share their work.
-        subject = self.dice.choice(self.followers).subject if self.followers and self.dice.random() < 0.25 else self.dice.subject()
-        self.followers.append(Follower(self.dice.choice((*USERS, *USERS, "admin")), subject, self.dice.random() < 0.5, self.dice.random() < 0.5))
-        self.connect(self.followers[-1])
-
-    def leave(self) -> None:
-        follower = self.dice.choice(self.followers)
-        self.say(f"{follower} leaves")
-        follower.leave()
-
-    def come_back(self) -> None:
-        follower = self.dice.choice([follower for follower in self.followers if not follower.node] or self.followers)
-        follower.leave()
-        self.connect(follower)
+        self.redefine(f"CREATE OR REPLACE MATERIALIZED VIEW cards AS {CARDS.format(shift=self.dice.randrange(3))}", "TABLE cards")
 
     def restart(self) -> None:
-        node = self.dice.choice(self.nodes)
+        node = self.dice.choice(self.site.nodes)
         self.say(f"the node on port {node.port} is killed")
-        node.kill()
-        lost = [follower for follower in self.followers if follower.node is node]
-        for follower in lost:
-            follower.leave()
-        node.start()
-        if self.cluster:
-            node.wait_ready()
-            self.cluster.settle()
-        until("a write", lambda: self.write() or True)
-        for follower in lost:
-            self.connect(follower)
+        self.checks.is_disturbed = True
+        lost = [client for client in self.clients if client.node is node]
+        self.site.restart(node)
+        text = self.random_write()
+        until("a write", lambda: self.execute(text) or True)
+        for client in lost:
+            self.connect(client)
 
-    def connect(self, follower: Follower) -> None:
-        node = self.dice.choice(self.nodes)
-        self.say(f"{follower} subscribes on port {node.port} after '{follower.token}'")
-        self.counts["resumes"] += bool(follower.token)
-        follower.is_settled = False
-        try:
-            follower.connect(node, self.secrets[follower.user])
-        except (Refused, psycopg.Error) as error:
-            follower.leave()
-            if follower.accepts_reset or not follower.token or "72000" not in f"{error} {getattr(error, 'sqlstate', '')}":
-                raise Fault(f"{follower} is refused: {error}") from None
-            self.counts["new beginnings"] += 1
-            follower.rows, follower.token = Counter(), ""
-            follower.connect(node, self.secrets[follower.user])
+    # Steps of subscribers
+
+    def subscribe(self) -> None:
+        is_page = self.number == 1 or self.dice.random() < 0.3
+        followed = [self.random_subject(is_page) for _ in range(self.dice.randint(2, 3) if is_page else 1)]
+        if is_page and self.dice.random() < 0.6:
+            followed.append(followed[0].twin())
+        self.connect(self.add(self.dice.choice(list(LOGINS)), followed, is_page))
+
+    def leave(self) -> None:
+        client = self.dice.choice(self.clients)
+        self.say(f"{client} leaves {client.subscriptions[0].subject}")
+        client.leave()
+
+    def come_back(self) -> None:
+        self.connect(self.dice.choice([client for client in self.clients if not client.node] or self.clients))
+
+    def blink(self) -> None:
+        """Some subscribers miss a few writes."""
+        gone = self.dice.sample(self.clients, min(len(self.clients), 3))
+        for client in gone:
+            self.say(f"{client} leaves {client.subscriptions[0].subject}")
+            client.leave()
+        for _ in range(self.dice.randint(1, 2)):
+            self.dice.choice((self.write, self.transaction))()
+            self.check()
+        for client in gone:
+            self.connect(client)
+
+    def navigate(self) -> None:
+        """A page ends one query. It follows another one instead, or resumes the same one after a write."""
+        if not (page := self.open_page()):
+            return
+        place = self.dice.randrange(len(page.subscriptions))
+        self.say(f"{page} ends {page.subscriptions[place].subject}")
+        page.unsubscribe(page.subscriptions[place])
+        if self.dice.random() < 0.5:
+            self.transaction()
+            self.check()
+        else:
+            page.subscriptions[place] = Subscription(self.random_subject(is_for_page=True))
+        self.say(f"{page} adds {page.subscriptions[place].subject} after '{page.subscriptions[place].token}'")
+        page.subscribe(page.subscriptions[place])
+
+    def renew(self) -> None:
+        if not (page := self.open_page()):
+            return
+        user = self.dice.choice((*GUESTS, *LOGINS))
+        self.say(f"{page} logs in as {user}")
+        self.disturb([page])
+        page.renew(user, self.site.secrets[user])
+
+    def borrow(self) -> None:
+        """Another user resumes with the rows and the tokens of a subscriber."""
+        lender = self.dice.choice([client for client in self.clients if not client.node] or self.clients)
+        lent = [dataclasses.replace(each) for each in lender.subscriptions]
+        self.transaction()
+        self.check()
+        user = self.dice.choice([user for user in LOGINS if LOGINS[user] != LOGINS[lender.user]])
+        client = self.add(user, [each.subject for each in lent], isinstance(lender, Page))
+        client.subscriptions = lent
+        self.connect(client)
