@@ -65,3 +65,13 @@ def test_a_transaction_that_drops_a_column_still_notices_another_sessions_change
             writer.execute("ALTER TABLE t DROP id; COMMIT")
     assert rows(db, "t") == []
     assert db.execute("TABLE t.dead").fetchall() == []
+
+
+def test_a_generated_column_takes_a_name_that_records_still_have(bare: Bare, db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, week int DEFAULT 0, twice int GENERATED ALWAYS AS (2 * id) STORED); INSERT INTO t VALUES (1, 10)")
+    db.execute("ALTER TABLE t RENAME week TO rank")
+    db.execute("INSERT INTO t VALUES (2, 20)")
+    assert bare.request("POST", "/topics/t/records?wait=true", b'{"id": 3, "week": 30}')[0] == 200
+    db.execute("ALTER TABLE t RENAME twice TO week")
+    db.execute("INSERT INTO t VALUES (4, 40)")
+    assert rows(db, "t") == rows(restart(bare, 2), "t") == [(1, 10, 2), (2, 20, 4), (3, 30, 6), (4, 40, 8)]

@@ -210,7 +210,11 @@ struct TableVersion {
             let hasName: Bool =
                 read.name == column.name
                 || lineage.fields.aliases[read.name] == column.name && era.fields.aliases[column.name] == read.name
-            return hasName && read.type == column.type && read.modifier == column.modifier
+            // Records may also have a former name of the field, which a new column may have taken.
+            let hasAliases: Bool = era.fields.aliases.allSatisfy { alias, name in
+                name != read.name || alias == column.name || lineage.fields.aliases[alias] == column.name
+            }
+            return hasName && hasAliases && read.type == column.type && read.modifier == column.modifier
                 && read.isNullable == (column.isNullable || column.generated != nil)
                 && read.defaultValue == column.defaultValue
         }
