@@ -54,7 +54,6 @@ class Checks:
             client.is_settled &= is_one_change
             self.catch_up(client)
             client.is_settled |= is_one_change and has_changed
-            client.is_moving &= not client.is_settled
         if self.is_disturbed:
             self.calm_since, self.is_disturbed = time.monotonic(), False
 
@@ -76,9 +75,7 @@ class Checks:
             elif number in client.open:
                 self.take_update(client, client.open[number], part)
         self.counts["messages with several queries"] += len(message) > 1
-        begun = [each for each in client.open.values() if each.has_begun]
-        for together in [[each] for each in begun] if client.is_moving else [begun]:
-            self.judge_epoch(client, together)
+        self.judge_epoch(client, [each for each in client.open.values() if each.has_begun])
 
     def judge_epoch(self, client: Client, together: list[Subscription]) -> None:
         """Twins tell also within a burst, when nobody knows the rows of each epoch."""

@@ -87,8 +87,6 @@ class Client:
         self.numbers = itertools.count()
         # Whether it is known to have taken all messages up to the last check.
         self.is_settled = False
-        # Whether its token, rights or definitions have changed. The node then moves its queries to their new rows one by one.
-        self.is_moving = False
         self.node: Node | None = None
         self.secret = ""
         # All whose tokens this connection has had.

@@ -57,13 +57,8 @@ class History:
             self.say(text)
         self.site.execute(*statements)
 
-    def disturb(self, concerned: list[Client]) -> None:
-        self.checks.is_disturbed = True
-        for client in concerned:
-            client.is_moving = True
-
     def redefine(self, *statements: str) -> None:
-        self.disturb(self.clients)
+        self.checks.is_disturbed = True
         self.execute(*statements)
 
     def random_write(self) -> str:
@@ -109,7 +104,7 @@ class History:
             if self.dice.random() < 0.15:
                 self.dice.choice((self.come_back, self.come_back, self.renew))()
             if is_policy := self.dice.random() < 0.1:
-                self.disturb(self.clients)
+                self.checks.is_disturbed = True
             self.say(text := self.policies.change() if is_policy else self.random_write())
             self.site.send(text)
         self.execute("UPDATE members SET project = project WHERE false")
@@ -204,7 +199,7 @@ class History:
             return
         user = self.dice.choice((*GUESTS, *LOGINS))
         self.say(f"{page} logs in as {user}")
-        self.disturb([page])
+        self.checks.is_disturbed = True
         page.renew(user, self.site.secrets[user])
 
     def borrow(self) -> None:

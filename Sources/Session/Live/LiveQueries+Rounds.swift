@@ -245,7 +245,9 @@ extension LiveQueries {
     }
 
     private func deliver(to group: SubscriberGroup, at step: LiveStep, position: String?) {
-        guard step.epoch >= group.epoch, group.subscribers.allSatisfy({ $0.listener?.isKnown(at: step.epoch) != false })
+        guard step.epoch >= group.epoch,
+            group.subscribers.allSatisfy({ $0.listener?.isKnown(at: step.epoch) != false }),
+            !group.hasMovedInPart
         else { return }
         let now: ContinuousClock.Instant = .now
         let wantsTokensSince: ContinuousClock.Instant? = group.wantsTokensSince.take()

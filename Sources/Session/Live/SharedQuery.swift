@@ -231,6 +231,12 @@ final class SubscriberGroup {
         self.slot = slot
     }
 
+    /// Whether some subscriptions have their rows under new rights or definitions, and others do not yet.
+    var hasMovedInPart: Bool {
+        subscribers.contains { $0.listener?.pending.contains(where: \.isMove) == true }
+            && subscribers.contains { $0.listener?.baseline != nil }
+    }
+
     /// All that its subscriptions read.
     var relations: [RelationID] {
         let lists: [[RelationID]] = subscribers.compactMap { $0.listener?.query.prepared.relations }
