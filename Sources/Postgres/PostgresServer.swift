@@ -59,6 +59,9 @@ package final class PostgresServer: Sendable {
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.backlog, value: 1024)
             .childChannelOption(.autoRead, value: false)
+            .childChannelOption(
+                .recvAllocator, value: AdaptiveRecvByteBufferAllocator(minimum: 256, initial: 1024, maximum: 64 << 10)
+            )
             // A client whose machine is gone may have a table's turn. Linux alone would notice after two hours.
             .childChannelOption(.socketOption(.so_keepalive), value: 1)
             .childChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPIDLE)), value: 60)
@@ -117,7 +120,7 @@ package final class PostgresServer: Sendable {
             return (connection, state.known[oldest.pid]?.connection, reason)
         }
         ended?.end(reason)
-        Task { await connection.run() }
+        Task { await connection.begin() }
         try connection.assumeIsolated { try $0.attach() }
     }
 

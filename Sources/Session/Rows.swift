@@ -12,21 +12,20 @@ package final class Rows: Sendable {
     /// The remaining batches, in reverse order.
     private let rest: Mutex<(batches: [Delta], bytes: Int)>
     private let memory: MemoryBudget.Share?
-    /// For a stream without an end: whether it has a batch now.
-    private let hasNews: (@Sendable () -> Bool)?
+    /// Set if the rows are the changes of a subscription.
+    package let endless: (any EndlessRows)?
 
-    package convenience init(
-        _ columns: [ColumnSchema], hasNews: @escaping @Sendable () -> Bool,
-        endless next: @escaping @Sendable () async throws(SessionError) -> Delta?
-    ) {
-        self.init(QueryResult(columns: columns, batches: []), hasNews: hasNews, then: next)
+    package convenience init(_ columns: [ColumnSchema], endless: any EndlessRows) {
+        self.init(QueryResult(columns: columns, batches: []), endless: endless) { () async throws(SessionError) in
+            try await endless.next()
+        }
     }
 
     init(
-        _ result: QueryResult, _ memory: MemoryBudget.Share? = nil, hasNews: (@Sendable () -> Bool)? = nil,
+        _ result: QueryResult, _ memory: MemoryBudget.Share? = nil, endless: (any EndlessRows)? = nil,
         then stream: (@Sendable () async throws(SessionError) -> Delta?)? = nil
     ) {
-        (self.stream, self.hasNews) = (stream, hasNews)
+        (self.stream, self.endless) = (stream, endless)
         columns = result.columns
         count = result.rowCount
         let bytes = result.batches.reduce(0) { $0 + $1.byteCount }
@@ -50,10 +49,10 @@ package final class Rows: Sendable {
     package var isStream: Bool { stream != nil }
 
     /// Whether these are the changes of a subscription. They never end, and no time limit holds for them.
-    package var isEndless: Bool { hasNews != nil }
+    package var isEndless: Bool { endless != nil }
 
     /// False if ``pull()`` would wait for a later epoch. Send what you have before that.
-    package var isAtHand: Bool { hasNews?() ?? true }
+    package var isAtHand: Bool { endless?.hasNews ?? true }
 
     /// The next rows, all of weight 1; nil after the last. A stream may wait for them, until the task is cancelled.
     package func pull() async throws(SessionError) -> Delta? {
@@ -77,4 +76,15 @@ package final class Rows: Sendable {
         while let batch = next() { batches.append(batch) }
         return batches
     }
+}
+
+/// Rows that come as epochs are committed. Only an error ends them.
+package protocol EndlessRows: Sendable {
+    /// Whether ``next()`` need not wait for an epoch.
+    var hasNews: Bool { get }
+
+    func next() async throws(SessionError) -> Delta
+
+    /// From now on, `listener` is called on any thread when there may be news. It must return at once.
+    func listen(_ listener: @escaping @Sendable () -> Void)
 }

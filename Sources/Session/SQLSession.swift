@@ -79,7 +79,7 @@ package actor SQLSession {
     var statementClock: Int64?
     var temporaryStore: TemporaryStore = TemporaryStore()
     /// The `COPY … FROM` that is under way.
-    var copying: (write: RunningWrite, rules: RowRules)?
+    var copying: RunningCopy?
     /// What `set_config` is asked to do in the running query.
     var configured: SettingChanges?
     /// What it listens to.

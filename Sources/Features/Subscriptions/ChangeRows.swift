@@ -4,7 +4,7 @@ internal import Session
 internal import Synchronization
 
 /// A subscription as a stream of rows. Each epoch's rows end with one that has only the token.
-final class ChangeRows: Sendable {
+final class ChangeRows: EndlessRows {
     /// The columns before those of the query.
     static func columns(showsPosition: Bool) -> [ColumnSchema] {
         [
@@ -24,6 +24,8 @@ final class ChangeRows: Sendable {
     }
 
     var hasNews: Bool { rest.withLock { !$0.batches.isEmpty } || subscription.hasNews }
+
+    func listen(_ listener: @escaping @Sendable () -> Void) { subscription.listen(listener) }
 
     func next() async throws(SessionError) -> Delta {
         while true {

@@ -64,11 +64,7 @@ struct Subscribe: SubscribingStatement {
             let subscription = try await Subscription(
                 request.withLock { $0 }, for: context.caller.client, context.sessions)
             let rows = ChangeRows(subscription, showsPosition: showsPosition)
-            let stream = Rows(first + subscription.columns, hasNews: { rows.hasNews }) {
-                () async throws(SessionError) in
-                try await rows.next()
-            }
-            return StatementResult(.rows(stream, of: .select))
+            return StatementResult(.rows(Rows(first + subscription.columns, endless: rows), of: .select))
         }
         action.columns = first + columns
         action.onSession = { session in

@@ -17,8 +17,8 @@ actor Connection {
     private var worker: Task<Void, Never>?
     /// Something has happened that the worker may have missed.
     private var hasNews: Bool = false
-    /// Waits for the end of the conversation.
-    private var finished: CheckedContinuation<Void, Never>?
+    /// Its place among the connections of its roles.
+    private var share: RoleUse.Share?
 
     init(_ channel: any Channel, of server: PostgresServer, pid: Int32, secret: Int32) {
         (self.channel, self.server, self.pid, self.secret) = (channel, server, pid, secret)
@@ -30,17 +30,28 @@ actor Connection {
     /// Call it before the channel is active, so that no byte is lost.
     func attach() throws { try channel.pipeline.syncOperations.addHandler(link) }
 
-    func run() async {
-        defer { server.forget(pid) }
+    /// Returns after the log-in. A task keeps the memory of its deepest calls, so none lasts as long as the connection.
+    func begin() async {
         do throws(SessionError) {
-            guard let greeting: Greeting = try await StartUp(link, server).run() else { return link.close() }
-            defer { greeting.entry.share?.release() }
+            guard let greeting: Greeting = try await StartUp(link, server).run() else { return await close() }
+            share = greeting.entry.share
             try server.seat(pid)
             try await converse(greeting)
         } catch {
             link.end(error)
+            await close()
         }
+    }
+
+    private func close() async {
+        if let talk: Conversation = conversation.take() {
+            talk.subscription = nil
+            await talk.session.abandonTransaction()
+            server.sessions.connected.remove(talk.open)
+        }
+        share.take()?.release()
         link.close()
+        server.forget(pid)
     }
 
     private func converse(_ greeting: Greeting) async throws(SessionError) {
@@ -64,26 +75,26 @@ actor Connection {
         let talk: Conversation = Conversation(link, session, open, greeting.entry, server.memory) { [weak self] in
             let (scope, isCommitted): (Int, Bool) = ($0, $1)
             self?.assumeIsolated { $0.conversation?.close(scope: scope, isCommitted: isCommitted) }
+        } wake: { [weak self, loop = channel.eventLoop] in
+            loop.execute { [weak self] in self?.assumeIsolated { $0.link.wake() } }
         }
         conversation = talk
         if let warning { talk.tell(warning, isWarning: true) }
         talk.greet(pid: pid, secret: secret)
-        await withCheckedContinuation { continuation in
-            finished = continuation
-            link.whenWoken = { self.work() }
-            link.whenEnding = { self.worker?.cancel() }
-            work()
-        }
-        conversation = nil
-        await session.abandonTransaction()
-        server.sessions.connected.remove(open)
+        link.whenWoken = { self.work() }
+        link.whenEnding = { self.worker?.cancel() }
+        work()
     }
 
     /// A new task begins on the event loop. One that had waited would go on by way of another thread.
     private func work() {
         hasNews = worker != nil
         guard worker == nil else { return }
-        guard link.ending == nil else { return exchange(&finished, with: nil)?.resume() ?? () }
+        guard link.ending == nil else {
+            // This worker stays, so that no other one begins.
+            worker = Task { await close() }
+            return
+        }
         if conversation?.lookUpAtOnce() == true { return }
         worker = Task {
             await conversation?.serve()
@@ -95,6 +106,7 @@ actor Connection {
     /// Cancels the running statement, if there is one.
     func cancel() {
         guard conversation?.isBusy == true else { return }
+        conversation?.subscription?.isCancelled = true
         worker?.cancel()
         link.wake()
     }

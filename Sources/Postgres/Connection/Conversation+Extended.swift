@@ -177,6 +177,7 @@ extension Conversation {
             if sent.isSuspended { return link.out.signal(.portalSuspended) }
             count = sent.count
         }
+        if subscription != nil { return }
         link.out.complete(answer.tag, rows: answer.showsCount ? count : nil)
     }
 

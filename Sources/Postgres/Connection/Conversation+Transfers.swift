@@ -101,6 +101,10 @@ extension Conversation {
     private func copyOut(_ rows: Rows, _ options: CopyOptions) async throws(SessionError) -> Answer {
         var writer: CopyWriter = try CopyWriter(rows.columns, options)
         writer.begin(&link.out)
+        if rows.isEndless {
+            subscribe(Cursor(rows)) { writer.append($0, &$1, to: &$2) }
+            return Answer("COPY")
+        }
         let count: Int = try await send(Answer("", counting: Cursor(rows)), limit: .max) {
             writer.append($0, &$1, to: &$2)
         }.count

@@ -33,13 +33,17 @@ final class Conversation {
     var scope: (number: Int, isOpen: Bool) = (0, false)
     /// Leads to ``close(scope:isCommitted:)``.
     let endScope: @Sendable (Int, Bool) -> Void
+    /// Set while the answer to a message is a subscription. Later messages wait for its end.
+    var subscription: SubscriptionAnswer?
+    /// Has ``serve()`` called soon. Any thread may call it.
+    let wake: @Sendable () -> Void
 
     init(
         _ link: Link, _ session: SQLSession, _ open: OpenSession, _ entry: Entry, _ memory: MemoryBudget,
-        endScope: @escaping @Sendable (Int, Bool) -> Void
+        endScope: @escaping @Sendable (Int, Bool) -> Void, wake: @escaping @Sendable () -> Void
     ) {
         (self.link, self.session, self.open, self.entry) = (link, session, open, entry)
-        (self.memory, self.endScope) = (memory, endScope)
+        (self.memory, self.endScope, self.wake) = (memory, endScope, wake)
         link.decoder.isLoggedIn = true
     }
 
@@ -53,7 +57,15 @@ final class Conversation {
 
     /// Handles the messages that have come, until this task is cancelled.
     func serve() async {
-        while !Task.isCancelled {
+        while !Task.isCancelled || subscription != nil {
+            if let answer: SubscriptionAnswer = subscription {
+                do { return try await sendNews(of: answer) } catch {
+                    subscription = nil
+                    await end(isOwedReady: answer.isOwedReady, after: error)
+                    isBusy = false
+                    continue
+                }
+            }
             guard let message: FrontendMessage = link.take() else {
                 sendNotifications()
                 return link.rest()
@@ -61,7 +73,7 @@ final class Conversation {
             exchange(&idleTimer, with: nil)?.cancel()
             isBusy = true
             await handle(message)
-            isBusy = false
+            isBusy = subscription != nil
             if link.out.isFull || !link.channel.isWritable { await link.drain() }
         }
     }
@@ -91,14 +103,23 @@ final class Conversation {
                 throw error
             }
         } catch {
-            await session.failTransaction()
-            if error.code == .invalidAuthorizationSpecification { link.end(error) }
-            guard link.ending == nil else { return }
-            link.out.report(error, as: .error)
-            isSkipping = !isOwedReady
-            if isSkipping { link.flush() }
+            return await end(isOwedReady: isOwedReady, after: error)
         }
-        if isOwedReady { ready() }
+        if let subscription {
+            subscription.isOwedReady = isOwedReady
+        } else if isOwedReady {
+            ready()
+        }
+    }
+
+    /// Ends the answer to a message with an error.
+    private func end(isOwedReady: Bool, after error: SessionError) async {
+        await session.failTransaction()
+        if error.code == .invalidAuthorizationSpecification { link.end(error) }
+        guard link.ending == nil else { return }
+        link.out.report(error, as: .error)
+        isSkipping = !isOwedReady
+        if isOwedReady { ready() } else { link.flush() }
     }
 
     func ready() {
@@ -216,6 +237,7 @@ final class Conversation {
                 link.out.rowDescription(layout, .all(isBinary: answer.isBinary))
                 count = try await send(answer, layout, .all(isBinary: answer.isBinary), limit: .max).count
             }
+            if subscription != nil { return }
             // The last statement is complete only when its transaction is.
             if statements.isEmpty { try await commit() }
             link.out.complete(answer.tag, rows: answer.showsCount ? count : nil)

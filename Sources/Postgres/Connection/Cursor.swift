@@ -28,6 +28,12 @@ final class Cursor {
     /// Whether its rows are the changes of a subscription.
     var isEndless: Bool { rows?.isEndless == true }
 
+    /// See ``EndlessRows/listen(_:)``.
+    func listen(_ listener: @escaping @Sendable () -> Void) { rows?.endless?.listen(listener) }
+
+    /// Drops the rows that it has passed. It must not scroll.
+    func tidy() { if position >= known { kept = [] } }
+
     /// Whether the next row belongs to an epoch that has yet to come.
     var wouldWait: Bool { position >= known && rows?.isAtHand == false }
 

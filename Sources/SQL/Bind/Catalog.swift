@@ -65,7 +65,15 @@ package struct Catalog: CatalogView, Equatable {
 
     package enum Use: Sendable { case see, read, readDeadLetters, write, call, history }
 
-    package init(_ state: CatalogState = CatalogState()) { self.state = state }
+    /// Copies of it share the memory of their other properties.
+    private static let empty: Catalog = Catalog()
+
+    package init() { state = CatalogState() }
+
+    package init(_ state: CatalogState) {
+        self = Self.empty
+        _state = Indirect(wrappedValue: state)
+    }
 
     package static func == (first: Catalog, second: Catalog) -> Bool { first.state == second.state }
 

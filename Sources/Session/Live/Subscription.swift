@@ -25,8 +25,13 @@ package final class Subscription: Sendable {
         group.listen { [bell] in bell.ring() }
     }
 
-    /// From now on, `listener` is called instead of ending a wait of ``next()``. It must return at once.
-    package func listen(_ listener: @escaping @Sendable () -> Void) { group.listen(listener) }
+    /// From now on, `listener` is called on any thread when there may be news. It must return at once.
+    package func listen(_ listener: @escaping @Sendable () -> Void) {
+        group.listen { [bell] in
+            bell.ring()
+            listener()
+        }
+    }
 
     /// Whether ``take(upTo:)`` has an event or an error.
     package var hasNews: Bool { group.hasNews }

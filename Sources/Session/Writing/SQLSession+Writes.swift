@@ -262,7 +262,7 @@ extension SQLSession {
         else { throw Self.noCopy }
         open.hasBegunWork = true
         let write: RunningWrite = try await begin(plan, plan.targets[0], of: RunningStatement(in: open))
-        copying = (write, try RowRules(write.plan.rewrite ?? rewrite, write.target, clock: open.clock))
+        copying = RunningCopy(write, try RowRules(write.plan.rewrite ?? rewrite, write.target, clock: open.clock))
         open.endings.append { session, _ in session.copying = nil }
         return CopyTarget(columns: plan.input)
     }
@@ -270,7 +270,7 @@ extension SQLSession {
     /// Adds rows to the transaction. Their values have the columns' types. Modifiers, defaults and constraints are
     /// applied here.
     package func copy(_ batch: Delta, into target: CopyTarget) async throws(SessionError) {
-        guard let (write, rules) = copying else { throw Self.noCopy }
+        guard let write: RunningWrite = copying?.write, let rules: RowRules = copying?.rules else { throw Self.noCopy }
         do throws(SessionError) {
             try await insert(batch, rules, write)
         } catch var error {
@@ -281,11 +281,22 @@ extension SQLSession {
 
     /// The result has the number of rows. They take effect when the transaction ends.
     package func endCopy(_ target: CopyTarget) async throws(SessionError) -> StatementResult {
-        guard let (write, _) = exchange(&copying, with: nil) else { throw Self.noCopy }
+        guard let write: RunningWrite = exchange(&copying, with: nil)?.write else { throw Self.noCopy }
         let result: StatementResult = try await end(write)
         try await enforceKeys(after: write.statement, in: write.open)
         return result
     }
 
     private static let noCopy: SessionError = SessionError(.statement, .invalidTransactionState, "no COPY is under way")
+}
+
+/// A `COPY … FROM`. It is a class because it is large, and most sessions have none.
+final class RunningCopy {
+    let write: RunningWrite
+    let rules: RowRules
+
+    init(_ write: RunningWrite, _ rules: RowRules) {
+        self.write = write
+        self.rules = rules
+    }
 }
