@@ -89,7 +89,10 @@ class History:
         options = f" WITH (accept = '{accept}')" if accept else ""
         is_back = self.chance.random() < 0.4 and self.pair.both(f"ROLLBACK RELEASE{options}", real())
         self.counts["rollback"] += is_back
-        if self.chance.random() < 0.7:
+        if self.chance.random() < 0.7 and (refusal := self.pair.only_ours("FINISH RELEASE")):
+            # A sink needs its former input until a snapshot has the new one, and the refusal says to make that snapshot.
+            if "to take back the rows of its former input" in str(refusal):
+                self.snapshot()
             self.pair.must("FINISH RELEASE")
         return is_back
 
