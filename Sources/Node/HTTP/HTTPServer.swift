@@ -23,7 +23,7 @@ enum HTTPServer {
         let way: PushShortcut.Way = PushShortcut.Way(
             pushes: SmallPushes(api.coordinator), metrics: api.requests, settings: api.settings, gate: api.gate)
         return Application(
-            responder: StreamResponder(routes: api.router().buildResponder()),
+            responder: api.router().buildResponder(),
             server: HTTPServerBuilder { ClientChannel(responder: $0, limits: connections, way: way) },
             configuration: ApplicationConfiguration(
                 address: .hostname(api.settings.host, port: api.settings.port), serverName: name),

@@ -35,9 +35,12 @@ struct ClientChannel: ServerChildChannel {
     }
 
     func handle(value: Value, logger: Logger) async {
-        defer { value.connection.admission.with { exchange(&$0, with: nil) }?.release() }
         await ClientConnection.$current.withValue(value.connection) {
             await http(for: value.connection).handle(value: value.http, logger: logger)
+        }
+        Takeover.complete(on: value.channel)
+        value.channel.closeFuture.whenComplete { [connection = value.connection] _ in
+            connection.admission.with { exchange(&$0, with: nil) }?.release()
         }
     }
 

@@ -14,7 +14,7 @@ internal import Synchronization
 /// Sends a subscription as server-sent events, one for each epoch.
 ///
 /// While the client keeps up, its connection's thread writes the bytes that all subscribers share, and no task wakes up.
-/// The request's task takes over for large changes, full sockets and the end.
+/// A task takes over for large changes, full sockets and the end.
 // SAFETY: only the connection's event loop touches the variables.
 final class EventStream: @unchecked Sendable {
     /// For each event loop, the streams that have news. One job serves them all.
@@ -54,17 +54,23 @@ final class EventStream: @unchecked Sendable {
         }
     }
 
-    /// Tells when the client has closed its side of the connection.
+    /// Stands before the HTTP handlers, and drops what the client still sends. The stream lives as long as this handler.
     private final class InputWatch: ChannelInboundHandler {
         typealias InboundIn = NIOAny
 
-        private let didClose: () -> Void
+        private let stream: EventStream
 
-        init(didClose: @escaping () -> Void) { self.didClose = didClose }
+        init(_ stream: EventStream) { self.stream = stream }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) {}
+
+        func channelReadComplete(context: ChannelHandlerContext) { context.read() }
+
+        func handlerRemoved(context: ChannelHandlerContext) { stream.outlet = nil }
 
         func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-            if event as? ChannelEvent == .inputClosed { didClose() }
-            context.fireUserInboundEventTriggered(event)
+            if event is ChannelShouldQuiesceEvent { stream.stop() }
+            if event as? ChannelEvent == .inputClosed { stream.probe() }
         }
     }
 
@@ -108,11 +114,9 @@ final class EventStream: @unchecked Sendable {
     private let subscription: Subscription
     private let channel: any Channel
     private let line: Line
-    /// Rings when the task must take over.
-    private let bell: Doorbell = Doorbell()
     /// Where the body's chunks are written: past the encoder, which would frame them anew for each client.
     private var outlet: ChannelHandlerContext?
-    /// Whether the event loop writes, and not the task.
+    /// Whether the event loop writes, and no task.
     private var isDirect: Bool = false
 
     private init(_ subscription: Subscription, to channel: any Channel) {
@@ -123,54 +127,34 @@ final class EventStream: @unchecked Sendable {
 
     /// The answer that sends a subscription's events over a request's connection.
     static func response(_ subscription: Subscription, to channel: any Channel) -> Response {
-        var headers: HTTPFields = [.contentType: "text/event-stream", .cacheControl: "no-store"]
+        var headers: HTTPFields = [.contentType: "text/event-stream", .cacheControl: "no-store", .connection: "close"]
         if let buffering { headers[buffering] = "no" }
         let stream = EventStream(subscription, to: channel)
         return Response(
             status: .ok, headers: headers,
-            body: ResponseBody { writer in
-                try await stream.run()
-                try await writer.finish(nil)
+            body: ResponseBody { _ in
+                try await channel.eventLoop.submit { try stream.watchInput() }.get()
+                if Task.isShuttingDownGracefully { stream.stop() }
+                try await Takeover.take(channel) { stream.begin() }
             })
     }
 
-    /// Call it once the answer's header is written. It returns after the event that says why the subscription has ended.
-    private func run() async throws {
-        subscription.listen { [weak self] in if let self { line.add(self) } }
-        channel.eventLoop.execute { self.watchInput() }
-        channel.closeFuture.whenComplete { [bell] _ in bell.ring() }
-        try await withTaskCancellationHandler {
-            try await withGracefulShutdownHandler {
-                try await follow()
-            } onGracefulShutdown: { [self] in
-                subscription.close(SessionError(CoordinationError(.stopped, "the node is stopping")))
-                // A client that does not read must not hold up the stop.
-                channel.eventLoop.scheduleTask(in: .seconds(1)) { [channel] in channel.close(promise: nil) }
-            }
-        } onCancel: {
-            channel.close(promise: nil)
-        }
+    private func stop() {
+        subscription.close(SessionError(CoordinationError(.stopped, "the node is stopping")))
+        // A client that does not read must not hold up the stop.
+        channel.eventLoop.scheduleTask(in: .seconds(1)) { [channel] in channel.close(promise: nil) }
     }
 
-    private func follow() async throws {
-        while channel.isActive, !Task.isCancelled {
-            let event: Subscription.LiveEvent?
-            do throws(SessionError) {
-                event = try subscription.take()
-            } catch {
-                return try await send(Self.chunk("event: error\ndata: \(Failure(error).json.text)\n\n".utf8))
-            }
-            if let event {
-                try await send(event)
-                continue
-            }
-            channel.eventLoop.execute {
-                self.isDirect = true
-                self.deliver()
-            }
-            await bell.wait()
+    /// Sends the events that wait. Returns false after the one that says why the subscription has ended.
+    private func catchUp() async throws -> Bool {
+        do {
+            while let event: Subscription.LiveEvent = try subscription.take() { try await send(event) }
+            return true
+        } catch let error as SessionError {
+            try await send(Self.chunk("event: error\ndata: \(Failure(error).json.text)\n\n".utf8))
+            try await send(Self.chunk([]))
+            return false
         }
-        throw ChannelError.ioOnClosedChannel
     }
 
     private func send(_ event: Subscription.LiveEvent) async throws {
@@ -203,23 +187,29 @@ final class EventStream: @unchecked Sendable {
 
     // MARK: On the event loop
 
+    private func watchInput() throws {
+        let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
+        let encoder: ChannelHandlerContext = try pipeline.context(handlerType: HTTPResponseEncoder.self)
+        try pipeline.addHandler(InputWatch(self), position: .before(encoder.handler))
+        outlet = encoder
+    }
+
+    private func begin() {
+        subscription.listen { [weak self] in if let self { line.add(self) } }
+        outlet?.read()
+        isDirect = true
+        deliver()
+    }
+
     /// A client that has gone looks like one that only sends no more. A comment tells them apart, because it fails for the first.
-    private func watchInput() {
-        let watch = InputWatch { [weak self] in
-            guard let self, isDirect else { return }
-            write(Self.chunk(":\n\n".utf8), nil)
-            outlet?.flush()
-        }
-        do {
-            let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
-            try pipeline.addHandler(watch, position: .after(try pipeline.handler(type: ConnectionWatch.self)))
-        } catch {
-            // The connection has ended already.
-        }
+    private func probe() {
+        guard isDirect else { return }
+        write(Self.chunk(":\n\n".utf8), nil)
+        outlet?.flush()
     }
 
     private func deliver() {
-        guard isDirect else { return }
+        guard isDirect, outlet != nil else { return }
         defer { outlet?.flush() }
         do throws(SessionError) {
             while channel.isWritable,
@@ -232,20 +222,20 @@ final class EventStream: @unchecked Sendable {
             // The task gets the same error.
         }
         isDirect = false
-        bell.ring()
+        Task {
+            do {
+                guard try await catchUp() else { return channel.close(promise: nil) }
+            } catch { return channel.close(promise: nil) }
+            channel.eventLoop.execute {
+                self.isDirect = true
+                self.deliver()
+            }
+        }
     }
 
     private func write(_ bytes: ByteBuffer, _ promise: EventLoopPromise<Void>?) {
-        do {
-            guard channel.isActive else { throw ChannelError.ioOnClosedChannel }
-            let outlet: ChannelHandlerContext =
-                try outlet ?? channel.pipeline.syncOperations.context(handlerType: HTTPResponseEncoder.self)
-            self.outlet = outlet
-            outlet.write(NIOAny(bytes), promise: promise)
-        } catch {
-            outlet = nil
-            promise?.fail(error)
-        }
+        guard let outlet else { return promise?.fail(ChannelError.ioOnClosedChannel) ?? () }
+        outlet.write(NIOAny(bytes), promise: promise)
     }
 
     // MARK: Events

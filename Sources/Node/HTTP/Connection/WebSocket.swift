@@ -34,6 +34,8 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
     private let continuation: AsyncStream<[UInt8]>.Continuation
     /// nil once the closing frame is sent.
     private var outlet: ChannelHandlerContext?
+    /// The same until the connection has ended.
+    private var inlet: ChannelHandlerContext?
     private var waiting: Int = 0
     private var isReadHeld: Bool = false
     private var unansweredPings: Int = 0
@@ -131,6 +133,8 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
         close(failure.status == 413 ? .messageTooLarge : failure.status >= 500 ? .goingAway : .policyViolation)
     }
 
+    func stop() { end(with: Failure(.notReady, "the node is stopping")) }
+
     /// The connection stays open for a moment, because a socket that is closed with unread bytes loses its last ones.
     private func close(_ code: WebSocketErrorCode) {
         guard isOpen else { return }
@@ -146,28 +150,32 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
 
     private func write(_ frame: WebSocketFrame) { outlet?.write(Self.wrapOutboundOut(frame), promise: nil) }
 
+    /// Asks for the client's next bytes, unless too much waits.
+    func readOn() {
+        isReadHeld = isOpen && (waiting >= Self.waitingMax || !channel.isWritable)
+        if !isReadHeld { inlet?.read() }
+    }
+
     private func resumeReading() {
         guard isReadHeld else { return }
         isReadHeld = false
-        channel.read()
+        readOn()
     }
 
     // MARK: The pipeline's events
 
     func handlerAdded(context: ChannelHandlerContext) {
-        if context.channel.isActive { outlet = context } else { continuation.finish() }
+        if context.channel.isActive { (outlet, inlet) = (context, context) } else { continuation.finish() }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
         outlet = nil
+        inlet = nil
         onWritable = nil
         continuation.finish()
     }
 
-    func read(context: ChannelHandlerContext) {
-        isReadHeld = isOpen && (waiting >= Self.waitingMax || !channel.isWritable)
-        if !isReadHeld { context.read() }
-    }
+    func read(context: ChannelHandlerContext) { readOn() }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let frame: WebSocketFrame = Self.unwrapInboundIn(data)
@@ -188,7 +196,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
     }
 
     /// The HTTP handlers would wait for the rest of a request.
-    func channelReadComplete(context: ChannelHandlerContext) {}
+    func channelReadComplete(context: ChannelHandlerContext) { readOn() }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         context.fireChannelWritabilityChanged()
@@ -202,6 +210,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event as? ChannelEvent == .inputClosed { context.close(promise: nil) }
+        if event is ChannelShouldQuiesceEvent { stop() }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

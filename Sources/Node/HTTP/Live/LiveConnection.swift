@@ -5,7 +5,6 @@ internal import Dataflow
 internal import Log
 internal import NIOCore
 internal import SQL
-internal import ServiceLifecycle
 internal import Session
 
 /// One client of `/live`: it logs the client in, and carries out its messages in order. First rows and waits take their
@@ -43,13 +42,11 @@ struct LiveConnection {
         sender = LiveSender(socket) { ids in requests.with { for id in ids { Self.remove(id, from: &$0) } } }
     }
 
-    /// Returns when the connection has ended.
-    func run() async {
-        await withGracefulShutdownHandler {
+    /// Carries out the client's messages until the connection ends.
+    func begin() {
+        Task {
             var own: LiveConnection = self
             await own.serve()
-        } onGracefulShutdown: { [sender] in
-            sender.end(with: Failure(.notReady, "the node is stopping"))
         }
     }
 

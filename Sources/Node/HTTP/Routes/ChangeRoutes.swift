@@ -19,7 +19,6 @@ struct ChangeRoutes {
     }
 
     private func changes(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
-        // This runs in a task of its own, so the connection's task keeps none of the memory that it takes.
         let subscription: Subscription = try await context.whileConnected { try await subscribe(request, context) }
         return EventStream.response(subscription, to: context.channel)
     }

@@ -2,6 +2,7 @@ internal import Coordination
 internal import HTTPTypes
 internal import Hummingbird
 internal import NIOCore
+internal import ServiceLifecycle
 internal import Session
 
 /// `/live`: one WebSocket for all live queries of a page.
@@ -28,10 +29,12 @@ struct LiveRoutes: Sendable {
         return Response(
             status: .switchingProtocols,
             body: ResponseBody { _ in
-                await connection.run()
-                // The client gets its last message before the server closes the connection.
-                try await socket.channel.closeFuture.get()
-                throw ChannelError.ioOnClosedChannel
+                let isStopping: Bool = Task.isShuttingDownGracefully
+                try await Takeover.take(socket.channel) {
+                    if isStopping { socket.stop() }
+                    socket.readOn()
+                    connection.begin()
+                }
             })
     }
 }

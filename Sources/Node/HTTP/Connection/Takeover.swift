@@ -1,0 +1,38 @@
+internal import NIOCore
+internal import NIOHTTP1
+
+/// Takes a connection away from the HTTP server, for an answer that never ends.
+///
+/// The server's task for a connection holds about 20 kB, which is as much as all else that a subscriber needs. That task ends
+/// when an answer's body throws. The server then closes the connection, and this handler keeps it from doing so.
+final class Takeover: ChannelOutboundHandler, RemovableChannelHandler, Sendable {
+    typealias OutboundIn = NIOAny
+
+    private struct TakenOver: Error {}
+
+    private let begin: @Sendable () -> Void
+
+    private init(_ begin: @escaping @Sendable () -> Void) { self.begin = begin }
+
+    /// Call it in an answer's body, and let it throw. The server reads no more, so a handler before its own must ask for reads.
+    ///
+    /// - Parameter begin: is called on the event loop once the server's task has ended.
+    static func take(_ channel: any Channel, then begin: @escaping @Sendable () -> Void) async throws -> Never {
+        try await channel.eventLoop.submit {
+            let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
+            let encoder: ChannelHandlerContext = try pipeline.context(handlerType: HTTPResponseEncoder.self)
+            try channel.syncOptions?.setOption(.autoRead, value: false)
+            try pipeline.addHandler(Takeover(begin), position: .before(encoder.handler))
+        }.get()
+        throw TakenOver()
+    }
+
+    /// Call it when the server's task for a connection has ended.
+    static func complete(on channel: any Channel) {
+        channel.pipeline.handler(type: Takeover.self).whenSuccess { takeover in
+            channel.pipeline.syncOperations.removeHandler(takeover).whenSuccess(takeover.begin)
+        }
+    }
+
+    func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) { promise?.succeed() }
+}
