@@ -131,6 +131,10 @@ package final class ProgramRun: @unchecked Sendable {
     }
 
     private func arranged(_ rows: Delta?) throws(RunHalt) -> QueryResult {
+        if let rows, rows.count == 1, rows.weights == nil, plan.offset == 0, plan.limit != 0 {
+            let shown = Delta(columns: Array(rows.columns.prefix(plan.columns.count)), count: 1)
+            return QueryResult(columns: plan.columns, batches: [shown])
+        }
         do throws(QueryError) {
             return try QueryRunner.arrange(rows.map { [$0] } ?? [], plan, { steps.stop.endsWork() }) { bytes in
                 peakBytes = max(peakBytes, bytes)
@@ -170,7 +174,9 @@ package final class ProgramRun: @unchecked Sendable {
             let made: StepRows = try compute(step, from: asked, shape: wanted.shape)
             found = StepRows(rows: made.rows?.within(rest), isAll: made.isAll)
         }
-        if step.isShared, found.isAll, wanted.ranges.isEmpty, wanted.bounds.isEmpty { step.whole = found }
+        if step.isShared || step.isConstant, found.isAll, wanted.ranges.isEmpty, wanted.bounds.isEmpty {
+            step.whole = found
+        }
         return found
     }
 
@@ -180,7 +186,11 @@ package final class ProgramRun: @unchecked Sendable {
         case .topN: return StepRows(rows: try apply(step, to: [try firstRows(of: step.inputs[0], asked[0])]))
         case .filter, .project:
             let input: StepRows = try rows(of: step.inputs[0], asked[0])
-            guard let given: Delta = input.rows else { return input }
+            guard let given: Delta = input.rows, !step.onlyNarrows else { return input }
+            if let picked: [Int] = step.picked {
+                let rows = Delta(columns: picked.map { given.columns[$0] }, weights: given.weights, count: given.count)
+                return StepRows(rows: rows, isAll: input.isAll)
+            }
             let made: Delta? = step.keepsOperator ? try applyKept(step, to: given) : try apply(step, to: [given])
             return StepRows(rows: made, isAll: input.isAll)
         default:
@@ -200,6 +210,11 @@ package final class ProgramRun: @unchecked Sendable {
             step.firstInputs[shape] = costs[1] < costs[0] ? 1 : 0
         }
         let first: Int = step.firstInputs[shape] ?? 0
+        if join.kind == .semi, join.leftKeys.count == 1, join.condition == nil, join.nullSafe.isEmpty,
+            step.inputTypes[0][join.leftKeys[0]].comparesAsStored
+        {
+            return try rowsWithPartners(step, keys: (join.leftKeys[0], join.rightKeys[0]), given, first: first)
+        }
         let leading: StepRows = try rows(of: step.inputs[first], given[first])
         var asked: WantedRows = given[1 - first]
         if join.kind != .full {
@@ -217,6 +232,35 @@ package final class ProgramRun: @unchecked Sendable {
         guard partners.rows != nil || !needsBoth else { return StepRows(isAll: isAll) }
         let sides: [Delta?] = first == 0 ? [leading.rows, partners.rows] : [partners.rows, leading.rows]
         return StepRows(rows: try apply(step, to: sides), isAll: isAll)
+    }
+
+    /// A semi join on one column, as a policy's memberships make it. The right side is a list of values, so it needs no operator.
+    private func rowsWithPartners(_ step: ProgramStep, keys: (left: Int, right: Int), _ given: [WantedRows], first: Int)
+        throws(RunHalt) -> StepRows
+    {
+        var asked: WantedRows = given[1 - first]
+        guard first == 0 else {
+            guard let values: Column = try values(of: step.inputs[1], keys.right, given[1]) else { return StepRows() }
+            asked.ranges[keys.left, default: ColumnRange()].add(values: values)
+            return try rows(of: step.inputs[0], asked)
+        }
+        let left: StepRows = try rows(of: step.inputs[0], given[0])
+        guard let candidates: Delta = left.rows else { return left }
+        asked.ranges[keys.right, default: ColumnRange()].add(values: candidates.columns[keys.left])
+        guard let values: Column = try values(of: step.inputs[1], keys.right, asked) else {
+            return StepRows(isAll: left.isAll)
+        }
+        var range = ColumnRange()
+        range.add(values: values)
+        return StepRows(rows: candidates.within([keys.left: range]), isAll: left.isAll)
+    }
+
+    /// The values of a column, in any order and perhaps repeated. nil if the step has no rows.
+    private func values(of step: ProgramStep, _ column: Int, _ wanted: WantedRows) throws(RunHalt) -> Column? {
+        guard case .aggregate(let distinct) = step.node.kind, distinct.calls.isEmpty,
+            let (asked, rest) = step.split(wanted, constants), rest.isEmpty
+        else { return try rows(of: step, wanted).rows?.columns[column] }
+        return try rows(of: step.inputs[0], asked[0]).rows?.columns[distinct.groupBy[column]]
     }
 
     // MARK: Operators

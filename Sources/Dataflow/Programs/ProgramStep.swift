@@ -30,7 +30,7 @@ final class ProgramSteps: @unchecked Sendable {
         }
         guard let last: ProgramStep = steps[program.plan.output] else { preconditionFailure("a plan has its output") }
         output = last
-        shared = steps.values.filter(\.isShared)
+        shared = steps.values.filter { $0.isShared && !$0.isConstant }
         stop.refuse = { [unowned stop] _ in stop.isSet = true }
     }
 
@@ -47,10 +47,16 @@ final class ProgramSteps: @unchecked Sendable {
 
 /// One operator of a ``QueryProgram``. It knows which rows of its inputs it needs for some of its own.
 final class ProgramStep {
+    /// A filter has only the conditions that ``tests`` lacks.
     let node: GraphNode
     let inputs: [ProgramStep]
     let inputTypes: [[DataType]]
     let scan: QueryProgram.ScannedRelation?
+    private let tests: [RangeTest]
+    /// Whether it is a filter that has nothing but these.
+    let onlyNarrows: Bool
+    /// For a projection that computes nothing: the columns of its input.
+    let picked: [Int]?
     /// The numbers of the constants in its expressions.
     let constants: [Int]
     /// Whether one operator serves all runs. It then gets the constants as further columns of its input.
@@ -60,13 +66,31 @@ final class ProgramStep {
     var unread: [UnreadColumn]
     /// For a join: the input to begin with, by the ``WantedRows/shape`` of what is asked of it.
     var firstInputs: [Int: Int] = [:]
-    /// For a shared step: all its rows, once this run has made them.
+    /// For a shared step: all its rows, once this run has made them. Constant rows stay for later runs.
     var whole: StepRows?
     private var readers: Int = 0
 
     var isShared: Bool { readers > 1 }
 
-    init(_ node: GraphNode, inputs: [ProgramStep], _ scan: QueryProgram.ScannedRelation?) {
+    var isConstant: Bool { if case .values = node.kind { true } else { false } }
+
+    init(_ given: GraphNode, inputs: [ProgramStep], _ scan: QueryProgram.ScannedRelation?) {
+        var node: GraphNode = given
+        var tests: [RangeTest] = []
+        var others: [Expression] = []
+        if case .filter(let condition) = node.kind {
+            for part in condition.conjuncts {
+                if let test = RangeTest(part) { tests.append(test) } else { others.append(part) }
+            }
+            if !others.isEmpty { node.kind = .filter(others.count == 1 ? others[0] : .and(others)) }
+        }
+        self.tests = tests
+        onlyNarrows = !tests.isEmpty && others.isEmpty
+        if case .project(let expressions) = node.kind, expressions.allSatisfy({ $0.inputColumn != nil }) {
+            picked = expressions.compactMap(\.inputColumn)
+        } else {
+            picked = nil
+        }
         self.node = node
         self.inputs = inputs
         self.scan = scan
@@ -104,10 +128,12 @@ final class ProgramStep {
         }
         switch node.kind {
         case .filter(let condition):
-            var finder = RangeFinder(types: node.types, ranges: wanted.ranges, constants: values)
+            asked[0] = wanted
+            for test in tests { test.narrow(&asked[0].ranges[test.column, default: ColumnRange()], values) }
+            guard !onlyNarrows else { return asked[0].isImpossible ? nil : (asked, rest) }
+            var finder = RangeFinder(types: node.types, ranges: asked[0].ranges, constants: values)
             finder.filter(condition)
             guard !finder.isEmpty else { return nil }
-            asked[0] = wanted
             asked[0].ranges = finder.ranges
             asked[0].bounds += finder.bounds
         case .project(let expressions):

@@ -32,8 +32,30 @@ extension Delta {
     /// The rows within these ranges of its columns. nil if there are none.
     func within(_ ranges: [Int: ColumnRange]) -> Delta? {
         guard !ranges.isEmpty else { return count > 0 ? self : nil }
-        let tests: [(values: Column, range: ColumnRange)] = ranges.map { (columns[$0.key], $0.value) }
-        let rows: Delta = kept { row in tests.allSatisfy { $0.range.contains($0.values, row: row) } }
-        return rows.count > 0 ? rows : nil
+        return withUnsafeTemporaryAllocation(of: Int32.self, capacity: count) { rows in
+            for row in 0..<count { rows[row] = Int32(row) }
+            var left: Int = count
+            for (column, range) in ranges {
+                left = range.keep(UnsafeMutableBufferPointer(rebasing: rows[..<left]), of: columns[column])
+            }
+            return left == 0 ? nil : left == count ? self : gather(UnsafeBufferPointer(rebasing: rows[..<left]))
+        }
+    }
+}
+
+extension ColumnRange {
+    /// Moves the numbers of the rows that it contains to the front, and returns how many they are.
+    fileprivate func keep(_ rows: UnsafeMutableBufferPointer<Int32>, of column: Column) -> Int {
+        func keep(where isKept: (Int) -> Bool) -> Int {
+            var count: Int = 0
+            for row in rows where isKept(Int(row)) {
+                rows[count] = row
+                count += 1
+            }
+            return count
+        }
+        guard let only: Column = values, only.count == 1 else { return keep { contains(column, row: $0) } }
+        guard contains(only, row: 0) else { return 0 }
+        return keep { !column.isNull($0) && RowOrder.compareValues(column, $0, only, 0) == 0 }
     }
 }

@@ -12,7 +12,7 @@ package struct ColumnRange: Sendable {
     package var values: Column?
 
     /// Narrows it by `column symbol value`.
-    fileprivate mutating func add(_ symbol: Substring, _ value: Column) {
+    mutating func add(_ symbol: Substring, _ value: Column) {
         guard !value.isNull(0) else { return add(values: value) }
         if symbol == "=" { return add(values: value) }
         let bound: Bound = Bound(value: value, isStrict: symbol.count == 1)
@@ -209,7 +209,7 @@ struct RangeFinder {
     private typealias Comparison = (column: Int, symbol: Substring, value: Column)
 
     /// Each symbol, and the one that says the same of swapped operands.
-    private static let mirrored: [Substring: Substring] = ["=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="]
+    static let mirrored: [Substring: Substring] = ["=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="]
 
     private func comparison(_ condition: Expression) -> Comparison? {
         guard case .call(let key, let operands, _) = condition, operands.count == 2,

@@ -11,18 +11,21 @@ package struct SortedRows {
         if deltas.contains(where: { $0.weights != nil }) {
             weights = Column.bigints(deltas.flatMap { delta in (0..<delta.count).map { delta.weight(at: $0) } })
         }
-        let columns: [Column] = deltas[0].columns.indices.map { index in
-            Column.concatenating(deltas.map { $0.columns[index] })
-        }
+        let columns: [Column] =
+            deltas.count == 1
+            ? deltas[0].columns
+            : deltas[0].columns.indices.map { index in Column.concatenating(deltas.map { $0.columns[index] }) }
         rows = Delta(columns: columns, weights: weights, count: deltas.reduce(0) { $0 + $1.count })
         let keys: [SortKey] =
             orderBy + columns.indices.map { SortKey(column: $0, descending: false, nullsFirst: false) }
         var order: [Int32] = RowSieve.all(0..<Int32(rows.count))
         var (comparisons, isOver): (Int, Bool) = (0, false)
+        let ranks: [Int64]? = keys.first.flatMap { Self.ranks(of: columns[$0.column], isDescending: $0.descending) }
         order.sort { first, second in
             if isOver { return false }
             comparisons += 1
             if comparisons & 0xFFFF == 0 { isOver = isCancelled() }
+            if let ranks, ranks[Int(first)] != ranks[Int(second)] { return ranks[Int(first)] < ranks[Int(second)] }
             let result: Int = Self.compare(columns, Int(first), columns, Int(second), by: keys)
             if result != 0 { return result < 0 }
             // Of values that SQL calls equal but prints differently, the least encoding comes first.
@@ -33,6 +36,18 @@ package struct SortedRows {
             return false
         }
         self.order = order
+    }
+
+    /// Numbers that sort as the rows of a column do, and are quicker to compare. nil unless it has whole numbers or times,
+    /// and no NULL.
+    private static func ranks(of column: Column, isDescending: Bool) -> [Int64]? {
+        guard column.validity == nil else { return nil }
+        let flip: Int64 = isDescending ? -1 : 0
+        return switch column.type.storage {
+        case .int32: column.withValues(as: Int32.self) { $0.map { Int64($0) ^ flip } }
+        case .int64: column.withValues(as: Int64.self) { $0.map { $0 ^ flip } }
+        default: nil
+        }
     }
 
     /// Negative if the first row comes before the second.

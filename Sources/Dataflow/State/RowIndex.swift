@@ -332,6 +332,12 @@ package final class RowIndex {
 
     private func position(of end: End, isStart: Bool) -> Position {
         guard !end.values.isEmpty else { return position { _ in !isStart } }
+        // A wide number has no prefix, and asking for one would make the index give up all its prefixes.
+        let storage = end.values[0].type.storage
+        let prefix: Int64? = hasPrefixes && storage != .decimal ? prefixes(of: end.values[0])[0] : nil
+        if let prefix, end.values.count == 1, storage == .int32 || storage == .int64, prefix != .min, prefix != .max {
+            return position { $0.prefix < prefix || $0.prefix == prefix && end.isStrict == isStart }
+        }
         let columns: [Column] = end.values + values.types[end.values.count...].map { Column(nulls: 1, of: $0) }
         var row: Int32 = 0
         withUnsafePointer(to: Int32(0)) {
@@ -340,6 +346,7 @@ package final class RowIndex {
         defer { values.remove(row) }
         let keys: [SortKey] = Array(order.prefix(end.values.count))
         return position { entry in
+            if let prefix, entry.prefix != prefix { return entry.prefix < prefix }
             let result: Int = values.compare(by: keys, entry.row, row)
             return result < 0 || result == 0 && end.isStrict == isStart
         }
