@@ -52,10 +52,10 @@ package struct PreparedQuery: Sendable {
     }
 
     /// The same query under later definitions, which are known not to change what it means.
-    func under(_ later: CatalogState) -> PreparedQuery {
+    func under(_ later: Catalog) -> PreparedQuery {
         PreparedQuery(
             identity: identity, columns: columns, relations: relations, readsClock: readsClock, isUnsteady: isUnsteady,
-            text: text, client: client, settings: settings, rights: rights, catalog: Catalog(later))
+            text: text, client: client, settings: settings, rights: rights, catalog: later)
     }
 
     /// Whether the client's rights and the definitions are still those that it was made with.

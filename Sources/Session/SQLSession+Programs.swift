@@ -26,7 +26,8 @@ extension SQLSession {
         guard transaction?.isImplicit != true, sharesPlans, !settings.awaitsWrites,
             let ticket: LookUpTicket = platform.coordinator.knownTicket, ticket.covers(settings.after),
             ticket.covers(seen), renewRightsAtOnce(),
-            let plan: SharedPlan = known.shared.plan(on: basis(Catalog(ticket.catalog))),
+            let plan: SharedPlan = known.shared.plan(
+                on: PlanSlot.Basis(catalogNumber: platform.sessions.plans.number(of: ticket), rights, settings)),
             let program: QueryProgram = plan.program, ticket.serves(program),
             // Only a transaction takes back the first settings if a later one is refused.
             !plan.configures || transaction != nil,
@@ -162,14 +163,8 @@ extension SQLSession {
 
     /// Takes the client's present settings into its ``rights``. Returns false if anything else about these has changed.
     private func renewRightsAtOnce() -> Bool {
-        guard !platform.caller.stillHas(rights) else { return true }
-        let client: Client = platform.caller.client
-        guard let policy: Policy = platform.coordinator.currentPolicy, policy === rights?.policy,
-            rights?.session.role == client.session.role,
-            let renewed: Rights = policy.rights(ofClient: client, now: WallClock.microseconds)
-        else { return false }
-        rights = renewed
-        return true
+        rights?.take(settings: settings.facts.settings)
+        return platform.caller.stillHas(rights)
     }
 
     /// Counts a run, and does what its answer means to the session. nil if it has none that may be given.

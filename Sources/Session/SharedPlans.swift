@@ -27,8 +27,10 @@ package final class SharedPlans: Sendable {
 
     private struct CacheState {
         var catalog = Catalog()
-        /// RunCounts the changes of `catalog`.
+        /// Counts the changes of `catalog`.
         var number: Int = 0
+        /// The serial number of the last ticket that is known to have `catalog`.
+        var ticket: Int?
         /// The plans that were made or used lately, and the others. An empty list says that the text has none.
         var recent: [PlanKey: [SharedPlan]] = [:]
         var older: [PlanKey: [SharedPlan]] = [:]
@@ -73,6 +75,17 @@ package final class SharedPlans: Sendable {
     func number(of catalog: Catalog) -> Int {
         state.withLock { state in
             state.follow(catalog)
+            return state.number
+        }
+    }
+
+    /// The same for a ticket's definitions.
+    func number(of ticket: LookUpTicket) -> Int {
+        state.withLock { state in
+            if state.ticket != ticket.serial {
+                state.follow(Catalog(ticket.catalog))
+                state.ticket = ticket.serial
+            }
             return state.number
         }
     }
@@ -130,7 +143,7 @@ final class PlanSlot: Sendable {
     /// All that has decided which plan it got.
     struct Basis: Equatable {
         private let catalogNumber: Int
-        private weak var policy: Policy?
+        private let policy: Int?
         private let roles: Set<String>?
         private let scope: Set<String>?
         private let user: String?
@@ -139,7 +152,7 @@ final class PlanSlot: Sendable {
 
         init(catalogNumber: Int, _ rights: Rights?, _ settings: SessionSettings) {
             self.catalogNumber = catalogNumber
-            policy = rights?.policy
+            policy = rights?.policy.serial
             roles = rights?.roles
             scope = rights?.scope
             user = rights?.user
@@ -148,7 +161,7 @@ final class PlanSlot: Sendable {
         }
 
         static func == (first: Basis, second: Basis) -> Bool {
-            first.catalogNumber == second.catalogNumber && first.policy === second.policy && first.user == second.user
+            first.catalogNumber == second.catalogNumber && first.policy == second.policy && first.user == second.user
                 && first.roles == second.roles && first.scope == second.scope && first.searchPath == second.searchPath
                 && (first.style === second.style || first.style == second.style)
         }

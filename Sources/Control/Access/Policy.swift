@@ -61,6 +61,10 @@ package struct Client: Hashable, Sendable {
 
 /// All that decides who may do what, at one version of the control log.
 package final class Policy: Sendable {
+    private static let lastSerial: Atomic<Int> = Atomic(0)
+
+    /// No other policy of the process has this number.
+    package let serial: Int = Policy.lastSerial.add(1, ordering: .relaxed).newValue
     package let access: Access
     package let catalog: CatalogState
     /// See ``Access/hasUsers``.

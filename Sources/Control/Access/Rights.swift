@@ -97,10 +97,15 @@ package struct Rights: Sendable {
             rights = Rights(policy, user: role, roles: [role], scope: scope.map(Array.init), expires: expires)
             rights.login = login
         }
-        rights.session = session
-        // Only policies read them, and plans are kept as long as these stay.
-        if policy.access.rowSecurity == nil { rights.session.settings = [:] }
+        rights.session.role = session.role
+        rights.take(settings: session.settings)
         return rights
+    }
+
+    /// The session has changed its settings.
+    package mutating func take(settings: [String: String]) {
+        // Only policies read them, and plans are kept as long as these stay.
+        if policy.access.rowSecurity != nil { session.settings = settings }
     }
 
     /// Why this is not allowed. nil if it is. `catalog` is a statement's own, if it has one.

@@ -15,6 +15,10 @@ package final class LookUpTicket: Sendable {
         let errors: [Int: ViewShard]
     }
 
+    private static let lastSerial: Atomic<Int> = Atomic(0)
+
+    /// No other ticket of the process has this number.
+    package let serial: Int = LookUpTicket.lastSerial.add(1, ordering: .relaxed).newValue
     package let catalog: CatalogState
     package var epoch: Epoch { serving.epoch }
     package var frontier: Frontier { serving.frontier }
@@ -61,7 +65,7 @@ final class LookUpTickets: Sendable {
     }
 
     /// In microseconds. It is far shorter than a lease.
-    fileprivate static let life: Int64 = 20_000
+    fileprivate static let life: Int64 = 100_000
     fileprivate let state: Mutex<State> = Mutex(State())
 
     func revoke() { _ = state.withLock { exchange(&$0, with: State()) } }

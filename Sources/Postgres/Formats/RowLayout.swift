@@ -37,12 +37,13 @@ struct RowLayout {
             out.message(message) { body in
                 body.put(Int16(truncatingIfNeeded: fields.count))
                 for index in fields.indices {
-                    guard !batch.columns[index].isNull(row) else {
+                    let column: Column = batch.columns[index]
+                    guard !column.isNull(row) else {
                         body.put(Int32(-1))
                         continue
                     }
                     let (type, start): (WireType, Int) = (fields[index].type, body.reserveLength())
-                    batch.columns[index].withRaw(row) { raw in
+                    column.withRaw(row) { raw in
                         if formats.isBinary(index) {
                             BinaryFormat.append(type, raw, to: &body)
                         } else {

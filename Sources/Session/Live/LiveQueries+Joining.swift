@@ -214,7 +214,7 @@ extension LiveQueries {
     // MARK: Queries
 
     private func makeQuery(_ binding: Binding, at step: LiveStep) -> SharedQuery {
-        let query = SharedQuery(binding.key, binding.prepared, step.catalog)
+        let query = SharedQuery(binding.key, binding.prepared.under(step.catalogOfQueries), step.catalog)
         let id = ObjectIdentifier(query)
         queries[binding.key] = query
         for (name, tokens) in binding.tokens {

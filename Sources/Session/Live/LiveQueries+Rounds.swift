@@ -96,7 +96,7 @@ extension LiveQueries {
         let outcome: RunOutcome
         do {
             outcome = try await Self.outcome(
-                of: query.prepared.under(step.catalog), query.key, from: query.content, backlog.changes,
+                of: query.prepared.under(step.catalogOfQueries), query.key, from: query.content, backlog.changes,
                 needsRun: backlog.needsRun, completeViews: query.completeViews, at: step.pin, step.catalog, sessions)
         } catch { return retire(query, after: error) }
         guard !query.isRetired else { return }

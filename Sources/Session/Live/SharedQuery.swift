@@ -2,11 +2,14 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 internal import Log
+internal import SQL
 
 /// A committed epoch at which ``LiveQueries`` has stopped. The shards keep the epoch while anything refers to this.
 final class LiveStep {
     let pin: PinnedEpoch
     let catalog: CatalogState
+    /// The same for the queries, which all share this one.
+    let catalogOfQueries: Catalog
     /// The first part of the tokens of this epoch, by the relation and the epoch of its rows.
     var places: [RelationID: (epoch: Epoch, text: String)] = [:]
     var positions: [[RelationID]: CoveredPositions] = [:]
@@ -14,6 +17,7 @@ final class LiveStep {
     init(_ changes: EpochChanges) {
         pin = changes.pin
         catalog = changes.catalog
+        catalogOfQueries = Catalog(changes.catalog)
     }
 
     var epoch: Epoch { pin.moment.epoch }

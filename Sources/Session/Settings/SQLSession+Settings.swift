@@ -14,6 +14,8 @@ struct SettingsHistory {
     /// What the client was told, and whether a setting was changed since.
     var reported: [String: String] = [:]
     var isChanged: Bool = true
+    /// Whether the open transaction has changed a setting that is not the application's own.
+    var hasChangedBuiltIn: Bool = false
 }
 
 /// SET, RESET and SHOW.
@@ -64,7 +66,7 @@ extension SQLSession {
                 hint: "DISCARD ALL removes them.")
         }
         guard !isLocal || transaction != nil else { return }
-        willChangeSettings()
+        willChangeSettings(isBuiltIn: Setting.named(name) != nil)
         swap(&settings, &changed)
         history.lasting = isLocal ? history.lasting ?? changed : try history.lasting?.setting(name, to: text)
     }
@@ -88,9 +90,10 @@ extension SQLSession {
     }
 
     /// Sees to it that the end of the transaction, or ROLLBACK TO, restores what it must.
-    func willChangeSettings() {
-        history.isChanged = true
+    func willChangeSettings(isBuiltIn: Bool = true) {
+        history.isChanged = history.isChanged || isBuiltIn
         guard let transaction else { return }
+        history.hasChangedBuiltIn = isBuiltIn || history.hasChangedBuiltIn && history.ending != nil
         if let place: Int = history.ending, place >= transaction.savepoints.last?.endingCount ?? 0 { return }
         let before: (SessionSettings, SessionSettings?, Int?) = (settings, history.lasting, history.ending)
         history.ending = transaction.endings.count
@@ -103,7 +106,7 @@ extension SQLSession {
     private func restore(_ kept: SessionSettings) {
         var restored: SessionSettings = kept
         (restored.after, restored.deadline) = (settings.after, settings.deadline)
-        (settings, history.isChanged) = (restored, true)
+        (settings, history.isChanged) = (restored, history.isChanged || history.hasChangedBuiltIn)
     }
 
     /// The answer to SHOW. nil if no setting has this name. A relation with the name comes first, except for the
@@ -142,13 +145,14 @@ extension SessionSettings {
                     hint: "SHOW ALL lists the parameters. The name of one of your own has a point, as in app.tenant.")
             }
             // Policies that were written for PostgREST also trust the settings `request.jwt.claim.…`.
-            guard !name.lowercased().hasPrefix("request.jwt.") else {
+            let key: String = name.lowercased()
+            guard !key.hasPrefix("request.jwt.") else {
                 throw SessionError(
                     .statement, .cantChangeRuntimeParam, "parameter \"\(name.prefix(200))\" cannot be changed",
                     hint: "The node takes the claims from the token of the log-in. Use a setting such as app.tenant.")
             }
-            changed.texts[name.lowercased()] = text
-            changed.facts.settings[name.lowercased()] = text
+            changed.texts[key] = text
+            changed.facts.settings[key] = text
             return changed
         }
         guard let change = setting.change else {

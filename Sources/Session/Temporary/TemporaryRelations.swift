@@ -4,11 +4,15 @@ internal import SQL
 
 /// The definitions of a session's temporary tables and views.
 struct TemporaryRelations: Sendable {
-    private var own: Catalog = Catalog()
+    @Indirect private var own: Catalog
     /// What its views read, as it was when they were created.
     private var inputs: [RelationID: Relation] = [:]
 
     private static let countMax: Int = 1_000
+    /// Most sessions have no temporary relations, and share this.
+    private static let empty: Indirect<Catalog> = Indirect(wrappedValue: Catalog())
+
+    init() { _own = Self.empty }
 
     var isEmpty: Bool { own.state.relations.isEmpty }
     var all: [Relation] { own.ordered }
