@@ -1,6 +1,6 @@
 import {Connection} from './connection.js';
 import type {TokenSource} from './connection.js';
-import {DataprismError, refusalOf, stringify} from './protocol.js';
+import {DataprismError, refusalOf, refusalOfArguments, stringify} from './protocol.js';
 import type {Changes, ErrorFields, Message} from './protocol.js';
 import {Query} from './query.js';
 import type {LiveQuery} from './query.js';
@@ -106,12 +106,13 @@ export class Client {
     this.onLost(this.closure);
   }
 
-  private find(request: object): LiveQuery<unknown> {
-    const key = stringify(request);
+  private find(request: Record<string, unknown>): LiveQuery<unknown> {
+    const refusal = refusalOfArguments(request.arguments ?? {});
+    const key = stringify(refusal ? {...request, arguments: undefined, refusal: refusal.message} : request);
     let query = this.known.get(key)?.deref();
     if (!query) {
       // The copy keeps the arguments as they are now.
-      query = new Query(JSON.parse(key) as object, (own, isUsed) => (isUsed ? this.use(own) : this.release(own)));
+      query = new Query(refusal ?? (JSON.parse(key) as object), (own, isUsed) => (isUsed ? this.use(own) : this.release(own)));
       this.known.set(key, new WeakRef(query));
       this.released.register(query, key);
     }
@@ -151,7 +152,7 @@ export class Client {
   private subscribe(query: Query): void {
     this.detach(query);
     const message = {type: 'subscribe', id: ++this.lastID, ...query.request};
-    const refusal = refusalOf(message);
+    const refusal = query.request instanceof DataprismError ? query.request : refusalOf(message);
     if (refusal) {
       query.clear(refusal);
       // A listener is never called from within its own call of subscribe.

@@ -71,14 +71,66 @@ function losesDigits(token: string): boolean {
   return digits(String(Number(token))) !== digits(token);
 }
 
-/** Writes a message. A `bigint` among the arguments becomes its digits. */
+/** Writes a message. A `bigint`, NaN, an infinity and a `Uint8Array` become the texts that SQL has for them. */
 export function stringify(message: object): string {
-  return JSON.stringify(message, (_name, value: unknown) => (typeof value === 'bigint' ? String(value) : value));
+  return JSON.stringify(message, function (this: Record<string, unknown>, name, value: unknown) {
+    // For a Buffer of Node.js, `value` is already what its toJSON has made.
+    const own = this[name];
+    if (isBytes(own)) return `\\x${Array.from(own, byte => byte.toString(16).padStart(2, '0')).join('')}`;
+    return typeof value === 'bigint' || (typeof value === 'number' && !Number.isFinite(value)) ? String(value) : value;
+  });
+}
+
+/** Such as `Object`, `Array` or `Map`. Unlike `instanceof`, it also knows the values of another frame. */
+function kindOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice(8, -1);
+}
+
+function isBytes(value: unknown): value is Uint8Array {
+  return kindOf(value) === 'Uint8Array';
 }
 
 /** The node ends a connection whose client sends a larger or more deeply nested message. */
 const MESSAGE_BYTES_MAX = 65_536;
 const DEPTH_MAX = 512;
+
+/** @internal */
+export function invalid(message: string): DataprismError {
+  return new DataprismError({status: 400, code: '22023', message});
+}
+
+/**
+ * Says why these arguments cannot be sent, if that is so. JSON would silently make NULL or {} of some values.
+ * @internal
+ */
+export function refusalOfArguments(values: unknown): DataprismError | undefined {
+  if (!['Object', 'Array'].includes(kindOf(values))) return invalid('the arguments must be an object or an array');
+  return firstRefusal(argumentsOf(values as object));
+}
+
+interface Part {
+  name: string;
+  entry: [string, unknown];
+}
+
+/** An object's undefined properties are left out, as in JSON. An array's holes count as undefined. */
+function entriesOf(value: object): [string, unknown][] {
+  if (Array.isArray(value)) return Array.from(value, (item, index) => [String(index), item]);
+  return Object.entries(value).filter(([, item]) => item !== undefined);
+}
+
+function argumentsOf(values: object): Part[] {
+  const label = (name: string): string => (Array.isArray(values) ? `$${Number(name) + 1}` : JSON.stringify(name));
+  return entriesOf(values).map(entry => ({name: `the argument ${label(entry[0])}`, entry}));
+}
+
+function firstRefusal(parts: Part[]): DataprismError | undefined {
+  for (const {name, entry} of parts) {
+    const flaw = flawOf(entry, 2);
+    if (flaw) return invalid(`${name} ${flaw}`);
+  }
+  return undefined;
+}
 
 /**
  * Says why the node could not read this message, if that is so. The node would end the connection, with all its queries.
@@ -87,18 +139,11 @@ const DEPTH_MAX = 512;
 export function refusalOf(message: object): DataprismError | undefined {
   const {arguments: values, ...fields} = message as {arguments?: object};
   const {type, name: query, sql, wait_for: position} = message as Record<string, unknown>;
-  const invalid = (text: string): DataprismError => new DataprismError({status: 400, code: '22023', message: text});
   if (type === 'subscribe' && typeof (query ?? sql) !== 'string') return invalid('the name or the SQL of a query must be a string');
   if (typeof (position ?? '') !== 'string') return invalid('the position to wait for must be a string');
-  const label = (name: string): string => (Array.isArray(values) ? `$${Number(name) + 1}` : JSON.stringify(name));
-  const parts = [
-    ...Object.entries(values ?? {}).map(entry => ({name: `the argument ${label(entry[0])}`, entry})),
-    ...Object.entries(fields).map(entry => ({name: `the field ${entry[0]}`, entry})),
-  ];
-  for (const {name, entry} of parts) {
-    const flaw = flawOf(entry, 2);
-    if (flaw) return invalid(`${name} ${flaw}`);
-  }
+  const parts = [...argumentsOf(values ?? {}), ...entriesOf(fields).map(entry => ({name: `the field ${entry[0]}`, entry}))];
+  const refusal = firstRefusal(parts);
+  if (refusal) return refusal;
   const bytes = sizeOf(message);
   if (bytes <= MESSAGE_BYTES_MAX) return undefined;
   const largest = parts.map(({name, entry}) => ({name, size: sizeOf(entry)})).reduce((one, other) => (other.size > one.size ? other : one));
@@ -106,14 +151,24 @@ export function refusalOf(message: object): DataprismError | undefined {
   return new DataprismError({status: 413, code: '54000', message: text});
 }
 
-function flawOf(value: unknown, depth: number): string | undefined {
+function flawOf(given: unknown, depth: number): string | undefined {
+  if (isBytes(given)) return undefined;
+  if (kindOf(given) === 'Date' && Number.isNaN(Number(given))) return 'has an invalid Date';
+  const value = typeof (given as {toJSON?: unknown} | null)?.toJSON === 'function' ? (given as {toJSON(): unknown}).toJSON() : given;
+  if (value === undefined) return 'has the value undefined; pass null for NULL';
   if (typeof value === 'string') {
     if (value.includes('\0')) return 'has the character \\u0000, which no text in SQL can hold';
     return /\p{Surrogate}/u.test(value) ? 'has a lone surrogate, which is half of a character' : undefined;
   }
-  if (typeof value !== 'object' || value === null) return undefined;
+  if (value === null || ['number', 'bigint', 'boolean'].includes(typeof value)) return undefined;
+  if (!['Object', 'Array'].includes(kindOf(value))) return `has a value of the type ${kindOf(value)}, which JSON cannot hold`;
   if (depth > DEPTH_MAX) return `is nested too deeply: a message may have ${DEPTH_MAX} levels at most`;
-  return Object.entries(value).flat().map(part => flawOf(part, depth + 1)).find(Boolean);
+  // The first flaw ends the search, so that of a value that contains itself ends too.
+  for (const part of entriesOf(value as object).flat()) {
+    const flaw = flawOf(part, depth + 1);
+    if (flaw) return flaw;
+  }
+  return undefined;
 }
 
 function sizeOf(value: object): number {

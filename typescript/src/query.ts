@@ -46,7 +46,7 @@ export class Query implements LiveQuery<unknown> {
   private readonly listeners = new Set<{call: () => void}>();
   private linger: ReturnType<typeof setTimeout> | undefined;
 
-  /** `request` has the fields of its subscribe message. */
+  /** `request` has the fields of its subscribe message, or is the error that says why there can be none. */
   constructor(readonly request: object, private readonly onUse: (query: Query, isUsed: boolean) => void) {}
 
   readonly getSnapshot = (): Snapshot<unknown> => this.snapshot;

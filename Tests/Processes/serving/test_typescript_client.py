@@ -14,7 +14,7 @@ from testbed.support import ROOT, Bare, run, succeed
 
 pytestmark = pytest.mark.seconds(8)
 # In these scenarios, the script plays the node and moves the time.
-PLAYED = ["arguments", "largest", "waits", "overdue", "together", "slow", "behind"]
+PLAYED = ["arguments", "values", "largest", "waits", "overdue", "together", "slow", "behind"]
 # What React declares, and how a component uses the client.
 COMPONENT = """
 import {Client, DataprismError} from 'dataprism';
@@ -50,7 +50,7 @@ def test_the_client_with_a_played_node(installed: Path, scenario: str) -> None:
                    timeout=PATIENCE_SECONDS, check=True)
 
 
-@pytest.mark.parametrize("scenario", ["rows", "tokens", "users", "expiry", "restart", "idle"])
+@pytest.mark.parametrize("scenario", ["rows", "texts", "tokens", "users", "expiry", "restart", "idle"])
 def test_the_client(installed: Path, bare: Bare, scenario: str) -> None:
     options = next((own for own in ([], ["--experimental-websocket"]) if run("node", *own, "-e", "WebSocket")[0] == 0), None)
     if options is None:

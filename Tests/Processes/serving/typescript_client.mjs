@@ -77,6 +77,17 @@ const scenarios = {
     client.close();
   },
 
+  async texts() {
+    await ask('sql', `CREATE FUNCTION echo(a float8, b float4[], c bytea) RETURNS TABLE (shown text) LANGUAGE sql AS $$SELECT concat_ws(' ', a, b, length(c), c)$$;
+      CREATE FUNCTION top(most int) RETURNS TABLE (id bigint) LANGUAGE sql AS 'SELECT id FROM tasks ORDER BY id LIMIT most';
+      GRANT EXECUTE ON FUNCTION echo, top TO web`);
+    const client = new Client({url, token});
+    const answer = (...call) => until(client.query(...call), ({status}) => status !== 'loading');
+    assert.deepEqual((await answer('echo', [NaN, [Infinity, -Infinity], Uint8Array.of(0, 255)])).rows, [{shown: 'NaN {Infinity,-Infinity} 2 \\x00ff'}]);
+    assert.equal((await answer('top', {most: NaN})).status, 'failed');
+    client.close();
+  },
+
   async tokens() {
     let [fetched, tenant, isSignedOut] = [0, 'acme', false];
     const fetchToken = async () => {
@@ -237,7 +248,7 @@ function watched(promise) {
 const played = {
   async arguments(node, client) {
     const good = listened(client.query('good', {text: '\\u0000 \\ud800 😀'}));
-    const early = listened(client.query('search', {text: 'a\0'}));
+    const early = listened(client.query('early', {text: 'a\0'}));
     const [{id}, ...others] = await node.accept();
     assert.deepEqual([others, statusOf(early)], [[], 'failed']);
     node.change([update(id, 't1', 1)]);
@@ -264,6 +275,34 @@ const played = {
     await node.pass(20_000);
     assert.match(wait.outcome.message, /field wait_for has the character/);
     assert.deepEqual([node.take(), statusOf(good), ids(good)], [[], 'live', [1]]);
+  },
+
+  async values(node, client) {
+    const sent = [NaN, [-Infinity], Uint8Array.of(0, 255), Buffer.from('a'), new Date(0), null, {absent: undefined}];
+    listened(client.query('good', sent));
+    const nulls = listened(client.query('search', [null]));
+    assert.deepEqual((await node.accept())[0].arguments, ['NaN', ['-Infinity'], '\\x00ff', '\\x61', '1970-01-01T00:00:00.000Z', null, {}]);
+
+    const circle = {};
+    circle.left = circle.right = circle;
+    const cases = [
+      [[undefined], /argument \$1 has the value undefined/],
+      [{list: Array(1)}, /argument "list" has the value undefined/],
+      [{fine: 1, tags: new Set([1])}, /argument "tags" has a value of the type Set/],
+      [[1, {inner: new Map()}], /argument \$2 has a value of the type Map/],
+      [[new Float32Array(1)], /argument \$1 has a value of the type Float32Array/],
+      [{call: () => 1}, /argument "call" has a value of the type Function/],
+      [[new Date(NaN)], /argument \$1 has an invalid Date/],
+      [[circle], /argument \$1 is nested too deeply/],
+      [new Map([['text', 'a']]), /arguments must be an object or an array/],
+    ];
+    for (const [values, message] of cases) {
+      const query = listened(client.query('search', values));
+      assert.equal(client.query('search', values), query);
+      assert.equal(statusOf(query), 'failed');
+      assert.match(query.getSnapshot().error.message, message);
+    }
+    assert.deepEqual([node.take(), statusOf(nulls)], [[], 'loading']);
   },
 
   /** A query that leaves no room for its token loads all its rows again. */
