@@ -1,6 +1,6 @@
 import {Connection} from './connection.js';
 import type {TokenSource} from './connection.js';
-import {DataprismError, refusalOf, refusalOfArguments, stringify} from './protocol.js';
+import {DataprismError, invalid, refusalOf, refusalOfArguments, stringify} from './protocol.js';
 import type {Changes, ErrorFields, Message} from './protocol.js';
 import {Query} from './query.js';
 import type {LiveQuery} from './query.js';
@@ -83,6 +83,9 @@ export class Client {
    * that the sources' databases have committed by now.
    */
   waitFor(position?: string): Promise<void> {
+    if (position !== undefined && (typeof position !== 'string' || position.trim() === '')) {
+      return Promise.reject(invalid('the position to wait for must be a string that is not empty; call waitFor() without one to wait for all writes'));
+    }
     const refusal = this.closure ?? refusalOf({type: 'wait', id: Number.MAX_SAFE_INTEGER, wait_for: position});
     if (refusal) return Promise.reject(refusal);
     return new Promise((resolve, reject) => {

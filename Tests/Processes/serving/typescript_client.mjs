@@ -305,6 +305,13 @@ const played = {
     assert.deepEqual([node.take(), statusOf(nulls)], [[], 'loading']);
   },
 
+  async positions(node, client) {
+    const waits = [null, '', ' ', 0].map(position => watched(client.waitFor(position)));
+    await node.pass(0);
+    for (const {outcome} of waits) assert.match(String(outcome), /position to wait for must be a string that is not empty/);
+    assert.equal(node.socket, undefined);
+  },
+
   /** A query that leaves no room for its token loads all its rows again. */
   async largest(node, client) {
     const rest = JSON.stringify({type: 'subscribe', id: 1, name: 'search', arguments: ['']}).length;
