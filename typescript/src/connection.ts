@@ -17,6 +17,8 @@ const SILENCE_MS = 45_000;
 /** A token is renewed when this share of its remaining time has passed. */
 const RENEWAL_SHARE = 0.6;
 const RENEWAL_MIN_MS = 250;
+/** No token is empty, or has the spaces and marks of a sentence, of HTML or of JSON. */
+const TOKEN = /^[^\s<>{}"]+$/;
 /** A longer timer would fire at once. */
 const TIMER_MAX_MS = 2 ** 31 - 1;
 
@@ -76,7 +78,11 @@ export class Connection {
   }
 
   private async fetchToken(): Promise<string | undefined> {
-    return typeof this.token === 'function' ? this.token() : this.token;
+    if (typeof this.token !== 'function') return this.token;
+    const token: unknown = await this.token();
+    if (typeof token === 'string' && TOKEN.test(token.trim())) return token.trim();
+    // The message does not quote it, because it may contain a secret.
+    throw new Error('the token function has returned something that is no token, such as an error page or an empty text');
   }
 
   private async connect(): Promise<void> {

@@ -312,6 +312,29 @@ const played = {
     assert.equal(node.socket, undefined);
   },
 
+  /** What is no token is never sent, and the rows stay. */
+  async pages(node) {
+    let fetched = '';
+    const client = new Client({url: 'http://node.invalid', token: async () => fetched});
+    const query = listened(client.query('ranked'));
+    await node.pass(0);
+    assert.deepEqual([node.socket, statusOf(query)], [undefined, 'loading']);
+    assert.match(query.getSnapshot().error.message, /no token/);
+    fetched = 'a.b.c\n';
+    await node.pass(250);
+    node.socket.onopen();
+    node.send({type: 'ready', user: 'ada', expires_in: 100});
+    const [login, {id}] = node.take();
+    assert.equal(login.token, 'a.b.c');
+    node.change([update(id, 't1', 1)]);
+
+    for (fetched of ['<html></html>', 'Bad Gateway', '{"error":1}', '', undefined, {}]) await assert.rejects(client.renewToken(), /no token/);
+    await node.pass(40_000);
+    node.send({type: 'heartbeat'});
+    await node.pass(25_000);
+    assert.deepEqual([node.take(), statusOf(query), ids(query)], [[], 'live', [1]]);
+  },
+
   /** A query that leaves no room for its token loads all its rows again. */
   async largest(node, client) {
     const rest = JSON.stringify({type: 'subscribe', id: 1, name: 'search', arguments: ['']}).length;
