@@ -35,6 +35,10 @@ export class Connection {
   private attempt: number | undefined;
   private attempts = 0;
   private renewals = 0;
+  /** Whether a node has ever answered. */
+  private wasAnswered = false;
+  /** What may be wrong until then. It is made once, so that further failures bring no new snapshots. */
+  private unreachable: Error | undefined;
   private readonly backOff = new BackOff();
   /** A WebSocket shows only whole messages, so a large one on a slow link looks like silence. Each time-out doubles this limit. */
   private silenceMax = SILENCE_MS;
@@ -104,6 +108,7 @@ export class Connection {
 
   private receive(message: Message): void {
     const isNew = !this.isReady;
+    this.wasAnswered = true;
     if (message.type === 'ready') this.isReady = true;
     this.watchSilence();
     if (message.type === 'error' && message.id === undefined) return this.lose(new DataprismError(message));
@@ -152,6 +157,12 @@ export class Connection {
   }
 
   private lose(error: Error | undefined): void {
+    // Browsers do not say why a WebSocket was refused.
+    if (this.socket && !this.wasAnswered) {
+      const advice = "check that its --allow-origin names this page's origin, and that the URL has the right scheme (http or https)";
+      this.unreachable ??= new Error(`cannot connect to ${this.url}; if the node is running, ${advice}`);
+      error ??= this.unreachable;
+    }
     this.drop();
     this.timer = setTimeout(() => void this.connect(), this.backOff.next());
     this.events.onLost(error);

@@ -14,7 +14,7 @@ from testbed.support import ROOT, Bare, run, succeed
 
 pytestmark = pytest.mark.seconds(8)
 # In these scenarios, the script plays the node and moves the time.
-PLAYED = ["arguments", "values", "positions", "pages", "largest", "waits", "overdue", "together", "slow", "behind"]
+PLAYED = ["arguments", "values", "positions", "pages", "unreachable", "largest", "waits", "overdue", "together", "slow", "behind"]
 # What React declares, and how a component uses the client.
 COMPONENT = """
 import {Client, DataprismError} from 'dataprism';

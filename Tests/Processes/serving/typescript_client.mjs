@@ -335,6 +335,25 @@ const played = {
     assert.deepEqual([node.take(), statusOf(query), ids(query)], [[], 'live', [1]]);
   },
 
+  async unreachable(node, client) {
+    const query = client.query('ranked');
+    const seen = [];
+    query.subscribe(() => seen.push(query.getSnapshot()));
+    for (const pause of [0, 250, 500]) {
+      await node.pass(pause);
+      node.socket.onerror();
+    }
+    assert.deepEqual(seen.map(snapshot => snapshot.status), ['loading']);
+    assert.match(seen[0].error.message, /ws:\/\/node\.invalid\/live.*--allow-origin.*scheme/);
+    node.change([update((await node.accept())[0].id, 't1', 1)]);
+
+    // Once a node has answered, these are not the causes.
+    node.socket.onclose();
+    await node.pass(250);
+    node.socket.onerror();
+    assert.deepEqual(query.getSnapshot(), {rows: [{id: 1}], status: 'stale', error: undefined});
+  },
+
   /** A query that leaves no room for its token loads all its rows again. */
   async largest(node, client) {
     const rest = JSON.stringify({type: 'subscribe', id: 1, name: 'search', arguments: ['']}).length;
