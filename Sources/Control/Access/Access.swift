@@ -148,6 +148,8 @@ package struct Access: Hashable, Sendable, Codable {
     package private(set) var rowSecurity: [String: RowSecurity]?
     /// nil until a role has had any.
     package private(set) var defaults: RoleDefaults?
+    /// Set once an application's provider was dropped. Its pages may still be open, and must not find a node without log-ins.
+    private var hasServedApplication: Bool?
 
     package init() {}
 
@@ -159,7 +161,7 @@ package struct Access: Hashable, Sendable, Codable {
 
     /// Whether anybody can log in. Then everybody must.
     package var hasUsers: Bool {
-        !providers.isEmpty
+        !providers.isEmpty || hasServedApplication == true
             || roles.contains { $0.key == Self.admin ? $0.value.verifier != nil : $0.value.canLogIn }
     }
 
@@ -233,7 +235,7 @@ package struct Access: Hashable, Sendable, Codable {
             guard let place: Int = providers.firstIndex(where: { $0.name == name }) else {
                 throw AccessError(.undefinedObject, "identity provider \"\(name)\" does not exist")
             }
-            providers.remove(at: place)
+            if providers.remove(at: place).key != nil { hasServedApplication = true }
         case .cascade: for (name, grant) in abandoned { roles[name]?.grants.remove(grant) }
         case .policy(let id, let name, let policy):
             for name in policy?.roles ?? [] { _ = try role(name) }

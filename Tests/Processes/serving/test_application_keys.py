@@ -143,3 +143,10 @@ def test_a_bad_key_is_refused_and_never_shown(bare: Bare) -> None:
     with pytest.warns(jwt.InsecureKeyLengthWarning):
         assert "fewer than 32 bytes" in User.bearing(bare, token(role="staff", key="short")).refusal("SELECT 1", 401)
     assert User.bearing(bare, token(role="staff")).sql("SELECT 1 AS one") == [{"one": 1}]
+
+
+def test_open_pages_never_find_a_node_without_log_ins(admin: User) -> None:
+    admin.node.token = None
+    admin.sql("DROP IDENTITY PROVIDER app")
+    assert User.bearing(admin.node, token()).status(IDS) == User(admin.node, None).status(IDS) == 401
+    assert admin.status(IDS) == 200
