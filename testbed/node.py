@@ -37,7 +37,8 @@ def free_port():
     """Tests that run side by side each have a part of the ports, which $TEST_PORTS names as FIRST-END."""
     part = os.environ.get("TEST_PORTS")
     ports = range(*map(int, part.split("-")), PORTS.step) if part else PORTS
-    while left := [port for port in ports if port not in given_ports]:
+    # Browsers refuse port 10080.
+    while left := [port for port in ports if port not in given_ports and port != 10080]:
         port = random.SystemRandom().choice(left)
         given_ports.add(port)
         with socket.socket() as probe, contextlib.suppress(OSError):
