@@ -82,7 +82,8 @@ struct OpenIDToken {
             throw OpenIDRefusal(reason: "the token is not valid yet (nbf)")
         }
         guard let user: String = claim(provider.userClaim) as? String, !user.isEmpty else {
-            throw OpenIDRefusal(reason: "the token names no user in its claim \(provider.userClaim)")
+            throw OpenIDRefusal(
+                reason: "the token names no user in its claim \(provider.userClaim), which must be a text")
         }
         // With many providers, people may enter any address.
         let isVerified: Any? = claims["email_verified"]

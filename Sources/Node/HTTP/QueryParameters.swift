@@ -37,11 +37,11 @@ struct QueryParameters: Sendable {
         }
     }
 
-    /// Whether a parameter is `1` or `true`.
+    /// Whether a parameter is `1`, `true` or `on`.
     func isOn(_ name: String) throws(Failure) -> Bool {
         switch get(name) {
-        case nil, "0", "false": return false
-        case "1", "true", "": return true
+        case nil, "0", "false", "off": return false
+        case "1", "true", "on", "": return true
         case let text?: throw Failure(.badRequest("parameter"), "\(name)=\(text.prefix(40)) is neither 1 nor 0")
         }
     }

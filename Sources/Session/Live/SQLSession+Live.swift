@@ -48,7 +48,7 @@ extension SQLSession {
             rows.columns = (relation.id == known.id ? relation.columns.prefix(known.columns.count) : known.columns[...])
                 .map(\.name)
             var reshaped = SessionError(
-                CoordinationError(.notWritable, "a release has changed the columns of \"\(known.name)\""))
+                CoordinationError(.notWritable, "the columns of \"\(known.name)\" have changed"))
             reshaped.hint = LiveQueries.beginAgain
             let shown: [ColumnSchema] = rows.columns.compactMap { name in relation.columns.first { $0.name == name } }
             guard shown.map(\.type) == known.columns.map(\.type) else { throw reshaped }

@@ -130,7 +130,7 @@ def test_other_columns_and_a_kill_before_the_sinks_have_written(bare, folder):
     with Events(bare, "sums") as wide:
         wide.next()
         bare.sql("ROLLBACK RELEASE")
-        with pytest.raises(Ended, match="changed the columns"):
+        with pytest.raises(Ended, match="have changed"):
             follow(wide, [{"never": 0}])
     bare.kill()
     server.answer = lambda _: (200, "")
