@@ -31,9 +31,17 @@ extension SQLSession {
             let program: QueryProgram = plan.program, ticket.serves(program),
             // Only a transaction takes back the first settings if a later one is refused.
             !plan.configures || transaction != nil,
-            let arguments: [Datum] = arguments(of: plan, values), let page = plan.page.counts(of: plan.plan, values),
-            let limits = RunLimits(rights, use)
+            let arguments: [Datum] = arguments(of: plan, values)
         else { return nil }
+        if limit == 0, let operands: [Datum] = plan.settingOperands(arguments) {
+            guard let shown: QueryResult = configure(operands, plan.plan.columns) else { return nil }
+            platform.sessions.plans.count(ProgramOutcome(result: shown))
+            transaction?.hasBegunWork = true
+            return shown.batches
+        }
+        guard let page = plan.page.counts(of: plan.plan, values), let limits = RunLimits(rights, use) else {
+            return nil
+        }
         let run = ProgramRun(program, arguments: arguments, page: page)
         var outcome: ProgramOutcome = ticket.runAtOnce(run)
         if let rows: QueryResult = outcome.result,
@@ -163,8 +171,10 @@ extension SQLSession {
 
     /// Takes the client's present settings into its ``rights``. Returns false if anything else about these has changed.
     private func renewRightsAtOnce() -> Bool {
+        guard rights != nil else { return platform.caller.stillHas(nil) }
         rights?.take(settings: settings.facts.settings)
-        return platform.caller.stillHas(rights)
+        return rights?.hold(
+            under: platform.coordinator.currentPolicy, as: settings.facts.role, now: WallClock.microseconds) == true
     }
 
     /// Counts a run, and does what its answer means to the session. nil if it has none that may be given.
@@ -174,7 +184,10 @@ extension SQLSession {
     ) -> QueryResult? {
         var outcome: ProgramOutcome = given
         if !limits.end(after: run) { outcome.result = nil }
-        if plan.configures { outcome.result = outcome.result.flatMap { configure($0, plan.plan.columns) } }
+        if plan.configures {
+            let operands: [Datum]? = outcome.result?.batches.first?.columns.map { $0.datum(at: 0) }
+            outcome.result = operands.flatMap { configure($0, plan.plan.columns) }
+        }
         platform.sessions.plans.count(outcome)
         guard let answer: QueryResult = outcome.result else { return nil }
         seen = ticket.point
@@ -185,8 +198,7 @@ extension SQLSession {
 
     /// Makes the calls of `set_config` whose arguments a program has given. nil if one is refused: the ordinary path then
     /// meets the same error, and fails the transaction.
-    private func configure(_ operands: QueryResult, _ columns: [ColumnSchema]) -> QueryResult? {
-        guard let given: [Datum] = operands.batches.first?.columns.map({ $0.datum(at: 0) }) else { return nil }
+    private func configure(_ given: [Datum], _ columns: [ColumnSchema]) -> QueryResult? {
         let changes = SettingChanges(shownSettings)
         var shown: [Column] = []
         do {
@@ -228,12 +240,5 @@ struct RunLimits {
         if !payers.isEmpty { _ = payers.charge(run.nanoseconds) }
         defer { memory?.release() }
         return memory?.set(run.peakBytes) == nil
-    }
-}
-
-extension Rights {
-    fileprivate var hasLimits: Bool {
-        func isLimited(_ name: String) -> Bool { policy.access[role: name]?.limits.isEmpty == false }
-        return !mayDoAll && (isLimited(login.user) || roles.contains(where: isLimited))
     }
 }

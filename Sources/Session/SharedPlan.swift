@@ -24,6 +24,8 @@ final class SharedPlan: Sendable {
     let program: QueryProgram?
     /// Whether the program gives the arguments of calls of `set_config`, which the session then makes.
     let configures: Bool
+    /// These arguments, if all are literals or parameters. No program need run then.
+    let plainSettingOperands: [Expression]?
     /// nil if it was bound for a client that may do everything.
     private let answers: RightsAnswers.AnswerLog?
     /// Set if a policy has put the names of these roles into the plan.
@@ -53,6 +55,8 @@ final class SharedPlan: Sendable {
         page = found.page
         hasMixedTypes = found.hasMixedTypes
         configures = operands != nil
+        let given: [Expression]? = operands?.graph.nodes.last?.kind.expressions
+        plainSettingOperands = given?.allSatisfy(\.children.isEmpty) == true ? given : nil
         program =
             found.fixed == nil ? nil : QueryProgram(operands ?? general, catalog.state, argument: \.parameterIndex)
         roles = found.readsRoles ? rights?.roles : nil
@@ -72,6 +76,20 @@ final class SharedPlan: Sendable {
         return (roles == nil || roles == rights?.roles)
             && answers.allowed.allSatisfy { (limited.refusal?($0.key.use, $0.key.relation) == nil) == $0.value }
             && answers.parts.allSatisfy { limited.restriction?($0.key).map(RightsAnswers.AllowedPart.init) == $0.value }
+    }
+
+    /// nil unless it has ``plainSettingOperands``.
+    func settingOperands(_ arguments: [Datum]) -> [Datum]? {
+        var values: [Datum] = []
+        for operand in plainSettingOperands ?? [] {
+            if case .literal(let value, _) = operand {
+                values.append(value)
+            } else {
+                guard let index: Int = operand.parameterIndex else { return nil }
+                values.append(arguments[index])
+            }
+        }
+        return values.isEmpty ? nil : values
     }
 
     /// Whether the planner has taken no other values for constants than these.

@@ -65,6 +65,8 @@ package struct Rights: Sendable {
     /// Microseconds since 1970.
     package let expires: Int64
     package let mayDoAll: Bool
+    /// Whether its user or one of its roles has any limit.
+    package private(set) var hasLimits: Bool = false
     private let given: [String]
     /// Who has logged in, whatever role the session has taken.
     package private(set) var login: (user: String, roles: Set<String>)
@@ -76,6 +78,12 @@ package struct Rights: Sendable {
         self.scope = scope.map(policy.access.closure)
         mayDoAll = self.roles.contains(Access.admin) && self.scope?.contains(Access.admin) != false
         login = (user, self.roles)
+        hasLimits = !mayDoAll && self.roles.union([user]).contains { policy.access[role: $0]?.limits.isEmpty == false }
+    }
+
+    /// Whether a session that has taken this role still has these rights, apart from its settings.
+    package func hold(under present: Policy?, as role: String?, now: Int64) -> Bool {
+        policy === present && now < expires && session.role == role
     }
 
     /// Whether the client can only call named queries, because one of its roles has the attribute NOSQL. That holds
@@ -96,6 +104,8 @@ package struct Rights: Sendable {
             }
             rights = Rights(policy, user: role, roles: [role], scope: scope.map(Array.init), expires: expires)
             rights.login = login
+            rights.hasLimits =
+                !rights.mayDoAll && (rights.hasLimits || policy.access[role: login.user]?.limits.isEmpty == false)
         }
         rights.session.role = session.role
         rights.take(settings: session.settings)

@@ -13,6 +13,8 @@ package struct ProgramOutcome: Sendable {
     package var examined: Int = 0
     /// How many steps have asked other nodes.
     package var roundTrips: Int = 0
+
+    package init(result: QueryResult? = nil) { self.result = result }
 }
 
 /// Ends a run that keeps its thread for too long, because other connections share that thread.

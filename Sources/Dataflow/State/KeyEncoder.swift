@@ -249,7 +249,7 @@ package struct KeyEncoder: Sendable {
     /// `wides` has the blocks of all wide numbers in the rows. Columns that are not `needed` only have NULLs.
     package func decode(
         _ rows: Int, needed: Set<Int>? = nil, wides: [WideKey: ColumnBuffer] = [:],
-        _ row: (Int) -> UnsafePointer<UInt8>
+        unread: (_ index: Int) -> Column? = { _ in nil }, _ row: (Int) -> UnsafePointer<UInt8>
     ) -> [Column] {
         let last = needed.map { $0.max() ?? -1 } ?? types.count - 1
         return withUnsafeTemporaryAllocation(of: UnsafeRawPointer.self, capacity: rows) { places in
@@ -260,7 +260,8 @@ package struct KeyEncoder: Sendable {
                 let type: DataType = types[index]
                 let isNeeded = needed?.contains(index) ?? true
                 let starts = UnsafeBufferPointer(places)
-                let column = isNeeded ? decode(starts, offset, type, wides) : Column(nulls: rows, of: type)
+                let column =
+                    isNeeded ? decode(starts, offset, type, wides) : unread(index) ?? Column(nulls: rows, of: type)
                 offset += 1 + Self.width(type)
                 if type.storage == .bytes, index < last {
                     for row in 0..<rows {

@@ -9,6 +9,7 @@ import Glibc
 /// knows which keys a snapshot does not have as they are.
 package final class KeyTable {
     package let encoder: KeyEncoder
+    private var unreadColumns: [UnreadColumn] = []
     /// The number of keys.
     package private(set) var count = 0
     /// One past the highest slot ever used.
@@ -411,7 +412,18 @@ package final class KeyTable {
     /// The keys of slots in use, as columns.
     package func decode(_ slots: UnsafeBufferPointer<Int32>, needed: Set<Int>? = nil) -> [Column] {
         WorkCount.add(slots.count)
-        return encoder.decode(slots.count, needed: needed, wides: wides) { bytes(of: slots[$0]) }
+        return encoder.decode(
+            slots.count, needed: needed, wides: wides, unread: { unreadColumn($0, count: slots.count) }
+        ) {
+            bytes(of: slots[$0])
+        }
+    }
+
+    /// Small batches share the columns that nobody reads, because making one costs as much as decoding one. nil for a large batch.
+    private func unreadColumn(_ index: Int, count: Int) -> Column? {
+        guard count <= 32 else { return nil }
+        if unreadColumns.isEmpty { unreadColumns = encoder.types.map { UnreadColumn($0) } }
+        return unreadColumns[index].column(count: count)
     }
 
     /// All slots in use, or those in a range; ascending.

@@ -301,41 +301,56 @@ package final class RowIndex {
     func slots(beginningWith wanted: [Column], most: Int) -> [Int32]? {
         let count: Int = wanted[0].count
         guard count > 0, !chunks.isEmpty else { return [] }
+        let own: [Int64]? = comparablePrefixes(of: wanted[0])
+        var found: [Int32] = []
+        /// Returns false if there are too many.
+        func add(where compare: (Entry) -> Int) -> Bool {
+            var (chunk, place): Position = position { compare($0) < 0 }
+            while chunk < chunks.count {
+                for entry in chunks[chunk][place...] {
+                    guard compare(entry) == 0 else { return true }
+                    guard found.count < most else { return false }
+                    found.append(entry.slot)
+                }
+                (chunk, place) = (chunk + 1, 0)
+            }
+            return true
+        }
+        if let own, wanted.count == 1, own.allSatisfy(isWholeValue) {
+            return own.allSatisfy { prefix in add { $0.prefix == prefix ? 0 : $0.prefix < prefix ? -1 : 1 } }
+                ? found : nil
+        }
         let columns: [Column] = wanted + values.types[wanted.count...].map { Column(nulls: count, of: $0) }
         var rows: [Int32] = Array(repeating: 0, count: count)
         RowSieve.all(0..<Int32(count)).withUnsafeBufferPointer { values.insert(columns, rows: $0, numbers: &rows) }
         defer { for row in rows { values.remove(row) } }
         let keys: [SortKey] = Array(order.prefix(wanted.count))
-        // A wide number has no prefix, and asking for one would make the index give up all its prefixes.
-        let own: [Int64] = hasPrefixes && wanted[0].type.storage != .decimal ? prefixes(of: wanted[0]) : []
-        var found: [Int32] = []
         for (number, row) in rows.enumerated() {
-            func compare(_ entry: Entry) -> Int {
-                guard own.isEmpty || entry.prefix == own[number] else { return entry.prefix < own[number] ? -1 : 1 }
+            let fits: Bool = add { entry in
+                if let prefix: Int64 = own?[number], entry.prefix != prefix { return entry.prefix < prefix ? -1 : 1 }
                 return values.compare(by: keys, entry.row, row)
             }
-            var (chunk, place): Position = position { compare($0) < 0 }
-            while chunk < chunks.count {
-                guard place < chunks[chunk].count else {
-                    chunk += 1
-                    place = 0
-                    continue
-                }
-                guard compare(chunks[chunk][place]) == 0 else { break }
-                guard found.count < most else { return nil }
-                found.append(chunks[chunk][place].slot)
-                place += 1
-            }
+            guard fits else { return nil }
         }
         return found
     }
 
+    /// nil if the entries cannot be compared with these values by their prefixes.
+    private func comparablePrefixes(of column: Column) -> [Int64]? {
+        // A wide number has no prefix, and asking for one would make the index give up all its prefixes.
+        hasPrefixes && column.type.storage != .decimal ? prefixes(of: column) : nil
+    }
+
+    /// Whether all entries with this prefix have the same first key.
+    private func isWholeValue(_ prefix: Int64) -> Bool {
+        let storage = values.types[0].storage
+        return (storage == .int32 || storage == .int64) && prefix != .min && prefix != .max
+    }
+
     private func position(of end: End, isStart: Bool) -> Position {
         guard !end.values.isEmpty else { return position { _ in !isStart } }
-        // A wide number has no prefix, and asking for one would make the index give up all its prefixes.
-        let storage = end.values[0].type.storage
-        let prefix: Int64? = hasPrefixes && storage != .decimal ? prefixes(of: end.values[0])[0] : nil
-        if let prefix, end.values.count == 1, storage == .int32 || storage == .int64, prefix != .min, prefix != .max {
+        let prefix: Int64? = comparablePrefixes(of: end.values[0])?[0]
+        if let prefix, end.values.count == 1, isWholeValue(prefix) {
             return position { $0.prefix < prefix || $0.prefix == prefix && end.isStrict == isStart }
         }
         let columns: [Column] = end.values + values.types[end.values.count...].map { Column(nulls: 1, of: $0) }

@@ -50,7 +50,7 @@ final class Conversation {
     deinit { idleTimer?.cancel() }
 
     func greet(pid: Int32, secret: Int32) {
-        reportSettings()
+        report(session.assumeIsolated { $0.reportedSettings() })
         link.out.backendKey(pid: pid, secret: secret)
         ready()
     }
@@ -124,8 +124,9 @@ final class Conversation {
 
     func ready() {
         exchange(&idleTimer, with: nil)?.cancel()
-        reportSettings()
-        let (status, limit): (TransactionStatus, Duration?) = session.assumeIsolated { $0.rest() }
+        let (changed, rest) = session.assumeIsolated { ($0.reportedSettings(), $0.rest()) }
+        let (status, limit): (TransactionStatus, Duration?) = rest
+        report(changed)
         if status == .idle { unnamedPortal = nil }
         link.out.ready(status)
         link.flush()
@@ -156,8 +157,8 @@ final class Conversation {
         link.flush()
     }
 
-    private func reportSettings() {
-        for (name, value) in session.assumeIsolated({ $0.reportedSettings() }) {
+    private func report(_ settings: [(name: String, value: String)]) {
+        for (name, value) in settings {
             link.out.parameterStatus(name, value)
             if name == "application_name" { open.name(application: value) }
         }

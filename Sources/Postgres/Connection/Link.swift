@@ -24,6 +24,8 @@ final class Link: ChannelInboundHandler {
     var whenEnding: () -> Void = {}
     /// Is called when something has happened, and nobody waits for that.
     var whenWoken: () -> Void = {}
+    /// nil once the channel is closed.
+    private var context: ChannelHandlerContext?
     private var waiter: UnsafeContinuation<Void, Never>?
     /// Holds a large message while it comes in.
     private let memory: MemoryBudget.Share
@@ -96,7 +98,7 @@ final class Link: ChannelInboundHandler {
     /// Sends what is in ``out``. It does not wait.
     func flush() {
         guard !out.bytes.isEmpty else { return }
-        channel.writeAndFlush(channel.allocator.buffer(bytes: out.bytes), promise: nil)
+        context?.writeAndFlush(NIOAny(out.bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }), promise: nil)
         sentBytes += out.bytes.count
         // An idle connection keeps little.
         out.bytes.removeAll(keepingCapacity: out.bytes.capacity <= (out.isFull ? 4 * Output.fullBytes : 8192))
@@ -154,8 +156,12 @@ final class Link: ChannelInboundHandler {
     private func readOn() {
         guard !isReading, decoder.heldBytes < max(Self.aheadBytes, decoder.wanted) else { return }
         isReading = true
-        channel.read()
+        context?.read()
     }
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+
+    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
     /// A read that was asked for before now has no effect.
     func channelActive(context: ChannelHandlerContext) {

@@ -42,14 +42,14 @@ struct RowLayout {
                         body.put(Int32(-1))
                         continue
                     }
-                    let (type, start): (WireType, Int) = (fields[index].type, body.reserveLength())
+                    let start: Int = body.reserveLength()
                     column.withRaw(row) { raw in
                         if formats.isBinary(index) {
-                            BinaryFormat.append(type, raw, to: &body)
+                            BinaryFormat.append(fields[index].type, raw, to: &body)
                         } else {
                             let first: Int = body.count
-                            TextFormat.append(type.type, raw, to: &body)
-                            if type.isVector { VectorBytes.bracket(&body, from: first) }
+                            TextFormat.append(column.type, raw, to: &body)
+                            if fields[index].type.isVector { VectorBytes.bracket(&body, from: first) }
                         }
                     }
                     body.setLength(at: start, includesItself: false)

@@ -58,9 +58,8 @@ package struct Caller: Sendable {
         guard let known else {
             return [.node, .anyone, .keeper].contains(client.identity) && client.session.role == nil
         }
-        return known.policy === coordinator.currentPolicy && WallClock.microseconds < known.expires
-            && (known.policy.access.rowSecurity == nil
-                ? known.session.role == client.session.role : known.session == client.session)
+        return known.hold(under: coordinator.currentPolicy, as: client.session.role, now: WallClock.microseconds)
+            && (known.policy.access.rowSecurity == nil || known.session == client.session)
     }
 
     /// `action` names the attempt in the audit log.

@@ -4,7 +4,9 @@ internal import SQL
 
 /// The definitions of a session's temporary tables and views.
 struct TemporaryRelations: Sendable {
-    @Indirect private var own: Catalog
+    @Indirect private var own: Catalog { didSet { isEmpty = own.state.relations.isEmpty } }
+    /// Each prepared query asks this.
+    private(set) var isEmpty: Bool = true
     /// What its views read, as it was when they were created.
     private var inputs: [RelationID: Relation] = [:]
 
@@ -14,7 +16,6 @@ struct TemporaryRelations: Sendable {
 
     init() { _own = Self.empty }
 
-    var isEmpty: Bool { own.state.relations.isEmpty }
     var all: [Relation] { own.ordered }
 
     func has(_ id: RelationID) -> Bool { own[id] != nil }
