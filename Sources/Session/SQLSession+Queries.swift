@@ -84,7 +84,10 @@ extension SQLSession {
             throw error.origin == .node(.timeout) && .now >= deadline
                 ? .late : await explained(error, reading: relations)
         }
-        if let failure = read.failure { throw SessionError(failure) }
+        if let failure = read.failure { throw await hidingValues(of: SessionError(failure), in: relations) }
+        if !read.stoppedTables.isEmpty, !isRerun {
+            try await platform.sessions.requireCurrentPolicies(over: relations, for: platform.caller.client, rights)
+        }
         var notice: String?
         if let check, !isLookUp { notice = try checkFailedRows(of: plan, read, for: check.use, in: check.catalog) }
         do throws(QueryError) {
@@ -92,7 +95,10 @@ extension SQLSession {
                 read.rows[table] = try OwnRows.adding(own, to: read.rows[table] ?? [], read.fragments[table])
             }
         } catch { throw SessionError(error) }
-        let answer = try await finish(query, read.query ?? plan.at(clock: read.clock), read)
+        let answer: (rows: Rows, statistics: [OperatorStatistics])
+        do { answer = try await finish(query, read.query ?? plan.at(clock: read.clock), read, of: relations) } catch {
+            throw await hidingValues(of: error, in: relations)
+        }
         try applyConfigured()
         note(read, isNewest: isNewest)
         var result = StatementResult(.rows(answer.rows, of: .select))
@@ -115,9 +121,11 @@ extension SQLSession {
 
     /// Runs the rest of a query over what was read.
     private func finish(
-        _ query: RunningQuery, _ plan: QueryPlan, _ read: ViewRead
+        _ query: RunningQuery, _ plan: QueryPlan, _ read: ViewRead, of relations: [RelationID]
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
+        // The errors of a stream go to the client as they are.
         guard let (id, scan) = read.scans.first,
+            await !platform.sessions.policiesCanFail(on: relations, for: platform.caller.client, rights),
             let stream: TableStream = TableStream(scan, then: plan, own: read.rows[id] ?? [])
         else { return try await queries.run(query, plan, read.rows, logs: read.scans) }
         return (try await stream.rows(query, queries.memory.share(.answers), timeout: settings.statementLimit), [])

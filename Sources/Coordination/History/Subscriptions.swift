@@ -19,6 +19,8 @@ package struct EpochChanges: Sendable {
     package let catalog: CatalogState
     /// It lacks the relations whose input is the same.
     package var changes: [RelationID: RelationChange] = [:]
+    /// The relations that depend on a table which gets no more records.
+    package var stopped: Set<RelationID> = []
 }
 
 /// What live queries need of a node.
@@ -49,7 +51,22 @@ extension Coordinator {
     package func changes(of relations: [RelationID], after former: PinnedEpoch?, upTo end: EpochChanges?)
         async throws(CoordinationError) -> EpochChanges
     {
-        try await subscriptions.changes(of: relations, after: former, upTo: end)
+        var found: EpochChanges = try await subscriptions.changes(of: relations, after: former, upTo: end)
+        found.stopped.formUnion(relations.filter { !reads.connectors.stoppedTables(under: $0).isEmpty })
+        return found
+    }
+
+    /// For each of these relations, the tables under it that get no more records, and whether it has others.
+    package func stoppedTables(under relations: [RelationID]) -> [RelationID: (stopped: [RelationID], hasOthers: Bool)]
+    {
+        var found: [RelationID: (stopped: [RelationID], hasOthers: Bool)] = [:]
+        for id in relations {
+            let stopped: [RelationID] = reads.connectors.stoppedTables(under: id)
+            if !stopped.isEmpty {
+                found[id] = (stopped, control.state.tables(under: id).contains { !stopped.contains($0.id) })
+            }
+        }
+        return found
     }
 
     /// Those of these materialized views that lack rows at an epoch, because rows have failed in them or on their way there.

@@ -197,11 +197,16 @@ internal import Logging
     /// The names of the tables under a relation that get no more records. They make the relation stale, and so do
     /// the views that wait for a correction after an upgrade.
     func staleTables(under name: RelationID) -> [String] {
+        let stale: [RelationID] = stoppedTables(under: name) + control.outdated.ids(under: name, state.catalog)
+        return stale.isEmpty ? [] : state.catalog.names(of: Set(stale))
+    }
+
+    /// The tables under a relation that get no more records.
+    func stoppedTables(under name: RelationID) -> [RelationID] {
         let epochs = generation.progress
-        let outdated: [RelationID] = control.outdated.ids(under: name, state.catalog)
-        guard !epochs.stoppedSources.isEmpty || !idle.isEmpty || !outdated.isEmpty else { return [] }
-        let stopped = epochs.stoppedTables(under: name, state).map(\.table) + outdated
-        return state.catalog.names(of: Set(stopped + state.tables(under: name).map(\.id).filter { idle[$0] != nil }))
+        guard !epochs.stoppedSources.isEmpty || !idle.isEmpty else { return [] }
+        return epochs.stoppedTables(under: name, state).map(\.table)
+            + state.tables(under: name).map(\.id).filter { idle[$0] != nil }
     }
 
     /// This node's tasks that append to a topic.

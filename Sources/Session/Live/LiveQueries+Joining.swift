@@ -125,6 +125,7 @@ extension LiveQueries {
             }
             let step: LiveStep = try await synchronize()
             subscriber.isOutdated = false
+            try await sessions.requireCurrentPolicies(over: prepared.relations, for: client, group.rights)
             guard await prepared.isCurrent(among: sessions), group.client == client else { continue }
             subscriber.request.subject = request.subject
             subscriber.columns = prepared.columns
@@ -230,7 +231,7 @@ extension LiveQueries {
         }
         query.backlog = SharedQuery.Backlog(since: step, needsRun: true)
         query.isRunning = true
-        query.longRun = Task { await run(query, at: step) }
+        query.runningTask = Task { await run(query, at: step) }
         return query
     }
 
@@ -255,7 +256,7 @@ extension LiveQueries {
         query.isRetired = true
         query.failure = error
         query.backlog = nil
-        query.longRun.take()?.cancel()
+        query.runningTask.take()?.cancel()
         query.wakeWaiting()
         if !toReview.isEmpty { coordinator.commitBell.ring() }
     }

@@ -87,6 +87,16 @@ extension LiveQueries {
         }
     }
 
+    /// Outdates the subscriptions under policies when a relation that they read stops, or goes on while another stays stopped.
+    func checkPolicyInputs(stopped now: Set<RelationID>) {
+        guard exchange(&stopped, with: now) != now, !now.isEmpty else { return }
+        outdate(
+            groups.values.flatMap(\.subscribers).filter { subscriber in
+                guard let query: SharedQuery = subscriber.listener?.query, !subscriber.isBusy else { return true }
+                return query.key.hidesRows && query.prepared.relations.contains(where: now.contains)
+            })
+    }
+
     /// Outdates the subscriptions whose queries may mean something else in a new catalog.
     func checkDefinitions(from old: CatalogState, to new: CatalogState) {
         guard old != new else { return }

@@ -49,7 +49,7 @@ extension LiveQueries {
         for (costClass, queries) in Dictionary(grouping: rest, by: \.costClass)
         where slowRounds.insert(costClass).inserted {
             let began: ContinuousClock.Instant = .now
-            let done: Doorbell = begin(QueryRound(queries, at: step), isSlow: true)
+            let done: Doorbell = begin(QueryRound(queries, at: step), tasks: 2)
             Task {
                 // A query that has become dearer does not hold up its former class.
                 await done.wait(atMost: queries.reduce(Self.quickWaitMax) { $0 + $1.cost * 4 })
@@ -59,27 +59,23 @@ extension LiveQueries {
             }
         }
         guard !quick.isEmpty else { return false }
-        await begin(QueryRound(Array(quick), at: step), isSlow: false).wait(atMost: Self.quickWaitMax)
+        await begin(QueryRound(Array(quick), at: step), tasks: 4).wait(atMost: Self.quickWaitMax)
         return rest.first.map { !$0.isRunning && $0.backlog != nil && $0.cost < Self.quickCostMax } == true
     }
 
     /// Returns the bell that rings at the round's end.
-    private func begin(_ round: QueryRound, isSlow: Bool) -> Doorbell {
+    private func begin(_ round: QueryRound, tasks: Int) -> Doorbell {
         for query in round.open {
             due[ObjectIdentifier(query)] = nil
             query.isRunning = true
         }
         let done = Doorbell()
-        round.taskCount = min(isSlow ? 2 : 4, round.open.count)
+        round.taskCount = min(tasks, round.open.count)
         for _ in 0..<round.taskCount {
             Task {
                 while let query: SharedQuery = round.open.popLast() {
-                    guard isSlow else {
-                        await run(query, at: round.step)
-                        continue
-                    }
-                    query.longRun = Task { await run(query, at: round.step) }
-                    await query.longRun?.value
+                    query.runningTask = Task { await run(query, at: round.step) }
+                    await query.runningTask?.value
                 }
                 round.taskCount -= 1
                 if round.taskCount == 0 { done.ring() }
@@ -107,7 +103,7 @@ extension LiveQueries {
         query.content = outcome.content
         query.backlog = nil
         query.isRunning = false
-        query.longRun = nil
+        query.runningTask = nil
         if let changes: LiveChanges = outcome.changes {
             publish(QueryUpdate(after: backlog.since.epoch, epoch: step.epoch, changes: changes), of: query)
         }
@@ -330,10 +326,7 @@ extension RowByRowQuery {
         for (number, batch) in batches.enumerated() {
             if number > 0 { await Task.yield() }
             do { results += try apply(batch) } catch {
-                // The error's own message may have a value of a hidden row.
-                guard hidesRows else { throw SessionError(error) }
-                throw SessionError(
-                    .execution, error.code, "the query or one of its policies fails for a row (\(error.code))")
+                throw hidesRows ? .ofHiddenRow(error.code) : SessionError(error)
             }
         }
         return results

@@ -35,6 +35,8 @@ actor LiveQueries {
     var timed: [ObjectIdentifier: (query: SharedQuery, seconds: Int)] = [:]
     /// The subscribers that have a baseline, and no task yet that moves them.
     var toReview: [Subscriber] = []
+    /// See ``EpochChanges/stopped``.
+    var stopped: Set<RelationID> = []
     var former = FormerResults()
     /// The classes of cost that have a slow round, or rest after one.
     var slowRounds: Set<Int> = []
@@ -122,6 +124,7 @@ actor LiveQueries {
         // From here on, nothing is awaited. Until `step` moves, a baseline has the rows from before these changes.
         let now = LiveStep(next)
         checkRights()
+        checkPolicyInputs(stopped: next.stopped)
         if let last: LiveStep = step {
             checkDefinitions(from: last.catalog, to: now.catalog)
             if last.pin.holds != now.pin.holds {

@@ -85,8 +85,8 @@ final class SharedQuery {
     var waiting: [Doorbell] = []
     /// How many subscriptions are about to listen.
     var joiners: Int = 0
-    /// Set during a run that may take long.
-    var longRun: Task<Void, Never>?
+    /// Set during a run. It is cancelled when nobody needs the query any more.
+    var runningTask: Task<Void, Never>?
     /// How often its rows have changed.
     var version: Int = 0
     /// All its rows, for the next subscriber that begins before they change.

@@ -177,8 +177,9 @@ def test_a_limit_on_queries_ends_no_subscription(tracker: Tracker) -> None:
     assert all(events.change()[-1] == (1, "z") for events in all_events)
 
 
-def test_a_slow_query_holds_up_no_other_subscriber(tracker: Tracker) -> None:
-    tracker.follow("admin", "SELECT count(pg_sleep(CASE title WHEN 'slow' THEN 600 ELSE 0.03 END)::text) FROM tasks WHERE id = 1")
+@pytest.mark.parametrize("usual", [0, 0.03])
+def test_a_slow_query_holds_up_no_other_subscriber(tracker: Tracker, usual: float) -> None:
+    tracker.follow("admin", f"SELECT count(pg_sleep(CASE title WHEN 'slow' THEN 600 ELSE {usual} END)::text) FROM tasks WHERE id = 1")
     quick = tracker.follow(1, "tasks")
     middling = tracker.follow("admin", "SELECT count(pg_sleep(0.03)::text), max(title) FROM tasks WHERE id = 13")
     for title in ("slow", "later", "last"):
@@ -294,6 +295,11 @@ def test_an_error_of_a_policy_shows_no_hidden_value(bare: Bare, stack: ExitStack
     with pytest.raises(Ended, match="22P02") as caught:
         events.change()
     assert "secret" not in str(caught.value.error)
+    tracker.admin.sql("""CREATE TABLE notes AS SELECT title FROM tasks; GRANT SELECT ON notes TO people;
+        CREATE POLICY own ON notes USING (substr(title, 6)::int < 3); ALTER TABLE notes ENABLE ROW LEVEL SECURITY""")
+    for text in ("TABLE tasks", "TABLE notes", "SELECT count(*) FROM tasks", "SUBSCRIBE TO (SELECT max(id) FROM tasks)"):
+        answer = User.bearing(bare, tracker.login(1).token).refusal(text, 422)
+        assert "22P02" in answer and "secret" not in answer, text
 
 
 def test_subscribers_of_a_query_do_not_see_added_columns(bare: Bare) -> None:

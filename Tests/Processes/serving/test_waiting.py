@@ -8,6 +8,7 @@ import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import urlencode
 
 import psycopg
@@ -18,7 +19,7 @@ from users import User
 
 from testbed import kafka
 from testbed.databases import Database, behind, capture, copied, database, says, status, writing
-from testbed.events import Events
+from testbed.events import Ended, Events
 from testbed.node import ROOT, Node, Refused
 from testbed.postgres_client import connect
 from testbed.real_mariadb import MYSQLD
@@ -460,3 +461,26 @@ def test_a_reader_waits_for_its_record_in_kafka(bare: Bare, topics: Topics, opti
         topics.grow("orders")
         [sent] = topics.send("orders", [(None, {"n": 1})], partition=3)
         assert wait_for(named, f"{topic}-3@{sent.offset()}").execute("SELECT n FROM total").fetchall() == [(302,)]
+
+
+def test_a_stopped_table_of_memberships_lets_no_later_row_through(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE members (name text PRIMARY KEY)", "INSERT INTO members VALUES ('ada')")
+    capture(bare, "members")
+    bare.sql("CREATE USER ada PASSWORD 'a long password'")
+    admin = User.keeper(bare)
+    bare.token = Path(bare.data, "admin.token").read_text().strip()
+    admin.sql("""GRANT SELECT ON members, counter TO ada; ALTER TABLE counter ENABLE ROW LEVEL SECURITY;
+                 CREATE POLICY of_members ON counter USING (current_user IN (SELECT name FROM members))""")
+    ada = admin.token("FOR ada")
+    until("the membership", lambda: ada.sql(COUNTER))
+    with Events(SimpleNamespace(host=bare.host, port=bare.port, token=ada.authorization.split()[1]), "counter") as events:
+        events.next()
+        pg("ALTER TABLE members DROP CONSTRAINT members_pkey, ADD COLUMN id serial PRIMARY KEY", "DELETE FROM members")
+        until("the refusal", lambda: ada.status(COUNTER) == 503)
+        pg("UPDATE counter SET n = 7")
+        until("the later row", lambda: admin.sql(COUNTER) == [{"n": 7}])
+        with pytest.raises(Ended, match="has stopped"):
+            events.change()
+    with connect(bare, user="ada", password="a long password") as own:
+        assert refusal(own) == ("55000", 'a policy on "counter" reads "members", which has stopped getting its source\'s changes')
+        assert own.execute("TABLE members").fetchall() == [("ada",)]

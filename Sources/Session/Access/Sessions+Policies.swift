@@ -1,0 +1,73 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+/// What must hold of a query's policies, beyond the rows that they choose.
+extension Sessions {
+    /// Refuses to read a relation that still gets rows while its policy reads a table that has stopped. That table may lack a
+    /// revocation, and the client would get rows from after it.
+    func requireCurrentPolicies(over relations: [RelationID], for client: Client, _ rights: Rights?)
+        async throws(SessionError)
+    {
+        guard let rights, !rights.mayDoAll, relations.count > 1 else { return }
+        let tables: [RelationID: (stopped: [RelationID], hasOthers: Bool)] = await coordinator.stoppedTables(
+            under: relations)
+        guard !tables.isEmpty else { return }
+        let catalog: CatalogState = await coordinator.currentCatalog()
+        for id in relations where tables[id]?.hasOthers != false && rights.restriction(on: id, in: catalog)?.rows != nil
+        {
+            let inputs: [RelationID] = await allRows(of: catalog[id], for: client)?.relations ?? relations
+            guard
+                let table: RelationID = inputs.lazy.filter({ $0 != id }).compactMap({ tables[$0]?.stopped.first }).first
+            else { continue }
+            let shown: Catalog = Catalog(catalog).limited(to: rights)
+            throw SessionError(
+                .node(.sourceFailed), .objectNotInPrerequisiteState,
+                "a policy on \"\(shown.name(of: id))\" reads \"\(shown.name(of: table))\", which has stopped getting its source's changes",
+                hint:
+                    "The node cannot know who may see its rows until that source runs again. `dataprism status` says why it has stopped."
+            )
+        }
+    }
+
+    /// Whether a policy on one of these relations can fail for a row. The error could then quote a row that it hides.
+    func policiesCanFail(on relations: [RelationID], for client: Client, _ rights: Rights?) async -> Bool {
+        guard let rights, !rights.mayDoAll else { return false }
+        let catalog: CatalogState = await coordinator.currentCatalog()
+        for id in relations where rights.restriction(on: id, in: catalog)?.rows != nil {
+            guard let plan: QueryPlan = await allRows(of: catalog[id], for: client)?.plan else { return true }
+            if plan.graph.nodes.contains(where: \.kind.failsRows) { return true }
+        }
+        return false
+    }
+
+    /// A query that does nothing but apply a relation's policies. nil if the client may read only some columns.
+    private func allRows(of relation: Relation?, for client: Client) async -> PreparedQuery? {
+        guard let name: String = relation?.name else { return nil }
+        do throws(SessionError) { return try await open(SessionSettings(), for: client).allRows(of: name) } catch {
+            return nil
+        }
+    }
+}
+
+extension SQLSession {
+    fileprivate func allRows(of name: String) async throws(SessionError) -> PreparedQuery {
+        try await preparedQuery(
+            try await compile(bytes: nil) { () throws(SQLError) in try RowQuery(relation: name).statement() })
+    }
+
+    /// The error of a query, without its message if that may quote a hidden row.
+    func hidingValues(of error: SessionError, in relations: [RelationID]) async -> SessionError {
+        guard error.origin == .execution, error.code.text.hasPrefix("22"),
+            await platform.sessions.policiesCanFail(on: relations, for: platform.caller.client, rights)
+        else { return error }
+        return .ofHiddenRow(error.code)
+    }
+}
+
+extension SessionError {
+    /// Stands for an error whose own message may have a value of a hidden row.
+    static func ofHiddenRow(_ code: SQLState) -> SessionError {
+        SessionError(.execution, code, "the query or one of its policies fails for a row (\(code))")
+    }
+}
