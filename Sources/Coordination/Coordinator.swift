@@ -76,7 +76,8 @@ package import Logging
         subscriptions = Subscriptions(
             context, control: control, seat: seat, generation: generation, served: served, past: pastReads)
         indexes = Indexes(context, control: control, served: served)
-        sinks = Sinks(context, control: control, seat: seat, generation: generation, served: served)
+        sinks = Sinks(
+            context, control: control, seat: seat, generation: generation, served: served, sources: sourceTasks)
         let outside = OutsideRetention(
             context, control: control, seat: seat, generation: generation, served: served, snapshots: snapshots)
         changes = CatalogChanges(

@@ -11,6 +11,7 @@ internal import Logging
     private let seat: NodeSeat
     private let generation: CurrentGeneration
     private let served: Served
+    private let sources: SourceTasks
     /// The logs that are open and that no task has taken yet. This and the next two are by ``SinkDefinition/id``.
     private var logs: [Int64: SinkLog] = [:]
     private var runs: [Int64: Run] = [:]
@@ -47,8 +48,10 @@ internal import Logging
     private static let endingTime: Duration = .seconds(2)
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
+        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        sources: SourceTasks
     ) {
+        self.sources = sources
         self.context = context
         holds = context.configuration.holds
         self.control = control
@@ -248,6 +251,18 @@ internal import Logging
         // The change that has replaced the sink may also have taken a right.
         guard state.catalog[sink.relation] != nil else { throw ConnectorError("it was dropped, or has another input") }
         if let reason: String = reasonToPause(sink.relation) { throw ConnectorError(reason) }
+        if let table: RelationID = stoppedPolicyTable(of: sink) {
+            throw ConnectorError(
+                "\(Rights.pausePrefix), whose policy reads \"\(state.catalog.name(of: table))\", which has stopped getting its source's changes"
+            )
+        }
+    }
+
+    /// A table that a policy on the sink's input reads, and that may lack a revocation because it has stopped.
+    private func stoppedPolicyTable(of sink: SinkDefinition) -> RelationID? {
+        guard let relation: Relation = state.catalog[sink.relation], let input = relation.bindings?.values.first
+        else { return nil }
+        return relation.dependencies.filter { $0 != input }.flatMap(sources.stoppedTables).first
     }
 
     /// Until the run has to stop, or has other orders. A sink that is gone keeps its orders until it is stopped.

@@ -24,6 +24,7 @@ from testbed.node import ROOT, Node, Refused
 from testbed.postgres_client import connect
 from testbed.real_mariadb import MYSQLD
 from testbed.server_process import BY_PORT
+from testbed.stand_ins import Server
 from testbed.support import PATIENCE_SECONDS, Bare, Cluster, until
 from testbed.topic_client import Topics
 
@@ -469,18 +470,23 @@ def test_a_stopped_table_of_memberships_lets_no_later_row_through(bare: Bare, pg
     bare.sql("CREATE USER ada PASSWORD 'a long password'")
     admin = User.keeper(bare)
     bare.token = Path(bare.data, "admin.token").read_text().strip()
-    admin.sql("""GRANT SELECT ON members, counter TO ada; ALTER TABLE counter ENABLE ROW LEVEL SECURITY;
+    admin.sql("""GRANT SELECT ON members, counter TO ada; GRANT deployer TO ada; ALTER TABLE counter ENABLE ROW LEVEL SECURITY;
                  CREATE POLICY of_members ON counter USING (current_user IN (SELECT name FROM members))""")
     ada = admin.token("FOR ada")
     until("the membership", lambda: ada.sql(COUNTER))
-    with Events(SimpleNamespace(host=bare.host, port=bare.port, token=ada.authorization.split()[1]), "counter") as events:
+    as_ada = SimpleNamespace(host=bare.host, port=bare.port, token=ada.authorization.split()[1])
+    with Events(as_ada, "counter") as events, Server(lambda _: (200, "")) as target:
         events.next()
+        ada.sql(f"CREATE SINK out FROM counter WITH (connector = 'http', url = '{target.url}', interval = '10 milliseconds')")
+        until("the first post", lambda: target.requests)
         pg("ALTER TABLE members DROP CONSTRAINT members_pkey, ADD COLUMN id serial PRIMARY KEY", "DELETE FROM members")
         until("the refusal", lambda: ada.status(COUNTER) == 503)
         pg("UPDATE counter SET n = 7")
         until("the later row", lambda: admin.sql(COUNTER) == [{"n": 7}])
         with pytest.raises(Ended, match="has stopped"):
             events.change()
+        until("the sink's wait", lambda: "has stopped" in (admin.sql("SELECT error FROM dataprism.sinks")[0]["error"] or ""))
+        assert {json.loads(request.body)["n"] for request in target.requests} == {0}
     with connect(bare, user="ada", password="a long password") as own:
         assert refusal(own) == ("55000", 'a policy on "counter" reads "members", which has stopped getting its source\'s changes')
         assert own.execute("TABLE members").fetchall() == [("ada",)]
