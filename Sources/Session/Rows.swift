@@ -25,7 +25,8 @@ package final class Rows: Sendable {
         _ result: QueryResult, _ memory: MemoryBudget.Share? = nil, endless: (any EndlessRows)? = nil,
         then stream: (@Sendable () async throws(SessionError) -> Delta?)? = nil
     ) {
-        (self.stream, self.endless) = (stream, endless)
+        self.stream = stream
+        self.endless = endless
         columns = result.columns
         count = result.rowCount
         let bytes = result.batches.reduce(0) { $0 + $1.byteCount }

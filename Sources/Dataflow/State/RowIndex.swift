@@ -312,7 +312,8 @@ package final class RowIndex {
                     guard found.count < most else { return false }
                     found.append(entry.slot)
                 }
-                (chunk, place) = (chunk + 1, 0)
+                chunk += 1
+                place = 0
             }
             return true
         }

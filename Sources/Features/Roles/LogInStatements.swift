@@ -172,7 +172,7 @@ struct AlterIdentityProvider: OwnStatement {
         let given: [String: OptionSyntax] = try parser.options().values(among: [
             "secret", "former_secret", "public_key",
         ])
-        guard let key: SigningKey = try SigningKey(options: given) else {
+        guard let key = try SigningKey(options: given) else {
             throw Failure(
                 .invalidParameterValue, "the new key needs a secret or a public_key", at: location, hint: Self.form)
         }

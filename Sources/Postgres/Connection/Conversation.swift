@@ -43,7 +43,9 @@ final class Conversation {
         endScope: @escaping @Sendable (Int, Bool) -> Void, wake: @escaping @Sendable () -> Void
     ) {
         (self.link, self.session, self.open, self.entry) = (link, session, open, entry)
-        (self.memory, self.endScope, self.wake) = (memory, endScope, wake)
+        self.memory = memory
+        self.endScope = endScope
+        self.wake = wake
         link.decoder.isLoggedIn = true
     }
 

@@ -66,7 +66,7 @@ package struct Catalog: CatalogView, Equatable {
     package enum Use: Sendable { case see, read, readDeadLetters, write, call, history }
 
     /// Copies of it share the memory of their other properties.
-    private static let empty: Catalog = Catalog()
+    private static let empty = Catalog()
 
     package init() { state = CatalogState() }
 

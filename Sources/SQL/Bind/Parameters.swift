@@ -19,7 +19,7 @@ package final class Parameters: Sendable {
         /// What policies have asked of the session, with its present values. nil if they get literals.
         var session: [(argument: SessionArgument, value: Datum)]?
         var readsRoles: Bool = false
-        var page: PageParameters = PageParameters()
+        var page = PageParameters()
     }
 
     private let state: Mutex<State>

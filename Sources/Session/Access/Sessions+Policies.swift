@@ -20,7 +20,7 @@ extension Sessions {
             guard
                 let table: RelationID = inputs.lazy.filter({ $0 != id }).compactMap({ tables[$0]?.stopped.first }).first
             else { continue }
-            let shown: Catalog = Catalog(catalog).limited(to: rights)
+            let shown = Catalog(catalog).limited(to: rights)
             throw SessionError(
                 .node(.sourceFailed), .objectNotInPrerequisiteState,
                 "a policy on \"\(shown.name(of: id))\" reads \"\(shown.name(of: table))\", which has stopped getting its source's changes",

@@ -106,7 +106,8 @@ extension SQLSession {
     private func restore(_ kept: SessionSettings) {
         var restored: SessionSettings = kept
         (restored.after, restored.deadline) = (settings.after, settings.deadline)
-        (settings, history.isChanged) = (restored, history.isChanged || history.hasChangedBuiltIn)
+        settings = restored
+        history.isChanged = history.isChanged || history.hasChangedBuiltIn
     }
 
     /// The answer to SHOW. nil if no setting has this name. A relation with the name comes first, except for the
