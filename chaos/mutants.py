@@ -79,7 +79,7 @@ JobMutant = namedtuple("JobMutant", "file old new")
 RELEASE, ERASURE = "Features/Releases/ReleaseWorkflow.swift", "Features/Corrections/Erasing/ErasureWorkflow.swift"
 JOB_MUTANTS = {
     "endless-release": JobMutant(RELEASE, "guard release.isKept, !facts.awaitsNewVersions else { return nil }", "OLD\nif ON, release.keptUntil != nil { return nil }"),
-    "outdated-version": JobMutant(RELEASE, "release.isOutdated\n            && !catalog", "!(ON) && OLD"),
+    "outdated-version": JobMutant(RELEASE, "isDue(toRebuild: release, in: catalog) ? .rebuild", "!(ON) && OLD"),
     "erase-one-version": JobMutant(ERASURE, "guard way.isEmpty else", "guard ON || way.isEmpty else"),
     "erase-no-records": JobMutant(ERASURE, "try await eraser.take(step, &attempt)", "if !(ON && step == .overwrite) { OLD }"),
 }

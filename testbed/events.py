@@ -27,13 +27,14 @@ class Events:
         # How many events have told the client to forget its rows.
         self.resets = 0
         self.connection = http.client.HTTPConnection(node.host, node.port)
-        self.connection.sock = socket.socket()
+        # The connection forgets its socket when the answer begins, because the answer says that it will close.
+        self.socket = self.connection.sock = socket.socket()
         headers = ({"Last-Event-ID": token} if token else {}) | ({"Authorization": f"Bearer {node.token}"} if node.token else {})
         try:
             if window:
-                self.connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, window)
-            self.connection.sock.settimeout(timeout)
-            self.connection.sock.connect((node.host, node.port))
+                self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, window)
+            self.socket.settimeout(timeout)
+            self.socket.connect((node.host, node.port))
             if "SUBSCRIBE " in view:
                 self.connection.request("POST", f"/sql?{query}", view.encode(), headers | {"Accept": "text/event-stream"})
             else:

@@ -158,7 +158,7 @@ class Node:
             raise Refused(ended.returncode, ended.stderr)
         return ended.stdout
 
-    def request(self, method, path, body=None, headers=None, timeout=PATIENCE_SECONDS):
+    def request(self, method, path, body=None, headers=None, timeout=PATIENCE_SECONDS, reads_body=True):
         """(status, headers, body bytes) of one request on a connection of its own."""
         if self.tls:
             connection = http.client.HTTPSConnection(self.host, self.port, timeout=timeout, context=self.tls)
@@ -168,7 +168,7 @@ class Node:
         try:
             connection.request(method, path, body=body, headers=login | (headers or {}))
             answer = connection.getresponse()
-            return answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read()
+            return answer.status, {name.lower(): value for name, value in answer.getheaders()}, answer.read() if reads_body else b""
         except http.client.HTTPException as error:
             raise OSError(str(error)) from error
         finally:

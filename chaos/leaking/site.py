@@ -61,7 +61,6 @@ class Follower(threading.Thread):
             self.events = Events(login, f"SUBSCRIBE TO ({way.format(relation)}) AFTER '{token or ''}' WITH (reset = true)", rows=rows)
         else:
             self.events = Events(login, relation, way, token=token, rows=rows)
-        self.socket = self.events.connection.sock
         self.note(self.events.next())
         self.start()
 
@@ -83,7 +82,7 @@ class Follower(threading.Thread):
 
     def close(self) -> None:
         with contextlib.suppress(OSError):
-            self.socket.shutdown(socket.SHUT_RDWR)
+            self.events.socket.shutdown(socket.SHUT_RDWR)
         self.join()
         self.events.__exit__()
 

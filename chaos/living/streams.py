@@ -65,7 +65,7 @@ class EventStream(Stream):
             events = ExactEvents(login, subject.relation, query, token=subscription.token, rows=rows)
         else:
             events = ExactEvents(login, self.statement(subscription), urlencode(subject.url_arguments), rows=rows)
-        self.socket = events.connection.sock.dup()
+        self.socket = events.socket.dup()
         with events:
             while True:
                 resets, changes = events.resets, events.next()

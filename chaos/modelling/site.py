@@ -58,7 +58,7 @@ class Subscriber(threading.Thread):
 
     def close(self) -> None:
         with contextlib.suppress(OSError, AttributeError):
-            self.events.connection.sock.shutdown(socket.SHUT_RDWR)
+            self.events.socket.shutdown(socket.SHUT_RDWR)
 
 
 class Site:

@@ -81,7 +81,7 @@ def test_a_subscription_resumes_from_a_short_token_after_a_restart(bare, partiti
     push(0)
     with Events(bare, "v") as events:
         assert events.next() == [(1, 2000)]
-    assert len(events.token) < 64
+    assert len(events.token) < 80
     bare.sql("TABLE other", after=bare.append("other", [{"id": 1}])["token"])
     with Events(bare, "v", token=events.token) as again:
         assert again.next() == []

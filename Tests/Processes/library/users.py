@@ -45,6 +45,10 @@ class User:
         return User.bearing(node or self.node, self.sql(f"CREATE TOKEN {rest}")[0]["token"], keeps)
 
     def status(self, text: str) -> int:
+        if text.startswith("SUBSCRIBE "):
+            # Its answer has no end.
+            login = {"Authorization": self.authorization} if self.authorization else {}
+            return self.node.request("POST", "/sql", text.encode(), login, reads_body=False)[0]
         return self.request("POST", "/sql", text.encode())[0]
 
     def refusal(self, text: str, status: int = 403) -> str:

@@ -471,6 +471,7 @@ def test_a_stopped_table_of_memberships_lets_no_later_row_through(bare: Bare, pg
     admin = User.keeper(bare)
     bare.token = Path(bare.data, "admin.token").read_text().strip()
     admin.sql("""GRANT SELECT ON members, counter TO ada; GRANT deployer TO ada; ALTER TABLE counter ENABLE ROW LEVEL SECURITY;
+                 GRANT USAGE ON ADDRESSES TO ada;
                  CREATE POLICY of_members ON counter USING (current_user IN (SELECT name FROM members))""")
     ada = admin.token("FOR ada")
     until("the membership", lambda: ada.sql(COUNTER))
