@@ -41,7 +41,12 @@ class Server(http.server.ThreadingHTTPServer):
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def __exit__(self, *_: object) -> None:
+        """Ends the server's thread too, which would spin on the closed socket."""
+        self.shutdown()
+        self.server_close()
 
     def handle_error(self, *_: object) -> None:
         """Clients may go at any time."""
