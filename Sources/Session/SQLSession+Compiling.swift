@@ -82,10 +82,8 @@ extension SQLSession {
                 }
             }
             group.addTask {
-                do {
-                    try await Timeout.sleep(for: deadline - .now)
-                } catch { return .failure(.cancelled) }
-                return .failure(.late)
+                await Doorbell().wait(atMost: deadline - .now)
+                return .failure(Task.isCancelled ? .cancelled : .late)
             }
             defer { group.cancelAll() }
             return await group.next() ?? .failure(.cancelled)

@@ -80,6 +80,19 @@ import Testing
         await bell.wait(atMost: .milliseconds(5))
     }
 
+    /// Long waits share a timer, which fires before their time.
+    @Test func longWaitsLastTheirTime() async {
+        await withTaskGroup(of: Void.self) { group in
+            for limit in [Duration.milliseconds(2050), .milliseconds(2300)] {
+                group.addTask {
+                    let began = ContinuousClock.now
+                    await Doorbell().wait(atMost: limit)
+                    #expect(.now - began >= limit)
+                }
+            }
+        }
+    }
+
     @Test func aCancelledWaitEnds() async {
         let bell = Doorbell()
         await withTaskGroup(of: Void.self) { group in

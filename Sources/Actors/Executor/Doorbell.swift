@@ -52,9 +52,9 @@ package final class Doorbell: Sendable {
     /// The same as ``wait()``, but for at most `timeout`.
     package func wait(atMost timeout: Duration) async {
         if state.withLock({ exchange(&$0.isRung, with: false) }) { return }
-        let now = ContinuousClock.now
-        state.withLock { $0.deadline = now + timeout }
-        setAlarm(at: now + min(timeout, Self.alarmMax))
+        let deadline: ContinuousClock.Instant = .now + timeout
+        state.withLock { $0.deadline = deadline }
+        setAlarm(for: deadline)
         await wait()
         state.withLock { $0.deadline = nil }
     }
@@ -62,17 +62,33 @@ package final class Doorbell: Sendable {
     /// A timer takes almost a kilobyte until it fires, even if its bell is gone.
     private static let alarmMax: Duration = .seconds(2)
 
-    private func setAlarm(at time: ContinuousClock.Instant) {
+    /// The alarms of waits that may last longer than ``alarmMax``. Nearly all such waits end long before, and a timer for each
+    /// would wake two threads for nothing. So they share one timer, and may fire early.
+    private static let sharedAlarms = Mutex<[@Sendable () -> Void]>([])
+
+    private func setAlarm(for deadline: ContinuousClock.Instant) {
+        let time: ContinuousClock.Instant = min(deadline, .now + Self.alarmMax)
         let isEarlier: Bool = state.withLock { state in
             if let alarm = state.alarm, alarm <= time { return false }
             state.alarm = time
             return true
         }
         guard isEarlier else { return }
-        let nanoseconds = Int(max(time - .now, .zero) / .nanoseconds(1)) + 1
-        DispatchQueue.global().asyncAfter(deadline: .now() + .nanoseconds(nanoseconds)) { [weak self] in
-            self?.fire(time)
+        let alarm: @Sendable () -> Void = { [weak self] in self?.fire(time) }
+        guard time < deadline else { return Self.schedule(at: time, alarm) }
+        let isFirst: Bool = Self.sharedAlarms.withLock { alarms in
+            alarms.append(alarm)
+            return alarms.count == 1
         }
+        guard isFirst else { return }
+        Self.schedule(at: time) {
+            for alarm in Self.sharedAlarms.withLock({ exchange(&$0, with: []) }) { alarm() }
+        }
+    }
+
+    private static func schedule(at time: ContinuousClock.Instant, _ work: @escaping @Sendable () -> Void) {
+        let nanoseconds = Int(max(time - .now, .zero) / .nanoseconds(1)) + 1
+        DispatchQueue.global().asyncAfter(deadline: .now() + .nanoseconds(nanoseconds), execute: work)
     }
 
     private func fire(_ alarm: ContinuousClock.Instant) {
@@ -82,6 +98,6 @@ package final class Doorbell: Sendable {
             return state.deadline
         }
         guard let deadline else { return }
-        if deadline <= .now { ring() } else { setAlarm(at: min(deadline, .now + Self.alarmMax)) }
+        if deadline <= .now { ring() } else { setAlarm(for: deadline) }
     }
 }

@@ -57,7 +57,7 @@ final class CommitGate: Sendable {
         return await withTaskGroup(of: Bool.self) { group in
             group.addTask { await self.wait(for: frontier) }
             group.addTask {
-                do { try await Timeout.sleep(for: timeout) } catch { return false }
+                await Doorbell().wait(atMost: timeout)
                 return false
             }
             let isCovered = await group.next() ?? false

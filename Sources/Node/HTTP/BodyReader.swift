@@ -55,7 +55,8 @@ struct BodyReader: Sendable {
         try await withThrowingTaskGroup(of: [UInt8]?.self) { group in
             group.addTask { try await collect() }
             group.addTask {
-                try await Timeout.sleep(for: time)
+                await Doorbell().wait(atMost: time)
+                try Task.checkCancellation()
                 return nil
             }
             guard let first = try await group.next(), let bytes = first else { throw Self.late(time) }
