@@ -323,12 +323,30 @@ extension RowByRowQuery {
     /// What it makes of some batches. Other tasks get the thread in between.
     @concurrent func results(of batches: [Delta], hidesRows: Bool) async throws(SessionError) -> [Delta] {
         var results: [Delta] = []
-        for (number, batch) in batches.enumerated() {
-            if number > 0 { await Task.yield() }
-            do { results += try apply(batch) } catch {
+        var rest: ArraySlice<Delta> = batches[...]
+        while !rest.isEmpty {
+            do { results += try apply(Self.takeBatch(from: &rest)) } catch {
                 throw hidesRows ? .ofHiddenRow(error.code) : SessionError(error)
             }
+            if !rest.isEmpty { await Task.yield() }
         }
         return results
+    }
+
+    /// Joins the first batches into one. A subscriber that comes back has missed thousands of tiny batches, and to start a run
+    /// costs as much as a hundred rows.
+    private static func takeBatch(from batches: inout ArraySlice<Delta>) -> Delta {
+        var parts: [Delta] = [batches.removeFirst()]
+        var rows: Int = parts[0].count
+        var bytes: Int = parts[0].byteCount
+        while let next: Delta = batches.first,
+            next.columns.elementsEqual(parts[0].columns, by: { $0.type == $1.type })
+        {
+            rows += next.count
+            bytes += next.byteCount
+            guard rows <= Delta.rowsMax, bytes <= 2 << 20 else { break }
+            parts.append(batches.removeFirst())
+        }
+        return parts.count == 1 ? parts[0] : Delta(joining: parts)
     }
 }
