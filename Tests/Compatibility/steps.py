@@ -248,7 +248,9 @@ class Player(Node):
     def changed_definitions(self) -> list[str]:
         """The relations whose definition, as this build prints it, would be a change if it were released."""
         changed: list[str] = []
-        for row in map(json.loads, self.rows("SELECT schema, name FROM dataprism.relations WHERE kind IN ('table', 'view', 'materialized view', 'sink')")):
+        # This waits for no token, because a story may end with a restored backup that lacks the last writes.
+        relations = self.post("/sql", "SELECT schema, name FROM dataprism.relations WHERE kind IN ('table', 'view', 'materialized view', 'sink')")
+        for row in map(json.loads, relations.splitlines()):
             if row["schema"].startswith(("previous", "staged")):
                 continue
             text = json.loads(self.post("/sql", f'SHOW CREATE "{row["schema"]}"."{row["name"]}"'))["statement"]
