@@ -20,13 +20,17 @@ extension CatalogState {
         use.read = Set(columnReaders(of: table).keys)
         let readers: [GraphNode] = nodes(from: Set(nodes(ownedBy: [table.id]).map(\.id)))
         if readers.lookedUpTables.contains(table.id) { use.isLookedUp = true }
+        if readers.tablesLookedUpByCommits.contains(table.id) { use.isLookedUpByCommits = true }
         return use
     }
 
     /// For the place of each column of a table, the views and sinks that serve and whose own operators need it.
     package func columnReaders(of table: Relation) -> [Int: Set<RelationID>] {
         guard let first: OperatorID = table.node else { return [:] }
-        let readers: [GraphNode] = nodes(from: [first]).filter { $0.owner != table.id }
+        // A join as of a time reads the table's records, and not its rows.
+        let starts: Set<OperatorID> = Set(
+            nodes(ownedBy: [table.id]).filter { if case .source = $0.kind { true } else { false } }.map(\.id) + [first])
+        let readers: [GraphNode] = nodes(from: starts).filter { $0.owner != table.id }
         var found: [Int: Set<RelationID>] = [:]
         /// `sources` has the table's columns that each column of the node comes of.
         func visit(_ node: OperatorID, _ sources: [Set<Int>]) {
@@ -42,13 +46,19 @@ extension CatalogState {
                 case .exchange(let key, nil):
                     needed = origins(key)
                     visit(reader.id, sources)
+                case .records: visit(reader.id, sources + [[]])
+                case .versions(let own):
+                    needed = origins(own.key)
+                    visit(reader.id, sources.dropLast() + [[], []])
                 default: needed = origins(sources.indices)
                 }
                 guard !standsBy(reader.owner) else { continue }
                 for place in needed { found[place, default: []].insert(reader.owner) }
             }
         }
-        visit(first, (node(first)?.types ?? []).indices.map { $0 < table.columns.count ? [$0] : [] })
+        for start in starts {
+            visit(start, (node(start)?.types ?? []).indices.map { $0 < table.columns.count ? [$0] : [] })
+        }
         return found
     }
 }

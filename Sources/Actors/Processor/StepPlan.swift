@@ -259,7 +259,9 @@ package struct SourceReport: Hashable, Sendable, Codable {
     }
 
     /// The watermark by which gates open and operators drop state.
-    package var operatorWatermark: Int64? { isLoaded == true ? SourceDecoder.loadedWatermark : highestEventTime }
+    package var operatorWatermark: Int64? {
+        isLoaded == true ? origins?.heldWatermark ?? LoadWatermark.complete : highestEventTime
+    }
 
     /// What decides which of the next records are late.
     package var times: Origins { origins ?? Origins(highest: highestEventTime) }

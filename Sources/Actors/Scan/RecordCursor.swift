@@ -123,7 +123,9 @@ final class RecordCursor {
     var byteCount: Int { held.reduce(parsed?.byteCount ?? 0) { $0 + $1.records.bytes.count } }
 
     /// As a worker reports it: it waits for the records that amendments admit.
-    var watermark: Int64? { decoder?.watermark(at: position) }
+    var watermark: Int64? {
+        decoder?.isLoaded(at: position) == true ? LoadWatermark.complete : decoder?.watermark(at: position)
+    }
 
     /// Rows get their places in their requests, and perhaps the last column of ``OperatorKind/records(table:)``.
     func readAsWorkersDo(addingWatermarks: Bool) {

@@ -225,12 +225,7 @@ final class StoredFeed: SourceFeed {
                 table: input.table.schema.id, partition: partition, position: position, counters: input.counters,
                 highestEventTime: input.decoder.watermark(at: max(position, input.start)))
             report.origins = input.decoder.origins(at: max(position, input.start))
-            let decoder: SourceDecoder = input.decoder
-            if decoder.schema.waitsForLoad, decoder.schema.eventTime == nil,
-                !decoder.isLoading(at: max(position, input.start))
-            {
-                report.isLoaded = true
-            }
+            if input.decoder.isLoaded(at: max(position, input.start)) { report.isLoaded = true }
             let fields: [String: Int64] = input.unknownFields
             if !fields.isEmpty { report.unknownFields = fields }
             return report

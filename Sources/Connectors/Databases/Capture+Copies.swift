@@ -20,7 +20,7 @@ extension Capture {
             try tables.add(chunk.rows.records, chunk.rows.spooled, of: table, to: &batch)
             for changes in chunk.changes { try tables.add(changes, [], of: table, to: &batch) }
             guard chunk.end == nil else { continue }
-            if table.rows.hasKey, table.state?.misfit == nil, copy.only == nil {
+            if table.rows.hasKey, table.followsDeletions, copy.only == nil {
                 batch.sweep(table.fed, below: copy.ends ?? [])
             }
             if let rows: Int64 = copy.lentRows {
@@ -57,9 +57,10 @@ extension Capture {
             guard chunk.end == nil, let baseline: CaptureBaseline = table.baseline else { continue }
             // What is still in the batch reaches the log later. The copy has these changes too, and would repeat them.
             try await task.flush()
-            return try second.compare(with: table.fed, from: baseline.ends, removes: table.state?.misfit == nil, task)
+            return try second.compare(with: table.fed, from: baseline.ends, removes: table.followsDeletions, task)
         }
         guard let difference: CopyDifference = try second.takeDifference() else { return }
+        if table.isHeld { batch.mark(.copy, inAllPartitionsOf: table.fed) }
         try tables.add(
             RecordSet(), difference.records, of: table, to: &batch,
             commit: table.fed.schema.hasCommitOrder ? tables.commitNumber : nil)

@@ -65,6 +65,7 @@ final class Capture {
             }
             let began: ContinuousClock.Instant = .now
             try tables.take(into: &batch)
+            try await beginHolds(tables)
             for table in tables.all where table.copy != nil { try await addChunks(of: table, tables, to: &batch) }
             try await loans.recallAbandoned(of: tables)
             try await loans.exchange(&batch, tables)
@@ -85,6 +86,7 @@ final class Capture {
             let hasCaughtUp: Bool = position.offset >= backlogEnd
             // A table is marked as stale before its neighbours go on without it, and as live only after its rows.
             try await declarePhases(of: tables, hasCaughtUp: hasCaughtUp, onlyIncomplete: true)
+            endHolds(tables, in: &batch)
             if !batch.isEmpty || isLookDue && position != recorded {
                 batch.set(CaptureSource.streamName, to: try StoredJSON.bytes(position))
                 try await task.submit(batch, reaching: report) {
@@ -141,6 +143,7 @@ final class Capture {
             all.append(CapturedTable(fed, name: fed.schema.remoteName, state: state, isMySQL: isMySQL))
             let baseline: CaptureBaseline? = try StoredJSON.value(positions[CapturedTable.baselineName(fed)])
             if baseline?.created == fed.context.created { all.last?.baseline = baseline }
+            all.last?.isHeld = positions[CapturedTable.holdName(fed)] != nil
             all.last?.toldChanges = try [SchemaChange](of: fed.schema.topic, in: positions)
         }
         var known: StreamPosition? = try StoredJSON.value(positions[CaptureSource.streamName])
@@ -202,6 +205,14 @@ final class Capture {
         var failure: String? = table.trouble ?? table.copy?.failure
         if failure == nil, table.state?.copy == nil, let misfit: Misfit = table.state?.misfit {
             failure = ([misfit.text(for: table.fed.schema)] + table.warnings).joined(separator: "; ")
+        }
+        if table.fed.schema.continuesAfterGaps { table.state?.lack = nil }
+        if let lack: String = table.state?.lack {
+            failure =
+                failure
+                ?? "\(table.name) may lack rows: \(lack). It has no key, so it cannot be copied again. To get all "
+                + "rows, create the source with a new topic. To go on with those that it has, run "
+                + "ALTER SOURCE \(table.fed.schema.currentName) SET (on_gap = 'continue')"
         }
         let frozen: String? = table.changes?.trouble(of: table.name, frozen: table.state?.binding.frozen)
         // Without a dropped column, it still equals the database's table.

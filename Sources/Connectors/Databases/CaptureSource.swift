@@ -61,7 +61,8 @@ struct CaptureSource: SplitSource {
                 try stream.keepOnly(staying)
             }
         }
-        let names: [String] = CapturedTable.positionNames(table) + [CapturedTable.baselineName(table)]
+        let names: [String] =
+            CapturedTable.positionNames(table) + [CapturedTable.baselineName(table), CapturedTable.holdName(table)]
         try await task.removePositions { task.tables.isEmpty || names.contains($0) }
     }
 

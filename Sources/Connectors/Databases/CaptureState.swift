@@ -56,6 +56,8 @@ struct CaptureState: Sendable, Equatable, Codable {
     var hasMissedColumn: Bool?
     /// Whether it gets no changes, such as until one of its columns is accepted.
     var isStopped: Bool?
+    /// Why a table without a key may lack rows, until the user accepts that.
+    var lack: String?
 }
 
 /// Says that a captured table was once complete, under the name `baseline/TOPIC`. It outlasts a reset. This is a stored format.

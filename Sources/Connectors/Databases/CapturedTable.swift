@@ -31,6 +31,8 @@ final class CapturedTable {
     var copy: TableCopy? { willSet { if newValue == nil, copy?.mayRevive == true { state?.copy?.mayRevive = true } } }
     /// nil until the table was complete for the first time.
     var baseline: CaptureBaseline?
+    /// Whether its partitions have a ``RecordMark/hold`` that has not ended.
+    var isHeld: Bool = false
     /// What this run of the task has last told the log.
     var declaredPhase: SourcePhase?
     /// The number of the transaction of each committed record in ``rows``, and of the records in ``committed``.
@@ -55,6 +57,8 @@ final class CapturedTable {
     var needsSecondCopy: Bool {
         baseline != nil && rows.hasKey && !rows.isNumbered && state?.copy?.keepsRowsRight == false
     }
+    /// Whether the end of its copy removes the rows that the database no longer has.
+    var followsDeletions: Bool { state?.misfit == nil && !fed.schema.takesInsertsOnly }
     /// Its first chunk shows that there are more, and that they fit into memory.
     var wantsHelp: Bool {
         copy != nil && state?.copy?.isShared == true && state?.copy?.after != nil && number("tasks") > 1
@@ -83,6 +87,7 @@ final class CapturedTable {
     /// - Parameter isForNewColumns: whether the columns that serve have missed nothing.
     func copyAgain(because reason: String, isForNewColumns: Bool = false) {
         guard canCopyAgain || state?.copy != nil else {
+            if !isForNewColumns, !fed.schema.continuesAfterGaps { state?.lack = reason }
             return rows.addRefusal(because: "\(reason). The table has no key, so it cannot be copied again")
         }
         copy = nil
@@ -98,7 +103,7 @@ final class CapturedTable {
     func phase(hasCaughtUp: Bool) -> SourcePhase? {
         if trouble != nil { return .stopped }
         if state?.copy?.keepsRowsRight == false { return isFailing ? .stopped : baseline == nil ? .loading : .copying }
-        if isFailing { return .stopped }
+        if isFailing || state?.lack != nil { return .stopped }
         return hasCaughtUp && state != nil ? .live : nil
     }
 

@@ -138,6 +138,10 @@ extension CapturedTables {
         version += 1
         if old?.hasGap == true {
             copyAgain(table, because: "it was stopped, and its changes were left out meanwhile")
+        } else if differs, !table.canCopyAgain, state.copy == nil, schema.takesInsertsOnly,
+            !difference.mayHaveOtherRows, old?.inclusion ?? inclusion == inclusion
+        {
+            // A dropped partition or a converted column takes nothing from the rows as they were inserted.
         } else if differs {
             copyAgain(
                 table, because: "its columns, key or partitions have changed",

@@ -104,6 +104,7 @@ private struct CopyComparison {
             guard isRead else { return false }
         }
         let decoder: SourceDecoder = decoder(partition: 0, isAmended: false)
+        let ignoresUpdates: Bool = table.schema.takesInsertsOnly
         var unchanged: [[Bool]] = exchange(&isUnchanged, with: [])
         for (index, piece) in copy.enumerated() {
             let batch = RecordBatch(firstOffset: 0, appendTime: WallClock.microseconds, records: try Self.unpack(piece))
@@ -111,7 +112,7 @@ private struct CopyComparison {
                 switch step {
                 case .put(let key, let hash):
                     guard let row: Row = rows[key] else { break }
-                    unchanged[index][Int(number)] = hash != nil && hash == row.hash
+                    unchanged[index][Int(number)] = ignoresUpdates || hash != nil && hash == row.hash
                     rows[key] = Row(hash: hash, offset: row.offset, partition: row.partition, isInCopy: true)
                 case .delete(let key): rows[key] = nil
                 case .sweep: rows = [:]

@@ -45,6 +45,11 @@ struct DatabaseConnector: ConsumingConnector {
                         "Whether it takes only inserted rows, and ignores updates and deletions.",
                         standard: "false"),
                     ConnectorOption(
+                        "on_gap", .oneOf(["stop", "continue"]),
+                        "What to do if a table without a key has missed rows. `stop` marks its answers as stale. `continue` only reports the gap as a dead letter.",
+                        standard: "stop"
+                    ).inPlace,
+                    ConnectorOption(
                         "cursor", .text, "A column that grows with each change. With it, the table is polled instead."),
                     ConnectorOption(
                         "interval", .interval(orNone: false), "The time between two polls.", standard: "1 second"
@@ -226,6 +231,7 @@ struct DatabaseConnector: ConsumingConnector {
 
 extension TableSchema {
     var takesInsertsOnly: Bool { ["true", "on", "yes", "1"].contains(options["inserts_only"]) }
+    var continuesAfterGaps: Bool { options["on_gap"] == "continue" }
 }
 
 extension DatabaseSession {

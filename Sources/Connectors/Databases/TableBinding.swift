@@ -45,6 +45,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         var fed: Set<String> = []
         /// Whether the database has written its rows anew.
         var isRewritten: Bool = false
+        /// Whether rows may have come or changed, and not only gone.
+        var mayHaveOtherRows: Bool = false
     }
 
     /// A column of ours, and where its values come from.
@@ -106,11 +108,13 @@ struct TableBinding: Sendable, Equatable, Codable {
         let before: [String: Int] = ids
         let isSame: Bool = isSame && new.id == old.id
         var found = Difference(isWhole: !isSame || !Set(new.attached).isSubset(of: old.files.keys))
+        found.mayHaveOtherRows = found.isWhole
         found.isRewritten = old.files.contains { new.files[$0.key] != $0.value }
         // Truncating or dropping a partition leaves nothing in the log.
         if found.isRewritten, old.files[String(old.id)] == nil { found.isWhole = true }
         if old.versions?.contains(where: { new.versions?[$0.key] ?? $0.value != $0.value }) == true {
             found.isWhole = true
+            found.mayHaveOtherRows = true
         }
         let called: [String: String] = names ?? [:]
         let marked: (replaced: Set<String>, retyped: Set<String>) = (replaced ?? [], retyped ?? [])

@@ -182,7 +182,7 @@ package struct SourceReports: Sendable {
             let name: String = own.first?.key.topic, own.count == fold.topic(inFrontiers: name)?.partitionCount,
             fold.catalog[id]?.schema?.eventTime == nil
         else { return watermark(of: id, fold) }
-        return SourceDecoder.loadedWatermark
+        return own.values.compactMap(\.operatorWatermark).min()
     }
 
     /// For each table, the lowest of its partitions' watermarks. Missing while a partition has none.

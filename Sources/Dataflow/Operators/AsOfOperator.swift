@@ -41,7 +41,14 @@ final class AsOfOperator: Operator {
             types: right, key: spec.rightKeys, time: spec.rightTime, looksBack: looksBack, tieBy: spec.tieBy)
     }
 
-    override func beginEpoch(watermarks: [RelationID: Int64]) { self.watermarks = watermarks }
+    override func beginEpoch(watermarks: [RelationID: Int64]) {
+        // Events that wait for a second copy still need the versions of their times.
+        let awaited: [RelationID] = spec.isLookup == true ? spec.leftExpiry?.sources ?? [] : []
+        self.watermarks = watermarks
+        for table in awaited {
+            if let time: Int64 = watermarks[table].flatMap(LoadWatermark.holdTime) { self.watermarks[table] = time }
+        }
+    }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         let side: AsOfSide = port == 0 ? left : right

@@ -14,6 +14,8 @@ final class TemporalOperator: Operator {
     private var now = Int64.min
     /// nil for a filter by the clock.
     private var gate: OperatorKind.Gate.Kind?
+    /// See ``OperatorKind/Gate/closesAgain``. Such a gate judges all rows at its barrier.
+    private var closesAgain: Bool = false
     private var tally: WatermarkTally = WatermarkTally()
     /// The epoch's rows before a gate that waits. In a backlog, its barrier lets most of them pass.
     private var held: [Delta] = []
@@ -32,6 +34,7 @@ final class TemporalOperator: Operator {
         }
         self.init(OperatorKind.Temporal(bounds: bounds), types: types)
         self.gate = gate.kind
+        closesAgain = gate.closesAgain
         // Without a watermark, nothing is too old.
         if gate.kind == .keeps { now = .min + 1 }
     }
@@ -42,7 +45,11 @@ final class TemporalOperator: Operator {
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
         guard port == 0 else { return tally.add(delta) }
-        if gate == .waits, delta.count >= Self.heldRowsMin { held.append(delta) } else { take(delta, emit) }
+        if closesAgain || gate == .waits && delta.count >= Self.heldRowsMin {
+            held.append(delta)
+        } else {
+            take(delta, emit)
+        }
     }
 
     private static let heldRowsMin: Int = 64
@@ -129,7 +136,7 @@ final class TemporalOperator: Operator {
     // MARK: the clock
 
     override func flush(_ emit: (Delta) -> Void) {
-        now = max(now, tally.take())
+        now = max(closesAgain ? .min : now, tally.take())
         guard gate == .closes else {
             passDue(emit)
             for delta in exchange(&held, with: []) { take(delta, emit) }

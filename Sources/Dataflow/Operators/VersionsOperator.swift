@@ -103,8 +103,11 @@ final class VersionsOperator: Operator {
     }
 
     /// The time of a record, or for a lookup the time from which the record counts.
-    private func time(of record: Int32, _ watermark: Int64) -> Int64 {
-        spec.datesLoadBack == true && watermark == .min ? .min : rows.timestamp(column: timeColumn, row: record)
+    private func time(of record: Int32, _ watermark: Int64, after state: State) -> Int64 {
+        if spec.datesCopiesBack == true, let held: Int64 = LoadWatermark.holdTime(in: watermark) {
+            return max(held, state.newest) + 1
+        }
+        return spec.datesLoadBack == true && watermark == .min ? .min : rows.timestamp(column: timeColumn, row: record)
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
@@ -136,7 +139,7 @@ final class VersionsOperator: Operator {
                 row = merge(record, with: state.row, weight)
                 leaving.append(record)
             }
-            let time: Int64 = time(of: record, watermarks[place])
+            let time: Int64 = time(of: record, watermarks[place], after: state)
             let since: Int64 = max(time, spec.time?.earliest(after: watermarks[place]) ?? .min, state.deleted)
             if state.isLive, isOlder(record, than: state.row) {
                 // The table ignores it. By its own time, it may still have a place among the earlier versions.
@@ -159,7 +162,7 @@ final class VersionsOperator: Operator {
         var since: Int64 = min(max(watermark, states[index].newest), .max - 1) + 1
         let minuteBefore: Int64 = rows.timestamp(column: appendTime, row: row) - 60_000_000
         if spec.time == nil {
-            since = time(of: record, watermark)
+            since = time(of: record, watermark, after: states[index])
         } else if rows.timestamp(column: timeColumn, row: row) >= minuteBefore {
             since = max(since, rows.timestamp(column: appendTime, row: record))
         }

@@ -65,6 +65,8 @@ package struct SourceUse: Hashable, Sendable, Codable {
     package var newName: String?
     /// Set if a view looks its rows up as events arrive.
     package var isLookedUp: Bool?
+    /// Set if these events come from the same connection.
+    package var isLookedUpByCommits: Bool?
     /// Set while nodes are members that know no upstream types.
     package var hasFormerNodes: Bool?
     /// The most bytes of a record that the log takes. nil if the log takes all that the table reads.

@@ -60,6 +60,8 @@ extension OperatorKind {
         package var width: Int
         /// Set if the versions of the first load, whose records have no watermark, count from the beginning of time.
         package var datesLoadBack: Bool?
+        /// Set if the versions that a second copy has found count from the time at which the table became incomplete.
+        package var datesCopiesBack: Bool?
 
         package init(key: [Int], newestBy: Int?, time: TableSchema.EventTime?, width: Int) {
             (self.key, self.newestBy, self.time, self.width) = (key, newestBy, time, width)
@@ -108,14 +110,19 @@ extension OperatorKind {
 
 extension Sequence<GraphNode> {
     /// The tables that these nodes join by append time. A step reads an event only with all records that they had then.
-    package var lookedUpTables: Set<RelationID> {
+    package var lookedUpTables: Set<RelationID> { tables { $0.time == nil } }
+
+    /// Those of the ``lookedUpTables`` whose events come from the same connection, and so wait for a second copy.
+    package var tablesLookedUpByCommits: Set<RelationID> { tables { $0.datesCopiesBack == true } }
+
+    private func tables(withVersions fits: (OperatorKind.Versions) -> Bool) -> Set<RelationID> {
         var records: [OperatorID: RelationID] = [:]
         var tables: Set<RelationID> = []
         for node in self {
             switch node.kind {
             case .records(let table): records[node.id] = table
             case .exchange: records[node.id] = records[node.inputs[0]]
-            case .versions(let own) where own.time == nil: records[node.inputs[0]].map { _ = tables.insert($0) }
+            case .versions(let own) where fits(own): records[node.inputs[0]].map { _ = tables.insert($0) }
             default: break
             }
         }

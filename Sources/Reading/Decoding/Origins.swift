@@ -53,6 +53,10 @@ package struct Origins: Hashable, Sendable {
     var progress: [RuleProgress]?
     /// Whether ``RecordMark/loaded`` has come. Only a table that waits for that mark notes it.
     package internal(set) var isLoaded: Bool = false
+    /// Set from a ``RecordMark/hold`` on: the partition's watermark for operators, until the hold ends. No verdict depends on it.
+    package internal(set) var heldWatermark: Int64?
+    /// The append time of the last ``RecordMark/copy``.
+    var copyTime: Int64?
 
     /// With so many origins, only announced ones are still added. Records of the others are judged by the floor.
     package static let countMax: Int = 2048
@@ -73,6 +77,17 @@ package struct Origins: Hashable, Sendable {
 
     /// The least time of the announced origins that are not idle. nil if there are none.
     package var awaited: Int64? { entries.lazy.filter { $0.isAnnounced && !$0.isIdle }.map(\.highest).min() }
+
+    /// The watermark without the idle origins that have never had a record. nil if the partition has no other input.
+    package var watermarkOfUsedOrigins: Int64? {
+        guard !hasEnded else { return nil }
+        guard hasEmptyOrigin else { return watermark ?? .min }
+        return entries.lazy.filter { $0.isAnnounced && (!$0.isIdle || $0.highest > .min) }.map(\.highest).min()
+            .map { max($0, floor) }
+    }
+
+    /// Whether an announced origin is idle, and has never had a record.
+    package var hasEmptyOrigin: Bool { entries.contains { $0.isIdle && $0.highest == .min } }
 
     /// The origins that hold the watermark back, with their highest times. Without marks, that is the partition itself.
     package var awaitedOrigins: [(origin: Origin, highest: Int64)] {
@@ -118,7 +133,6 @@ package struct Origins: Hashable, Sendable {
             if !hasMarks { current.highest = max(current.highest, time) }
             return
         }
-        if mark == .loaded { return }
         if !hasMarks { (hasMarks, floor) = (true, current.highest) }
         switch mark {
         case .from(let origin): turn(to: origin, isRun: true)
@@ -142,7 +156,7 @@ package struct Origins: Hashable, Sendable {
         case .floor(_, let time):
             (floor, recent) = (max(floor, time), nil)
             entries.removeAll { [floor] in !$0.isAnnounced && $0.highest <= floor }
-        case .reach, .truncate, .sweep, .erased, .passed, .loaded: break
+        case .reach, .truncate, .sweep, .erased, .passed, .loaded, .hold, .copy: break
         }
     }
 
@@ -194,13 +208,14 @@ extension Origins: Codable {
         var isRun, hasMarks, hasEnded: Bool
         var progress: [RuleProgress]?
         var isLoaded: Bool?
+        var heldWatermark, copyTime: Int64?
     }
 
     package func encode(to encoder: any Encoder) throws {
         let origins: String = ([current] + entries).map(\.text).joined(separator: " ")
         try Stored(
             origins: origins, floor: floor, recent: recent, isRun: isRun, hasMarks: hasMarks, hasEnded: hasEnded,
-            progress: progress, isLoaded: isLoaded ? true : nil
+            progress: progress, isLoaded: isLoaded ? true : nil, heldWatermark: heldWatermark, copyTime: copyTime
         ).encode(to: encoder)
     }
 
@@ -217,6 +232,8 @@ extension Origins: Codable {
         (floor, recent) = (stored.floor, stored.recent)
         progress = stored.progress
         isLoaded = stored.isLoaded == true
+        heldWatermark = stored.heldWatermark
+        copyTime = stored.copyTime
         (isRun, hasMarks, hasEnded) = (stored.isRun, stored.hasMarks, stored.hasEnded)
     }
 }

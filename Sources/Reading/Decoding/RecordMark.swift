@@ -43,8 +43,13 @@ package enum RecordMark: Equatable, Sendable {
     case erased(hadMarks: Bool)
     /// The erased record had this event time, so that the next ones are judged as before. It is for the same tables as a floor.
     case passed(column: UInt64, time: Int64)
-    /// The source's first load of this partition is complete. See ``TableSchema/waitsForLoad``.
+    /// The source's first load of this partition is complete. See ``TableSchema/waitsForLoad``. It also ends a ``hold``.
     case loaded
+    /// A table that a view looks up has become incomplete, so the later events of its connection wait. In that table, the mark
+    /// says from when. In a table of events, it keeps the watermark where it is, so that no window closes without them.
+    case hold
+    /// During a ``hold``: the rest of this append is what a second copy has found.
+    case copy
 
     private static let prefix: [UInt8] = [0xFF, UInt8(ascii: "M")]
 
@@ -80,6 +85,8 @@ package enum RecordMark: Equatable, Sendable {
             case .reach(let column, let time): add("r", column, UInt64(bitPattern: time))
             case .truncate: add("t")
             case .loaded: add("L")
+            case .hold: add("H")
+            case .copy: add("C")
             case .sweep(let offset): add("s", UInt64(bitPattern: offset))
             case .erased(let hadMarks): add(hadMarks ? "X" : "x")
             case .passed(let column, let time): add("p", column, UInt64(bitPattern: time))
@@ -103,6 +110,8 @@ package enum RecordMark: Equatable, Sendable {
             case .reach(_, let time): words.append("reach \(time)")
             case .truncate: words.append("truncate")
             case .loaded: words.append("loaded")
+            case .hold: words.append("hold")
+            case .copy: words.append("copy")
             case .sweep(let offset): words.append("sweep below \(offset)")
             case .erased: words.append("erased")
             case .passed(_, let time): words.append("passed \(time)")
@@ -134,6 +143,8 @@ package enum RecordMark: Equatable, Sendable {
                     number().flatMap { column in number().map { .reach(column: column, time: Int64(bitPattern: $0)) } }
                 case "t": .truncate
                 case "L": .loaded
+                case "H": .hold
+                case "C": .copy
                 case "s": number().map { .sweep(below: Int64(bitPattern: $0)) }
                 case "x": .erased(hadMarks: false)
                 case "X": .erased(hadMarks: true)

@@ -1,26 +1,42 @@
+internal import Dataflow
+
 /// A table with a key has no watermark until its source has completed the first load. Afterwards, a table without an event time
-/// has the highest watermark that there is. So joins wait for the load as they wait for any watermark.
+/// has a ``LoadWatermark``. So joins wait for the load, and for a second copy, as they wait for any watermark.
 extension SourceDecoder {
-    /// The watermark of a loaded table that has no event time. `Int64.max` would mean that nobody reads the table.
-    package static let loadedWatermark: Int64 = .max - 1
+    /// A record that is ``RecordMark/loaded``, ``RecordMark/hold`` or ``RecordMark/copy``, with its number in its batch.
+    typealias LoadMark = (number: Int, mark: RecordMark)
 
     /// Whether the table waits for a mark that the records below `position` do not have.
     package func isLoading(at position: Int64) -> Bool {
         schema.waitsForLoad && !origins.isLoaded && position < loadedFrom ?? .max
     }
 
-    /// Notes the end of the first load in a batch that was just judged, and sets the watermarks of its rows by that.
+    /// Whether the table has a ``LoadWatermark`` after the records below `position`.
+    package func isLoaded(at position: Int64) -> Bool {
+        schema.waitsForLoad && schema.eventTime == nil && !isLoading(at: position)
+    }
+
+    /// nil unless the key of a record with marks begins with a ``LoadMark``.
+    static func loadMark(in key: UnsafeRawBufferPointer) -> RecordMark? {
+        switch Unicode.Scalar(key[2]) {
+        case "L": .loaded
+        case "H": .hold
+        case "C": .copy
+        default: nil
+        }
+    }
+
+    /// Follows the marks of a batch that was just judged, and sets the watermarks of its rows by them.
     ///
-    /// - Parameters:
-    ///   - mark: the number of the record that is ``RecordMark/loaded``.
-    ///   - truncations: the numbers of the records that truncate the table.
-    func followLoad(_ records: RawRecords, mark: Int?, truncations: [Int]) {
-        var firstLoaded: Int = origins.isLoaded ? 0 : mark.map { $0 + 1 } ?? .max
+    /// - Parameter truncations: the numbers of the records that truncate the table.
+    func followLoad(_ records: RawRecords, marks: [LoadMark], truncations: [Int]) {
+        var firstLoaded: Int = origins.isLoaded ? 0 : marks.first { $0.mark == .loaded }.map { $0.number + 1 } ?? .max
         if let loadedFrom { firstLoaded = min(firstLoaded, Int(loadedFrom - records.firstOffset)) }
         origins.isLoaded = firstLoaded <= records.count
+        let spans: [(start: Int, watermark: Int64)] = schema.eventTime == nil ? followHolds(marks, records) : []
         guard addsWatermarks, firstLoaded > 0 || schema.eventTime == nil else { return }
         func watermark(ofRecord number: Int, byTime: Int64) -> Int64 {
-            number < firstLoaded ? .min : schema.eventTime == nil ? Self.loadedWatermark : byTime
+            number < firstLoaded ? .min : spans.last { $0.start <= number }?.watermark ?? byTime
         }
         for row in watermarks.rows.indices {
             watermarks.rows[row] = watermark(ofRecord: Int(numbers[row]), byTime: watermarks.rows[row])
@@ -28,5 +44,31 @@ extension SourceDecoder {
         for number in truncations {
             watermarks.marks[number] = watermark(ofRecord: number, byTime: watermarks.marks[number] ?? .min)
         }
+    }
+
+    /// Returns the watermark of the records from each number on. Only the records of a copy tell the hold's time, because
+    /// a change that the database has committed meanwhile counts from its own.
+    private func followHolds(_ marks: [LoadMark], _ records: RawRecords) -> [(start: Int, watermark: Int64)] {
+        var current: Int64 {
+            (origins.copyTime == records.appendTime ? origins.heldWatermark : nil) ?? LoadWatermark.complete
+        }
+        var spans: [(start: Int, watermark: Int64)] = [(0, current)]
+        for (number, mark) in marks {
+            switch mark {
+            case .hold: origins.heldWatermark = origins.heldWatermark ?? LoadWatermark.holdOffset + records.appendTime
+            case .copy: origins.copyTime = records.appendTime
+            default:
+                origins.heldWatermark = nil
+                origins.copyTime = nil
+            }
+            spans.append((number, current))
+        }
+        return spans
+    }
+
+    /// Follows a ``LoadMark`` at this offset in a table of events.
+    func followHold(_ mark: RecordMark, at offset: Int64) {
+        guard schema.primaryKey.isEmpty else { return }
+        origins.heldWatermark = mark == .loaded ? nil : watermark(at: offset) ?? .min
     }
 }

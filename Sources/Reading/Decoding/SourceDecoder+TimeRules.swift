@@ -16,13 +16,15 @@ extension SourceDecoder {
         guard !isLoading(at: position) else { return nil }
         let time: Int64? =
             if let history { history.rules.watermark(of: origins, at: position) } else { origins.watermark }
-        return time.map { min($0, amendments?.watermarkMax(at: position) ?? .max) }
+        guard origins.heldWatermark != .min else { return nil }
+        return time.map { min($0, amendments?.watermarkMax(at: position) ?? .max, origins.heldWatermark ?? .max) }
     }
 
     /// The origins after the records below `position`. nil if ``watermark(at:)`` says all that they do.
     package func origins(at position: Int64) -> Origins? {
         guard let history else {
-            let saysMore: Bool = origins.hasMarks || origins.hasEnded || schema.waitsForLoad
+            let saysMore: Bool =
+                origins.hasMarks || origins.hasEnded || origins.heldWatermark != nil || schema.waitsForLoad
             return saysMore || amendments?.watermarkMax(at: position) != nil ? origins : nil
         }
         var advanced: Origins = origins

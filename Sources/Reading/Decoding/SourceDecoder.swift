@@ -162,8 +162,7 @@ package final class SourceDecoder {
         fileprivate let keeping: [(row: Int, weight: Int64)]
         fileprivate let truncations: [(index: Int, weight: Int64)]
         fileprivate let markCount: Int
-        /// The number of the first record that is ``RecordMark/loaded``.
-        fileprivate let loadedMark: Int?
+        fileprivate let loadMarks: [LoadMark]
         fileprivate let dead: DeadLetters
     }
 
@@ -197,7 +196,7 @@ package final class SourceDecoder {
         tombstones.removeAll(keepingCapacity: true)
         let total = findMarks(records)
         var markCount: Int = 0
-        var loadedMark: Int?
+        var loadMarks: [LoadMark] = []
         var truncations: [(index: Int, weight: Int64)] = []
         var keeping: [(row: Int, weight: Int64)] = []
         var position = 0
@@ -240,7 +239,7 @@ package final class SourceDecoder {
                 } else {
                     markCount += 1
                     if let weight { truncations.append((index, weight)) }
-                    if loadedMark == nil, key[2] == UInt8(ascii: "L") { loadedMark = index }
+                    if let mark: RecordMark = Self.loadMark(in: key) { loadMarks.append((index, mark)) }
                 }
                 continue
             }
@@ -292,7 +291,7 @@ package final class SourceDecoder {
         }
         return Parsed(
             columns: columns, numbers: numbers, tombstones: tombstones, hasTombstones: hasTombstones, keeping: keeping,
-            truncations: truncations, markCount: markCount, loadedMark: loadedMark, dead: dead)
+            truncations: truncations, markCount: markCount, loadMarks: loadMarks, dead: dead)
     }
 
     private func finish(_ batch: consuming Parsed, _ records: RawRecords) -> SourceBatch {
@@ -305,7 +304,7 @@ package final class SourceDecoder {
         if addsWatermarks { watermarks = (Array(repeating: .min, count: parsed), [:]) }
         (admitted, times) = (amendments?.admitted(numbers, from: records.firstOffset) ?? [], (.max, .min))
         let kept = judge(columns, records, dead)
-        if schema.waitsForLoad { followLoad(records, mark: batch.loadedMark, truncations: truncations.map(\.index)) }
+        if schema.waitsForLoad { followLoad(records, marks: batch.loadMarks, truncations: truncations.map(\.index)) }
         addMetadata(records, &columns)
         if addsWatermarks { columns.append(Column.bigints(watermarks.rows)) }
         var rows = Delta(columns: columns, count: parsed)
@@ -513,20 +512,23 @@ package final class SourceDecoder {
         for mark in marks {
             pass(below: mark.records.lowerBound, areMarked: false)
             if addsWatermarks { watermarks.marks[mark.records.lowerBound] = origins.highest }
-            RecordMark.forEach(in: mark.key) { apply($0, records.appendTime, scope) }
+            RecordMark.forEach(in: mark.key) {
+                apply($0, at: records.firstOffset + Int64(mark.records.lowerBound), records.appendTime, scope)
+            }
             origins.settle()
             pass(below: mark.records.upperBound, areMarked: true)
         }
         pass(below: records.count, areMarked: false)
     }
 
-    private func apply(_ mark: RecordMark, _ appendTime: Int64, _ scope: MarkScope) {
+    private func apply(_ mark: RecordMark, at offset: Int64, _ appendTime: Int64, _ scope: MarkScope) {
         func counts(_ column: UInt64) -> Bool { column == scope.column ?? RecordMark.column(of: schema) }
         switch mark {
         case .reach(let column, let time):
             guard counts(column) else { break }
             origins.apply(.reach(column: column, time: min(time, scope.seenMax)))
-        case .truncate, .sweep: break
+        case .truncate, .sweep, .copy: break
+        case .hold, .loaded: followHold(mark, at: offset)
         case .erased(let hadMarks): if !hadMarks { origins.passUnmarked() }
         case .passed(let column, let time):
             guard counts(column), time <= scope.newest else { break }
@@ -658,7 +660,7 @@ extension SourceDecoder {
         let before: Origins = origins
         let scope: MarkScope = ruleMarks(at: appendTime)
         if RecordBasis.offset(in: key) == nil, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
-            RecordMark.forEach(in: key) { apply($0, appendTime, scope) }
+            RecordMark.forEach(in: key) { apply($0, at: offset, appendTime, scope) }
             origins.settle()
         } else {
             origins.passUnmarked()

@@ -44,7 +44,8 @@ extension Lowering {
         }
         var left: Lowered = events
         if let table: RelationID = versionedTable(behind: right.id), catalog[table]?.schema?.waitsForLoad == true {
-            let loaded = EventTimeColumn(column: join.leftTime, offset: 0, sources: [table])
+            let offset: Int64 = join.followsCommits == true ? LoadWatermark.holdOffset : 0
+            let loaded = EventTimeColumn(column: join.leftTime, offset: offset, sources: [table])
             left.id = waiting(events, join.leftTime, for: loaded, keepsNulls: true).id
             // The events' own watermark may pass them while they wait, so nothing behind them is final before the load is.
             for index in left.eventTimes.indices {

@@ -238,6 +238,7 @@ extension OperatorKind.Versions {
         var moved = OperatorKind.Versions(
             key: key.map(input.former), newestBy: newestBy.map(input.former), time: time, width: former.width)
         moved.datesLoadBack = datesLoadBack
+        moved.datesCopiesBack = datesCopiesBack
         if let column: Int = time?.column { moved.time?.column = input.former(column) }
         return moved == former && (0..<Self.placeColumns).allSatisfy { input.former(width + $0) == former.width + $0 }
     }

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from users import User
 
-from testbed.databases import Database, behind, capture, database, rows, same, writing
+from testbed.databases import Database, behind, capture, database, rows, same, says, writing
 from testbed.events import Events
 from testbed.node import Node
 from testbed.postgres_client import connect
@@ -334,3 +334,69 @@ def test_no_change_overtakes_a_partition_that_was_attached_before_it(bare: Bare,
            f"ALTER TABLE t ATTACH PARTITION t{day} FOR VALUES IN ({day})", f"INSERT INTO told VALUES ({day})")
         found = until("the change", lambda day=day: (found := answer(bare, query))[0][0][0] == day and found)
         assert found[1] == "t" or found[0] == [(day, day)]
+
+
+@pytest.mark.parametrize("cause", ["swap", "type"])
+def test_a_look_up_waits_while_its_table_lacks_changes(bare: Bare, pg: Database, cause: str) -> None:
+    pg("CREATE TABLE prices (id int PRIMARY KEY, cents int)", "INSERT INTO prices SELECT n, 100 FROM generate_series(1, 3) n",
+       "CREATE TABLE sales (id int, item int, at timestamp)")
+    capture(bare, "prices")
+    capture(bare, "sales", inserts_only="true", event_time="at", lateness="0 seconds", partitions="1")
+    query = "SELECT s.id, s.at, p.cents FROM sales s LEFT JOIN prices FOR SYSTEM_TIME AS OF s._append_time p ON p.id = s.item"
+    bare.sql(f"""CREATE MATERIALIZED VIEW charged AS {query};
+                 CREATE MATERIALIZED VIEW daily AS SELECT extract(day FROM window_start)::int AS day, count(*) AS n
+                 FROM tumble(charged, at, INTERVAL '1 day') GROUP BY window_start EMIT ON WINDOW CLOSE""")
+    live(bare, "prices", "sales")
+    wanted = []
+
+    def sell(item: int, day: int) -> None:
+        wanted.append((len(wanted), next(iter(pg(f"SELECT cents::int FROM prices WHERE id = {item}")), (None,))[0]))
+        pg(f"INSERT INTO sales VALUES ({wanted[-1][0]}, {item}, '2026-01-{day:02}')")
+
+    sell(1, 1)
+    sell(1, 2)
+    until("the first day", lambda: rows(bare, "TABLE daily") == [(1, 1)])
+    if cause == "swap":
+        session = pg.another()
+        with behind(bare, "prices"):
+            pg("BEGIN", "DROP TABLE prices", "CREATE TABLE prices (id int PRIMARY KEY, cents int)", "INSERT INTO prices VALUES (1, 500), (2, 100)", "COMMIT")
+            session("BEGIN", "LOCK prices IN ROW EXCLUSIVE MODE")
+    else:
+        pg("ALTER TABLE prices ALTER cents TYPE float8", "UPDATE prices SET cents = 500 WHERE id = 1", "DELETE FROM prices WHERE id = 3")
+    until("the hold", lambda: phase(bare, "prices") != "live")
+    for item, day in ((1, 2), (2, 3), (3, 4)):
+        sell(item, day)
+    same(bare, pg, "SELECT count(*) FROM sales")
+    for _ in range(2):
+        assert answer(bare, "SELECT id FROM charged ORDER BY 1")[:2] == ([(0,), (1,)], "prices")
+        assert rows(bare, "TABLE daily") == [(1, 1)]
+        bare.kill()
+        bare.start()
+    if cause == "swap":
+        session("ROLLBACK")
+    else:
+        bare.sql("ALTER SOURCE prices ACCEPT 'values:prices.cents'")
+    until("all sales", lambda: len(rows(bare, "TABLE charged")) == 5)
+    pg("UPDATE prices SET cents = 700 WHERE id = 1")
+    sell(1, 5)
+    until("the closed days", lambda: rows(bare, "TABLE daily ORDER BY 1") == [(1, 1), (2, 2), (3, 1), (4, 1)])
+    assert "has not passed" not in str(bare.sql("TRACE charged WHERE id = 0"))
+    bare.sql(f"CREATE MATERIALIZED VIEW replayed AS {query}")
+    for view in ("charged", "replayed"):
+        assert rows(bare, f"SELECT id, cents::int FROM {view} ORDER BY 1") == wanted
+
+
+def test_rows_without_a_key_are_stale_after_a_gap_until_that_is_accepted(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE clicks (n int)", "CREATE TABLE archive (id int PRIMARY KEY, n int)", "INSERT INTO archive VALUES (1, 1), (2, 2)")
+    capture(bare, "clicks", inserts_only="true")
+    capture(bare, "archive", inserts_only="true")
+    live(bare, "clicks", "archive")
+    with behind(bare, "clicks"):
+        until("the slot's release", lambda: pg("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active"))
+        pg("INSERT INTO clicks VALUES (1)", "DELETE FROM archive WHERE id = 1", "UPDATE archive SET n = 0", "INSERT INTO archive VALUES (3, 3)")
+    until("the second copy", lambda: answer(bare, "TABLE archive ORDER BY 1") == ([(1, 1), (2, 2), (3, 3)], None, None))
+    pg("INSERT INTO clicks VALUES (2)")
+    until("the mark", lambda: answer(bare, "TABLE clicks")[:2] == ([(2,)], "clicks"))
+    says(bare, "clicks", "on_gap = 'continue'")
+    bare.sql("ALTER SOURCE clicks SET (on_gap = 'continue')")
+    until("the end of the mark", lambda: answer(bare, "TABLE clicks") == ([(2,)], None, None))

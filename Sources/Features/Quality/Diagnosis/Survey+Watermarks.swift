@@ -11,6 +11,14 @@ extension Survey {
                 let waiting = measures.operators[id]?.entries, waiting > 0,
                 let table = watched(by: node).min(by: { flow($0).watermark ?? .min < flow($1).watermark ?? .min })
             else { return nil }
+            if gate.closesAgain {
+                return Cause(
+                    kind: .source, subject: name(table),
+                    finding: "\(waiting) rows wait until \(quoted(table)) is complete, because they look it up.",
+                    advice:
+                        "They go on when its source is live. The table dataprism.sources says what that source waits for."
+                )
+            }
             let inputs: Set<RelationID> = wiring.tables[relation.id] ?? []
             let newest: Int64 = inputs.compactMap { measures.laggards?[$0]?.newest ?? flow($0).watermark }.max() ?? 0
             let gap: Double? = flow(table).watermark.map { (Double(newest) - Double($0)) / 1e6 }

@@ -155,15 +155,17 @@ extension QueryBinder {
             leftKeys: keys.map { left.column($0.left) }, rightKeys: keys.map { right.column($0.right) },
             leftTime: left.column(time.left), rightTime: right.column(time.right), comparison: comparison,
             isOuter: isOuter, waits: syntax.time != nil)
+        var versions: Plan = right.rows
         if let keyed, keyed.table.eventTime == nil {
             join.isLookup = true
             if followsCommits(at: time.left, of: first, in: keyed.table) {
                 join.followsCommits = true
+                versions = versions.datingCopiesBack
                 join.rightCommit = second.scope.columns.count - 3
             }
         }
         let shown: [Int] = Array(left.own) + right.own.map { $0 - left.own.count + left.columns.count }
-        let pairs: Plan = .selecting(.asOf(left.rows, right.rows, join), shown)
+        let pairs: Plan = .selecting(.asOf(left.rows, versions, join), shown)
         for column in right.own where isOuter {
             (scope.columns[column].isNullable, scope.columns[column].isOptional) = (true, true)
         }

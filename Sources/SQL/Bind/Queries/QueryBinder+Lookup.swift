@@ -53,6 +53,17 @@ extension QueryBinder {
 }
 
 extension Plan {
+    /// These versions of a table, for events that wait for its second copies.
+    var datingCopiesBack: Plan {
+        switch self {
+        case .project(let input, let values): return .project(input.datingCopiesBack, values)
+        case .leaf(var leaf):
+            if leaf.versions?.datesLoadBack == true { leaf.versions?.datesCopiesBack = true }
+            return .leaf(leaf)
+        default: preconditionFailure("the versions of a table are projections of a leaf")
+        }
+    }
+
     /// The column of a relation that a value over this plan passes on, less so many microseconds.
     func leafColumn(behind value: Expression) -> (leaf: Leaf, column: Int, distance: Int64)? {
         if case .call(let key, let operands, .timestamp) = value, key.functionName == "-",

@@ -1,0 +1,49 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// Lets look-ups between the tables of one connection wait while the table that they look into lacks changes.
+/// See ``RecordMark/hold``.
+extension Capture {
+    /// Appends the marks of new holds. They come in an append of their own, so that all events of the next one wait.
+    func beginHolds(_ tables: CapturedTables) async throws(ConnectorError) {
+        var batch = TaskBatch()
+        for (table, isDue) in dueHolds(tables) where isDue && !table.isHeld { table.setHeld(true, in: &batch) }
+        guard !batch.isEmpty else { return }
+        try await task.append(batch)
+    }
+
+    /// Adds the marks that end holds. Call it when the batch has the rows that have completed their tables.
+    func endHolds(_ tables: CapturedTables, in batch: inout TaskBatch) {
+        for (table, isDue) in dueHolds(tables) where !isDue && table.isHeld { table.setHeld(false, in: &batch) }
+    }
+
+    /// All tables with event times are held together, because a view over any of them may be created meanwhile.
+    private func dueHolds(_ tables: CapturedTables) -> [(table: CapturedTable, isDue: Bool)] {
+        let isAnyAwaited: Bool = tables.all.contains(where: \.isAwaited)
+        guard isAnyAwaited || tables.all.contains(where: \.isHeld) else { return [] }
+        return tables.all.map { table in
+            let schema: TableSchema = table.fed.schema
+            let hasWindows: Bool = schema.primaryKey.isEmpty && schema.eventTime != nil && schema.hasCommitOrder
+            return (table, table.isAwaited || isAnyAwaited && hasWindows)
+        }
+    }
+}
+
+extension CapturedTable {
+    /// The name of a position that exists during a hold. It outlasts a reset.
+    static func holdName(_ fed: FedTable) -> String { "hold/" + fed.schema.topic }
+
+    /// Whether events of the connection would look up rows that the database has changed since.
+    fileprivate var isAwaited: Bool {
+        guard baseline != nil, fed.schema.use?.isLookedUpByCommits == true else { return false }
+        return trouble != nil || state == nil || state?.copy?.keepsRowsRight == false
+    }
+
+    fileprivate func setHeld(_ isHeld: Bool, in batch: inout TaskBatch) {
+        self.isHeld = isHeld
+        batch.mark(isHeld ? .hold : .loaded, inAllPartitionsOf: fed)
+        batch.set(Self.holdName(fed), to: isHeld ? [1] : nil)
+    }
+}
