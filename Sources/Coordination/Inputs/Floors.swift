@@ -4,7 +4,7 @@ internal import Log
 internal import Logging
 internal import Reading
 
-/// A mark that lets the watermark go on without idle origins, and without partitions whose origins have ended.
+/// A mark that lets the watermark go on without idle origins, and without partitions whose origins have ended or are empty.
 ///
 /// Each partition is judged by itself, so it learns of the others only by such a mark. Any floor keeps the law: it
 /// makes records late before it lets state go. So the choice here only decides which records will be late.
@@ -24,11 +24,11 @@ struct Floor: Hashable {
             self.partitions = Array(partitions.indices)
             return
         }
-        let open: [Int64] = partitions.filter { !$0.hasEnded }.map { $0.watermark ?? .min }
+        let open: [Int64] = partitions.compactMap(\.watermarkOfUsedOrigins)
         let reached: Int64 = open.min() ?? partitions.compactMap(\.watermark).max() ?? .min
         time = reached
         self.partitions = partitions.indices.filter {
-            partitions[$0].hasEnded && partitions[$0].watermark ?? .min < reached
+            (partitions[$0].hasEnded || partitions[$0].hasEmptyOrigin) && partitions[$0].watermark ?? .min < reached
         }
         if self.partitions.isEmpty { return nil }
     }

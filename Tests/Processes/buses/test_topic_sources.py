@@ -83,6 +83,16 @@ def test_windows_close_when_the_topics_own_partitions_have_passed_them(bare, top
     shows(bare.start(), "SELECT count FROM hourly", [partitions] * 3)
 
 
+def test_a_partition_that_stays_empty_holds_no_window_of_a_quiet_topic_open(bare, topics):
+    topics.create("in", 3)
+    send_hours(topics, range(2), 10, 11, 12)
+    create_windows(bare.start(), topics)
+    shows(bare, "SELECT count(*) FROM orders", [6])
+    assert bare.sql("TABLE hourly") == []
+    bare.sql("ALTER SOURCE orders SET (idle_timeout = '1 second')")
+    shows(bare, "SELECT count FROM hourly", [2, 2])
+
+
 def test_a_new_partition_holds_windows_open(bare, topics):
     topics.create("in", 2)
     create_windows(bare.start(), topics)
