@@ -160,15 +160,19 @@ def test_other_comparisons_are_refused(bare: Bare, pg: Database) -> None:
 def test_an_enum_of_mysql_is_sorted_by_position_and_compared_as_text(bare: Bare) -> None:
     with database("mysql") as my:
         my("SET sql_mode = ''", "CREATE TABLE t (id int PRIMARY KEY, size enum('small', 'medium', 'large', 'it''s'), flags set('z', 'a'))",
-           "INSERT INTO t VALUES (1, 'large', 'a'), (2, 'small', 'z'), (3, 'medium', 'z,a'), (4, 'invalid', ''), (5, 'it''s', 'a')")
+           "INSERT INTO t VALUES (1, 'large', 'a'), (2, 'small', 'z'), (3, 'medium', 'z,a'), (4, 'invalid', ''), (5, 'it''s', 'a')",
+           "ALTER TABLE t ADD plain enum('small', 'medium', 'large')", "UPDATE t SET plain = size WHERE id < 4")
         my.name_in(bare.start())
         capture(bare, "t")
-        for query in ("SELECT id FROM t ORDER BY size", "SELECT id FROM t WHERE size > 'large' ORDER BY id", "SELECT min(size), max(size) FROM t",
+        for query in ("SELECT id FROM t ORDER BY size", "SELECT id FROM t WHERE plain > 'large' ORDER BY id", "SELECT min(plain), max(plain) FROM t",
                       "SELECT size, count(*) FROM t GROUP BY size ORDER BY size DESC", "SELECT id FROM t WHERE flags = 'a' OR flags LIKE 'z,%' ORDER BY id",
-                      "SELECT greatest(size, 'medium') FROM t ORDER BY id"):
+                      "SELECT greatest(plain, 'medium') FROM t ORDER BY id"):
             same(bare, my, query)
+        for condition in ("size = 'SMALL'", "size IN ('large', 'small ')", "plain LIKE 'S%'", "plain > 'M'", "size > 'large'"):
+            with pytest.raises(Refused, match="collation"):
+                bare.sql(f"SELECT id FROM t WHERE {condition}")
         is_refused(bare, "SELECT id FROM t ORDER BY flags", "set")
         is_refused(bare, "SELECT id FROM t ORDER BY coalesce(size, 'small')", "enum")
-        my("ALTER TABLE t MODIFY size enum('small', 'medium', 'large', 'it''s', 'huge')", "INSERT INTO t VALUES (6, 'huge', '')")
+        my("ALTER TABLE t MODIFY size enum('small', 'medium', 'large', 'it''s', 'huge')", "INSERT INTO t VALUES (6, 'huge', '', NULL)")
         labels_arrive(bare, "t", "size", "huge")
         same(bare, my, "SELECT id FROM t ORDER BY size")

@@ -189,7 +189,9 @@ extension ExpressionBinder {
                 .wrongObjectType, "\(call.name)(*) must be used to call a parameterless aggregate function",
                 at: location)
         }
-        if function == .min || function == .max { arguments = arguments.map(\.forExtremes) }
+        if function == .min || function == .max {
+            arguments = try arguments.map { argument throws(Failure) in try argument.forExtremes() }
+        }
         let ranked: TypeModifier? =
             function == .min || function == .max ? try arguments.first?.rankedType(in: call.name) : nil
         if ranked != nil { arguments[0] = Bound(expression: try arguments[0].sortKey, location: location) }

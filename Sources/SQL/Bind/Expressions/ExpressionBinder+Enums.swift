@@ -65,8 +65,9 @@ extension Bound {
     var sortKey: Expression { get throws(Failure) { try ownType?.rank(of: expression) ?? expression } }
 
     /// Itself as an operand of `min`, `max`, `GREATEST` and `LEAST`. There, MySQL compares the texts of an enum.
-    var forExtremes: Bound {
-        upstreamType?.kind == .mysqlEnum ? Bound(expression: expression, location: location) : self
+    func forExtremes() throws(Failure) -> Bound {
+        try UpstreamType.checkCollation(of: [self], forEquality: false, at: location)
+        return upstreamType?.kind == .mysqlEnum ? Bound(expression: expression, location: location) : self
     }
 
     /// The enum whose label the result of a choice by order stands for.

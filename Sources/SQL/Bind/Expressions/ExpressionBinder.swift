@@ -438,7 +438,7 @@ final class ExpressionBinder {
     private func extreme(_ isGreatest: Bool, _ operands: [ExpressionSyntax], _ location: Int) throws(Failure)
         -> Expression
     {
-        let given: [Bound] = try bindAll(operands).map(\.forExtremes)
+        let given: [Bound] = try bindAll(operands).map { operand throws(Failure) in try operand.forExtremes() }
         let word: String = isGreatest ? "GREATEST" : "LEAST"
         let (unified, common) = try Coercion.unify(given, in: word)
         let own: TypeModifier? = try Bound(

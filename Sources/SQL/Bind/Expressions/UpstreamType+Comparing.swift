@@ -72,11 +72,57 @@ extension UpstreamType {
         for operand in operands where operand.ownType?.recordFields != nil {
             try operand.ownType?.checkEquality(at: location)
         }
+        try checkCollation(of: operands, forEquality: equalityOperators.contains(symbol), at: location)
         for case let type? in operands.map(\.upstreamType) where type.equality != .ofTexts {
             let isWithinType: Bool = operands.allSatisfy { $0.upstreamType == type }
             guard type.equality == .withinType, isWithinType, equalityOperators.contains(symbol) else {
                 throw type.refusal("the operator \(symbol) for values", at: location)
             }
+        }
+    }
+
+    /// MySQL compares the texts of an enum by the column's collation, which usually ignores the case of letters, accents and
+    /// trailing blanks. This refuses the labels and constants for which that could give another result than their bytes do.
+    static func checkCollation(of operands: [Bound], forEquality: Bool, at location: Int) throws(Failure) {
+        let labels: [String] = operands.compactMap(\.upstreamType).filter { $0.kind == .mysqlEnum }.flatMap(\.labels)
+        guard !labels.isEmpty else { return }
+        var constants: [String] = []
+        for operand in operands {
+            guard case .literal(let value, _) = ConstantFolding.fold(operand.expression) else { continue }
+            var values: [Datum] = [value]
+            if case .array(let elements, _, _) = value { values = elements }
+            for case .text(let text) in values { constants.append(text) }
+        }
+        guard !forEquality else {
+            for text in constants where !labels.contains(text) {
+                guard let label: String = labels.first(where: { mayCollateAlike($0, text) }) else { continue }
+                throw Failure(
+                    .featureNotSupported,
+                    "'\(text)' is no label of this enum, but MySQL's collation may take it for '\(label)'",
+                    at: location,
+                    hint: "Write '\(label)'. To compare the texts byte by byte, cast the enum with ::text.")
+            }
+            return
+        }
+        let wildcards: Set<UInt8> = [UInt8(ascii: "%"), UInt8(ascii: "_")]
+        let bytes: [UInt8] = labels.flatMap(\.utf8) + constants.flatMap(\.utf8).filter { !wildcards.contains($0) }
+        let letters: [UInt8] = bytes.filter { !(0x30...0x39).contains($0) }
+        let cases: [ClosedRange<UInt8>] = [0x41...0x5A, 0x61...0x7A]
+        guard !cases.contains(where: { range in letters.allSatisfy { range.contains($0) } }) else { return }
+        throw Failure(
+            .featureNotSupported,
+            "MySQL compares the texts of this enum by a collation that Dataprism lacks", at: location,
+            hint:
+                "Name the labels with IN (…). To compare the texts byte by byte, cast the enum with ::text, and use lower(…) to ignore the case of letters."
+        )
+    }
+
+    /// Whether two texts differ at most in the case of letters, in trailing blanks, and in characters beyond ASCII.
+    private static func mayCollateAlike(_ first: String, _ second: String) -> Bool {
+        first.lowercased().reversed().drop { $0 == " " }.elementsEqual(
+            second.lowercased().reversed().drop { $0 == " " }
+        ) {
+            $0 == $1 || !$0.isASCII || !$1.isASCII
         }
     }
 
