@@ -117,6 +117,10 @@ struct RecordSamples: Codable, Sendable, Equatable {
         last = (last + Self.hashes(of: records, numbers.suffix(Self.count))).suffix(Self.count)
     }
 
+    func isEnd(of other: RecordSamples) -> Bool {
+        last.count == Self.count && last == other.last && first != other.first
+    }
+
     func begin(like records: RecordSet) -> Bool {
         first.starts(with: Self.hashes(of: records, 0..<min(records.count, first.count)))
     }

@@ -192,8 +192,11 @@ package final class FileSet {
             let start: Int = Int(cursor.mark.records) - records.count
             samples.add(records, from: start)
             positions[place].samples = samples
-            if start == 0 { positions[place].spread = SpreadSamples() }
-            positions[place].spread?.add(records, from: start)
+            if start == 0 {
+                for past in positions.indices where isGone(past) { positions[past].spread?.thinForCopies() }
+                positions[place].spread = SpreadSamples()
+            }
+            positions[place].spread?.add(records, from: start, fileCount: max(listing.count, 1))
         }
         if !options.isFollowed, cursor.isAtEnd, !cursor.hasRest {
             cursors[place] = nil
@@ -528,10 +531,11 @@ package final class FileSet {
                 "\(path): it has a new text, which is read from its start. Rows that it no longer has stay, unless the table has mode = 'document'"
             )
         }
-        if try !text(path, layout).hasEnds(of: former), try !text(path, layout).hasMost(of: former) { return }
+        let new: FileText = text(path, layout)
+        if try !new.hasEnds(of: former), try !new.hasMost(of: former), try !new.isEnd(of: former) { return }
         throw ConnectorError(
             "\"\(path)\" was edited after \(former.mark.records) of its records were read, and reading it again would "
-                + "double them. Put it back as it was, or leave only the new records in it. Then restart the node",
+                + "double them. Put it back as it was, or leave only the new records in it. Then resume the source",
             isFinal: true)
     }
 

@@ -61,6 +61,21 @@ struct FileText {
             && (same > 1 || cursor.mark.records >= former.mark.records)
     }
 
+    /// Whether it ends with a former text's last records and begins with other ones, as after `tail`.
+    func isEnd(of former: FilePosition) throws(ConnectorError) -> Bool {
+        guard let samples: RecordSamples = former.samples, !samples.byNumber(of: Int(former.mark.records)).isEmpty
+        else {
+            return false
+        }
+        let cursor: FileCursor = try open()
+        var own = RecordSamples()
+        while !cursor.isAtEnd, cursor.mark.records < former.mark.records {
+            let start: Int = Int(cursor.mark.records)
+            own.add(try cursor.next(), from: start)
+        }
+        return cursor.isAtEnd && own.isEnd(of: samples)
+    }
+
     /// Whether it has most of a former text's records in any order, or mostly such records.
     func hasMost(of former: FilePosition) throws(ConnectorError) -> Bool {
         guard let spread = former.spread else { return false }

@@ -7,20 +7,31 @@ struct SpreadSamples: Codable, Sendable, Equatable {
     /// The distance between two samples, in records.
     private var step: Int = 1
 
-    private static let countMax = 32
+    /// A source stores the samples of all its files with each append. So they share about this many.
+    private static let budget: Int = 512
+    private static let countMin: Int = 32
 
-    /// - Parameter start: the number of the first of these records.
-    mutating func add(_ records: RecordSet, from start: Int) {
+    /// - Parameters:
+    ///   - start: the number of the first of these records.
+    ///   - fileCount: how many files the source follows.
+    mutating func add(_ records: RecordSet, from start: Int, fileCount: Int) {
         var next: Int = hashes.count * step
         guard next < start + records.count else { return }
         Self.walk(records) { number, record in
             guard start + number == next else { return }
             hashes.append(Self.hash(record))
-            if hashes.count > Self.countMax {
-                hashes = stride(from: 0, to: hashes.count, by: 2).map { hashes[$0] }
-                step *= 2
-            }
+            thin(to: max(Self.budget / fileCount, Self.countMin))
             next = hashes.count * step
+        }
+    }
+
+    /// Leaves as many samples as are needed to recognise a copy.
+    mutating func thinForCopies() { thin(to: Self.countMin) }
+
+    private mutating func thin(to countMax: Int) {
+        while hashes.count > countMax {
+            hashes = stride(from: 0, to: hashes.count, by: 2).map { hashes[$0] }
+            step *= 2
         }
     }
 
@@ -44,7 +55,8 @@ struct SpreadSamples: Codable, Sendable, Equatable {
 
         init(_ samples: SpreadSamples) {
             self.samples = samples
-            missing = Set(samples.hashes.filter { hash in samples.hashes.count { $0 == hash } == 1 })
+            let counts: [UInt32: Int] = Dictionary(samples.hashes.map { ($0, 1) }, uniquingKeysWith: +)
+            missing = Set(counts.filter { $0.value == 1 }.keys)
         }
 
         /// Whether the new text has more than half of the samples, and at least two.

@@ -83,6 +83,9 @@ def test_edited_files_stop_their_sources_and_other_records_are_read(node, folder
         "corrected": (2000, numbered(range(2001)).replace("part 900", "tool 900")),
         "sorted": (20, numbered(reversed(range(21)))),
         "filtered": (200, numbered(range(0, 200, 3))),
+        "head": (1000, numbered(range(10))),
+        "sparse": (1000, numbered(range(0, 1000, 50))),
+        "tail": (100_000, numbered(range(99_995, 100_000))),
         "deep": (100_000, numbered(range(100_000)).replace("part 90000", "tool 90000")),
         "rotated": (200, numbered([*range(6), *range(500, 600), *range(194, 200)])),
     }
