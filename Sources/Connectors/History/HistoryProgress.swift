@@ -13,6 +13,8 @@ struct HistoryProgress: Codable, Sendable {
     var times: ClosedRange<Int64>?
     /// The earliest event time of the files that is not before the seam. nil if the files end before the seam.
     var firstLeftOut: Int64?
+    /// Set if the files end before the seam, and the live input has all their records from this time on.
+    var earlierSeam: Int64?
     /// Whether all records are in the log, and the live input may begin.
     var isComplete: Bool = false
 
@@ -35,7 +37,7 @@ struct HistoryProgress: Codable, Sendable {
         guard let times, let until else { return nil }
         let isWholeSecond = times.upperBound.isMultiple(of: Timestamp.microsecondsPerSecond)
         let last = times.upperBound + (isWholeSecond ? Timestamp.microsecondsPerSecond - 1 : 0)
-        return times.lowerBound...min(last, until - 1)
+        return times.lowerBound...min(last, (earlierSeam ?? until) - 1)
     }
 
     /// An event time for a message.

@@ -41,6 +41,8 @@ struct HistorySource: DividedSource {
         if let times = loaded.times { text += " from \(shown(times.lowerBound)) to \(shown(times.upperBound))" }
         if loaded.path != history.path || loaded.until != history.until {
             text += ". It was loaded with other options. To load it again, create the source with a new topic"
+        } else if let seam: Int64 = loaded.earlierSeam {
+            text += ". Its files end before the seam, so the live input has taken over at \(shown(seam))"
         } else if let until = loaded.until, loaded.firstLeftOut == nil {
             text += ". Its files do not reach \(shown(until)), so nothing shows whether records are missing at the seam"
         }
@@ -60,10 +62,18 @@ struct HistorySource: DividedSource {
                 isFinal: true)
         }
         var progress = HistoryProgress(path: history.path, until: history.until)
-        let (sorter, total) = try await sortFiles(noting: &progress, task)
+        let (sorter, total, nearSeam) = try await sortFiles(noting: &progress, task)
+        if progress.firstLeftOut == nil, !nearSeam.isEmpty {
+            progress.earlierSeam =
+                if let stored, stored.until == history.until { stored.earlierSeam } else {
+                    try await earlierSeam(among: nearSeam, after: stored?.times?.upperBound, task)
+                }
+        }
         if let stored { try skip(to: stored, in: sorter, &progress) }
         var partition = 0
-        while case let (records, times) = try sorter.next(bytesMax: Self.batchBytes), records.count > 0 {
+        while case let (records, times) = try sorter.next(bytesMax: Self.batchBytes, before: progress.earlierSeam),
+            records.count > 0
+        {
             guard !Task.isCancelled else { throw .cancelled }
             progress.add(times)
             var batch = try batch(recording: progress)
@@ -79,7 +89,7 @@ struct HistorySource: DividedSource {
             end.mark(.reach(column: RecordMark.column(of: table.schema), time: last), inAllPartitionsOf: table)
         }
         try await task.append(end)
-        try await waitForOverlap(with: progress, task)
+        if progress.firstLeftOut != nil { try await waitForOverlap(with: nearSeam, task) }
         progress.isComplete = true
         try await task.append(batch(recording: progress))
         task.show(nil, of: table)
@@ -92,14 +102,24 @@ struct HistorySource: DividedSource {
     }
 
     /// Reads all files. Returns the records before the seam, and their number.
+    ///
+    /// The counts are those of the first day that is left out. If nothing is, they are those of the files' last moments, which may
+    /// be incomplete because events come late.
     private func sortFiles(noting progress: inout HistoryProgress, _ task: SourceTask) async throws(ConnectorError)
-        -> (RecordSorter, count: Int)
+        -> (RecordSorter, count: Int, nearSeam: SeamCounts)
     {
         let sorter = try RecordSorter()
         let reader = EventTimeReader(table.schema)
         var count = 0
         var highest = Int64.min
         var firstLeftOut: Int64?
+        var (leftOut, last): (SeamCounts, SeamCounts) = (SeamCounts(), SeamCounts())
+        let now: Int64 = WallClock.microseconds
+        let lateness: Int64? = history.until == nil ? nil : table.schema.lateTime?.lateness
+        func firstDay(from time: Int64) -> ClosedRange<Int64> { time...time + 86_400 * Timestamp.microsecondsPerSecond }
+        func lastMoments(_ lateness: Int64) -> ClosedRange<Int64> {
+            Int64(clamping: Int128(highest) - Int128(lateness) - Int128(Timestamp.microsecondsPerSecond))...highest
+        }
         try await files.forEachBatch { name, number, total in
             task.show("sorting the history: file \(number) of \(total), \(name)", of: table)
         } note: {
@@ -111,15 +131,23 @@ struct HistorySource: DividedSource {
                 // A deletion without a time follows all that was read before it. Records that will be refused come first.
                 let time = times[number] ?? (value == nil ? highest : .min)
                 number += 1
-                if let until = history.until, time >= until { return firstLeftOut = min(firstLeftOut ?? .max, time) }
+                if let until = history.until, time >= until {
+                    // A time in the future is a wrong one, and does not show that the files reach the seam.
+                    guard time <= now else { return }
+                    firstLeftOut = min(firstLeftOut ?? .max, time)
+                    return leftOut.add(time, within: firstDay(from: firstLeftOut ?? time))
+                }
                 sorter.add(key: key, value: value, time: time)
                 highest = max(highest, time)
                 count += 1
+                if let lateness, time > .min, firstLeftOut == nil { last.add(time, within: lastMoments(lateness)) }
             }
             try sorter.spillIfFull()
         }
         progress.firstLeftOut = firstLeftOut
-        return (sorter, count)
+        if let firstLeftOut { leftOut.keep(firstDay(from: firstLeftOut)) }
+        if let lateness, !last.isEmpty { last.keep(lastMoments(lateness)) }
+        return (sorter, count, firstLeftOut == nil ? last : leftOut)
     }
 
     /// A deletion in a file may have all columns, but the table reads only its key.
@@ -147,15 +175,56 @@ struct HistorySource: DividedSource {
             isFinal: true)
     }
 
-    /// Records of the files were left out because the live input should have them. This waits until it is known to go back so far.
-    private func waitForOverlap(with progress: HistoryProgress, _ task: SourceTask) async throws(ConnectorError) {
-        guard let needed = progress.firstLeftOut else { return }
+    // MARK: The seam
+
+    /// For files that end before the seam: the time from which the live input has all of their last records. It takes over there,
+    /// because it also has the events that came after the export. nil if it lacks the files' very last records.
+    ///
+    /// - Parameter loaded: the time up to which an earlier try has appended records.
+    private func earlierSeam(among last: SeamCounts, after loaded: Int64?, _ task: SourceTask)
+        async throws(ConnectorError) -> Int64?
+    {
+        guard let all: ClosedRange<Int64> = last.lacking,
+            let found: OverlapSearch.Findings = try await search(for: last, task, until: \.hasSeenAll)
+        else { return nil }
+        let seam: Int64 = max(found.counts.lacking.map { $0.upperBound + 1 } ?? all.lowerBound, loaded ?? .min)
+        return seam <= all.upperBound && seam != loaded ? seam : nil
+    }
+
+    /// Records of the files were left out because the live input should have them. This waits until it is known to have them.
+    private func waitForOverlap(with leftOut: SeamCounts, _ task: SourceTask) async throws(ConnectorError) {
+        let found: OverlapSearch.Findings? = try await search(for: leftOut, task) { found in
+            if found.hasSeenAll { task.show(gap(in: found), of: table, isFailure: true) }
+            return false
+        }
+        if let text: String = found.flatMap(gap) { throw ConnectorError(text, isFinal: true) }
+    }
+
+    private func search(for counts: SeamCounts, _ task: SourceTask, until isEnough: (OverlapSearch.Findings) -> Bool)
+        async throws(ConnectorError) -> OverlapSearch.Findings?
+    {
         task.show("looking for the seam in the live input", of: table)
         // A preview must not report its offsets to a consumer group.
         var previewed = table
         previewed.schema.options["group_id"] = nil
-        guard let source = try files.registry.liveSource(for: [previewed]) as? any ConnectorSource else { return }
-        try await OverlapSearch(for: needed, table, task).run(in: source)
+        guard let source = try files.registry.liveSource(for: [previewed]) as? any ConnectorSource else { return nil }
+        return try await OverlapSearch(for: counts, table).run(in: source, task, until: isEnough)
+    }
+
+    /// nil if the live input has all records that were looked for.
+    private func gap(in found: OverlapSearch.Findings) -> String? {
+        guard let lacking: ClosedRange<Int64> = found.counts.lacking else { return nil }
+        let start: String = table.schema.options["start"] == nil ? "" : " behind its option start"
+        let lack: String =
+            switch found.earliest {
+            case nil: "has no records\(start)"
+            case let earliest? where earliest > lacking.lowerBound: "begins at \(shown(earliest))"
+            default:
+                "has fewer than the files until \(shown(lacking.upperBound + 1)). One of its partitions may begin later"
+            }
+        return "records would be missing at the seam: the history's files have some from "
+            + "\(shown(lacking.lowerBound)) on, but the live input \(lack). "
+            + "Take them from the files with a later time: ALTER SOURCE … SET (\(SourceHistory.untilOption) = '…')"
     }
 
     // MARK: The live source's position

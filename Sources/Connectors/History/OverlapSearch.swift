@@ -3,53 +3,70 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Looks through a live input for a record that is no later than a given time, and appends nothing.
-///
-/// Without such a record, there is a gap between the history and the live input. The source's status then says so.
+/// Looks through a live input for the records that the files of a history have near the seam, and appends nothing.
 final class OverlapSearch: RecordScreen {
-    private let needed: Int64
+    struct Findings: Sendable {
+        /// The files' records that were not found.
+        var counts: SeamCounts
+        /// The earliest event time of the live input.
+        var earliest: Int64?
+        /// Whether the search has seen all that the live input has.
+        var hasSeenAll: Bool = false
+        /// Set once the live input can give nothing more.
+        fileprivate var ending: Result<Void, ConnectorError>?
+    }
+
     private let table: FedTable
-    private let task: SourceTask
-    /// The earliest event time so far.
-    private let earliest = Mutex<Int64?>(nil)
+    private let findings: Mutex<Findings>
+    private let news = Doorbell()
 
-    init(for needed: Int64, _ table: FedTable, _ task: SourceTask) {
-        self.needed = needed
+    init(for counts: SeamCounts, _ table: FedTable) {
         self.table = table
-        self.task = task
+        findings = Mutex(Findings(counts: counts))
     }
 
-    private var isFound: Bool { earliest.withLock { $0 ?? .max } <= needed }
-
-    /// Returns once there is such a record.
-    func run(in source: any ConnectorSource) async throws(ConnectorError) {
-        do throws(ConnectorError) {
-            try await source.preview(task, through: self)
-        } catch {
-            guard isFound else { throw error }
+    /// Returns once all records are found, the live input has ended, or `isEnough` says so.
+    func run(in source: any ConnectorSource, _ task: SourceTask, until isEnough: (Findings) -> Bool)
+        async throws(ConnectorError) -> Findings
+    {
+        let preview: Task<Void, Never> = Task {
+            let ending: Result<Void, ConnectorError>
+            do throws(ConnectorError) {
+                try await OwnThread().run { () async throws(ConnectorError) in
+                    try await source.preview(task, through: self)
+                }
+                ending = .success(())
+            } catch { ending = .failure(error) }
+            findings.withLock { $0.ending = ending }
+            news.ring()
         }
+        var found: Findings = findings.withLock { $0 }
+        while !Task.isCancelled, !found.counts.isEmpty, found.ending == nil, !isEnough(found) {
+            await news.wait(atMost: .seconds(1))
+            found = findings.withLock { $0 }
+        }
+        preview.cancel()
+        await preview.value
         guard !Task.isCancelled else { throw .cancelled }
-        guard isFound else { throw ConnectorError(gap, isFinal: true) }
+        if !found.counts.isEmpty { try found.ending?.get() }
+        return found
     }
 
-    func screen(_ records: RecordSet) throws(ConnectorError) -> RecordSet {
-        let times = EventTimeReader(table.schema).times(of: records, appendTime: WallClock.microseconds)
-        if let least = times.compactMap(\.self).min() { earliest.withLock { $0 = min($0 ?? .max, least) } }
-        // The error only ends the preview.
-        if isFound { throw .cancelled }
+    func screen(_ records: RecordSet) -> RecordSet {
+        let times: [Int64] = EventTimeReader(table.schema).times(of: records, appendTime: WallClock.microseconds)
+            .compactMap(\.self)
+        let isDone: Bool = findings.withLock { found in
+            for time in times { found.counts.remove(time) }
+            if let least: Int64 = times.min() { found.earliest = min(found.earliest ?? .max, least) }
+            return found.counts.isEmpty
+        }
+        if isDone { news.ring() }
         return RecordSet()
     }
 
     func note(_ lag: SourceLag) {
-        if lag.records == 0 { task.show(gap, of: table, isFailure: true) }
-    }
-
-    private var gap: String {
-        let begin =
-            earliest.withLock { $0 }.map { "begins at \(HistoryProgress.text($0, in: table.schema))" }
-            ?? "has no records"
-        return "records would be missing at the seam: the history's files have some from "
-            + "\(HistoryProgress.text(needed, in: table.schema)) on, but the live input \(begin). "
-            + "Take them from the files with a later time: ALTER SOURCE … SET (\(SourceHistory.untilOption) = '…')"
+        guard lag.records == 0 else { return }
+        findings.withLock { $0.hasSeenAll = true }
+        news.ring()
     }
 }

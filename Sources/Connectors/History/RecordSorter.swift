@@ -66,7 +66,9 @@ final class RecordSorter {
     }
 
     /// The next records with their times, up to these limits. There are none at the end.
-    func next(bytesMax: Int, countMax: Int = .max) throws(ConnectorError) -> (records: RecordSet, times: [Int64]) {
+    func next(bytesMax: Int, countMax: Int = .max, before end: Int64? = nil) throws(ConnectorError) -> (
+        records: RecordSet, times: [Int64]
+    ) {
         if heads == nil {
             try spill()
             heads = []
@@ -75,7 +77,9 @@ final class RecordSorter {
         var bytes: [UInt8] = []
         var lengths: [RecordSet.Lengths] = []
         var times: [Int64] = []
-        while bytes.count < bytesMax, times.count < countMax, let run = heads?.popLast()?.run {
+        while bytes.count < bytesMax, times.count < countMax, end == nil || heads?.last?.time ?? .max < end ?? .max,
+            let run = heads?.popLast()?.run
+        {
             let header = try header(in: run)
             try fill(run, toAtLeast: header.recordSize)
             let start = runs[run].position

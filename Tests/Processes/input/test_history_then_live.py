@@ -122,6 +122,26 @@ def test_each_event_counts_once(files: range, live: range, seam: int, form: str,
     until("six closed days", lambda: [row["n"] for row in bare.sql("TABLE daily")] == [24] * 6)
 
 
+@pytest.mark.parametrize("live", [range(30, 60), range(39, 60)])
+def test_events_that_came_after_the_export_are_not_lost_with_its_last_time(live: range, bare: Bare, folder: Path) -> None:
+    (folder / "old.json").write_text(lines(range(40)))
+    events = sorted([(hour, at(hour)) for hour in live] + [(-1, at(39))], key=lambda event: event[1])
+    text = "".join(json.dumps({"id": number, "at": time}) + "\n" for number, time in events)
+    create(bare.start(), followed(folder / "live.json", text), folder / "old.json", 50)
+    check_rows(bare, range(-1, 60))
+
+
+def test_a_partition_that_begins_behind_the_seam_is_a_gap(bare: Bare, topics: Topics, folder: Path) -> None:
+    (folder / "old.json").write_text(lines(range(100)))
+    topics.create("in", 2)
+    topics.send("in", [(None, {"id": hour, "at": at(hour)}) for hour in range(40, 120, 2)], partition=0)
+    topics.send("in", [(None, {"id": hour, "at": at(hour)}) for hour in range(61, 120, 2)], partition=1)
+    create(bare.start(), topics.options("in"), folder / "old.json", 50)
+    until("the gap", lambda: f"has fewer than the files until {at(60)}" in status(bare))
+    bare.sql(f"ALTER SOURCE t SET (history_until = '{at(60)}')")
+    check_rows(bare, range(120))
+
+
 def test_a_wrong_date_in_the_files_hides_no_live_event(bare: Bare, folder: Path) -> None:
     (folder / "old.json").write_text(lines([*range(40), 600_000]))
     create(bare.start(), followed(folder / "live.json", lines(range(30, 60))), folder / "old.json", 50)
