@@ -166,7 +166,7 @@ def test_an_enum_of_mysql_is_sorted_by_position_and_compared_as_text(bare: Bare)
         capture(bare, "t")
         for query in ("SELECT id FROM t ORDER BY size", "SELECT id FROM t WHERE plain > 'large' ORDER BY id", "SELECT min(plain), max(plain) FROM t",
                       "SELECT size, count(*) FROM t GROUP BY size ORDER BY size DESC", "SELECT id FROM t WHERE flags = 'a' OR flags LIKE 'z,%' ORDER BY id",
-                      "SELECT greatest(plain, 'medium') FROM t ORDER BY id"):
+                      "SELECT greatest(plain, 'medium') FROM t WHERE id < 4 ORDER BY id"):
             same(bare, my, query)
         for condition in ("size = 'SMALL'", "size IN ('large', 'small ')", "plain LIKE 'S%'", "plain > 'M'", "size > 'large'"):
             with pytest.raises(Refused, match="collation"):

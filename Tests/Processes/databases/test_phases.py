@@ -344,7 +344,7 @@ def test_a_look_up_waits_while_its_table_lacks_changes(bare: Bare, pg: Database,
     capture(bare, "sales", inserts_only="true", event_time="at", lateness="0 seconds", partitions="1")
     query = "SELECT s.id, s.at, p.cents FROM sales s LEFT JOIN prices FOR SYSTEM_TIME AS OF s._append_time p ON p.id = s.item"
     bare.sql(f"""CREATE MATERIALIZED VIEW charged AS {query};
-                 CREATE MATERIALIZED VIEW daily AS SELECT extract(day FROM window_start)::int AS day, count(*) AS n
+                 CREATE MATERIALIZED VIEW daily AS SELECT window_start, extract(day FROM window_start)::int AS day, count(*) AS n
                  FROM tumble(charged, at, INTERVAL '1 day') GROUP BY window_start EMIT ON WINDOW CLOSE""")
     live(bare, "prices", "sales")
     wanted = []
@@ -355,7 +355,7 @@ def test_a_look_up_waits_while_its_table_lacks_changes(bare: Bare, pg: Database,
 
     sell(1, 1)
     sell(1, 2)
-    until("the first day", lambda: rows(bare, "TABLE daily") == [(1, 1)])
+    until("the first day", lambda: rows(bare, "SELECT day, n FROM daily") == [(1, 1)])
     if cause == "swap":
         session = pg.another()
         with behind(bare, "prices"):
@@ -369,7 +369,7 @@ def test_a_look_up_waits_while_its_table_lacks_changes(bare: Bare, pg: Database,
     same(bare, pg, "SELECT count(*) FROM sales")
     for _ in range(2):
         assert answer(bare, "SELECT id FROM charged ORDER BY 1")[:2] == ([(0,), (1,)], "prices")
-        assert rows(bare, "TABLE daily") == [(1, 1)]
+        assert rows(bare, "SELECT day, n FROM daily") == [(1, 1)]
         bare.kill()
         bare.start()
     if cause == "swap":
@@ -379,7 +379,7 @@ def test_a_look_up_waits_while_its_table_lacks_changes(bare: Bare, pg: Database,
     until("all sales", lambda: len(rows(bare, "TABLE charged")) == 5)
     pg("UPDATE prices SET cents = 700 WHERE id = 1")
     sell(1, 5)
-    until("the closed days", lambda: rows(bare, "TABLE daily ORDER BY 1") == [(1, 1), (2, 2), (3, 1), (4, 1)])
+    until("the closed days", lambda: rows(bare, "SELECT day, n FROM daily ORDER BY 1") == [(1, 1), (2, 2), (3, 1), (4, 1)])
     assert "has not passed" not in str(bare.sql("TRACE charged WHERE id = 0"))
     bare.sql(f"CREATE MATERIALIZED VIEW replayed AS {query}")
     for view in ("charged", "replayed"):

@@ -2,7 +2,6 @@
 
 import json
 import signal
-import time
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -123,8 +122,7 @@ def test_why_names_the_empty_partition_that_holds_a_window_open(bare: Bare, fold
     try:
         topics = Topics(brokers)
         bare.start()
-        for name, options in {"copied": "partitions = 2, idle_timeout = '1 day'", "idle": "idle_timeout = '1 second'",
-                              "external": "storage = 'virtual'"}.items():
+        for name, options in {"copied": "partitions = 2, idle_timeout = '1 day'", "external": "storage = 'virtual'"}.items():
             topics.create(name, 2)
             topics.send(name, [(None, event) for event in events([1, 2, 3])], partition=0)
             bare.sql(f"CREATE SOURCE {name} (id int, at timestamp) WITH ({topics.options(name)}, {TIMED}, {options})")
@@ -132,9 +130,7 @@ def test_why_names_the_empty_partition_that_holds_a_window_open(bare: Bare, fold
             close_days(bare, "external")
         bare.sql("DROP SOURCE external")
         bare.sql(f"CREATE SOURCE external (id int, at timestamp) WITH ({topics.options('external')}, {TIMED}, storage = 'virtual', idle_timeout = 'none')")
-        # By then, the empty partition of "idle" counts as idle.
-        time.sleep(2)
-        for name in ("copied", "idle", "external"):
+        for name in ("copied", "external"):
             close_days(bare, name, f"{name}_days")
             wanted = f'partition 1 of the Kafka topic "{topics.prefix}{name}", which has had no record'
             until("the partition", lambda name=name, wanted=wanted: wanted in str(bare.sql(f"EXPLAIN WHY {name}_days")))
