@@ -34,7 +34,7 @@ struct FileText {
         }
         let cursor: FileCursor = try open()
         while !cursor.isAtEnd {
-            let start: Int = Int(cursor.mark.records)
+            let start = Int(cursor.mark.records)
             let records: RecordSet = try cursor.next()
             guard start > 0 || samples.begin(like: records), spread.fit(records, from: start) else { return false }
         }
@@ -70,7 +70,7 @@ struct FileText {
         let cursor: FileCursor = try open()
         var own = RecordSamples()
         while !cursor.isAtEnd, cursor.mark.records < former.mark.records {
-            let start: Int = Int(cursor.mark.records)
+            let start = Int(cursor.mark.records)
             own.add(try cursor.next(), from: start)
         }
         return cursor.isAtEnd && own.isEnd(of: samples)

@@ -113,7 +113,8 @@ struct HistorySource: DividedSource {
         var count = 0
         var highest = Int64.min
         var firstLeftOut: Int64?
-        var (leftOut, last): (SeamCounts, SeamCounts) = (SeamCounts(), SeamCounts())
+        var leftOut = SeamCounts()
+        var last = SeamCounts()
         let now: Int64 = WallClock.microseconds
         let lateness: Int64? = history.until == nil ? nil : table.schema.lateTime?.lateness
         func firstDay(from time: Int64) -> ClosedRange<Int64> { time...time + 86_400 * Timestamp.microsecondsPerSecond }
