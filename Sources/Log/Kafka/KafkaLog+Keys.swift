@@ -3,7 +3,7 @@ internal import Synchronization
 /// Idempotency keys. They count until the brokers delete their records, after a day by the brokers' clocks.
 extension KafkaLog {
     static let keyBytesMax = 128
-    private static var answers: TopicPartition { TopicPartition(keyTopic, 0) }
+    static var answers: TopicPartition { TopicPartition(keyTopic, 0) }
 
     /// The claim of an append's key, and the check after it is written. If there is an older claim, nothing is
     /// committed.
@@ -50,7 +50,7 @@ extension KafkaLog {
         let hashed = KafkaKeys.Key(topic: topic, key: key)
         try await tail.reach(kafka(Self.answers).topic, tail.seen.withLock { $0.keysBegin })
         while let claim = tail.seen.withLock({ $0.keys.claim(hashed, of: topic, below: .max) }) {
-            if let answer = try await answer(to: claim, KafkaKeys.text(topic, key)) {
+            if let answer = try await claims.answer(to: claim, KafkaKeys.text(topic, key), in: self) {
                 // Another node may have deleted the topic, and made it again.
                 try await tail.reach(kafka(Self.answers).topic, knownEnds([Self.answers])[Self.answers] ?? 0)
                 if tail.seen.withLock({ $0.keys.claim(hashed, of: topic, below: .max) }) == claim { return answer }
@@ -58,32 +58,5 @@ extension KafkaLog {
             tail.seen.withLock { $0.keys.remove(hashed, claim: claim) }
         }
         return nil
-    }
-
-    /// The answer that was committed with a claim. nil if the claim was given up. Waits while the transaction is open.
-    ///
-    /// Only the claim shows what became of it. Another open transaction may lie between it and its answer.
-    private func answer(to claim: Int64, _ text: [UInt8]) async throws(LogError) -> IdempotentAnswer? {
-        let deadline = ContinuousClock.now + .milliseconds(KafkaConsumer.answerMilliseconds)
-        var offset = claim
-        while true {
-            guard let bounds = try await bounds([Self.answers])[Self.answers], bounds.earliest <= claim else {
-                return nil
-            }
-            guard bounds.end > offset else {
-                guard .now < deadline else {
-                    throw LogError(.busy, "another append with the same idempotency key is still running")
-                }
-                try await KafkaConsumer.pause(.milliseconds(5))
-                continue
-            }
-            for batch in try await read(Self.answers, from: offset, bytesMax: 1 << 16) {
-                if offset == claim, batch.firstOffset > claim { return nil }
-                for record in batch.records.records where record.key == text {
-                    if let found = KafkaKeys.decode(record.value ?? []) { return found.answer }
-                }
-                offset = batch.end
-            }
-        }
     }
 }

@@ -26,6 +26,7 @@ package final class KafkaLog: EventLog {
     let asker: KafkaConsumer
     private let readers: KafkaReaders
     let tail: KafkaTail
+    let claims = KafkaClaims()
     /// Writes records that are not part of a transaction.
     let plain: KafkaPlainProducer
     /// For the records of epochs. If their broker hangs, other writes go on.
