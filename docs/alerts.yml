@@ -16,6 +16,13 @@ groups:
         annotations:
           summary: "The node {{ $labels.instance }} has not been ready for 10 minutes."
 
+      - alert: DataprismNodeSick
+        expr: max by (job, node, reason) (dataprism_node_trouble) == 1
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The node {{ $labels.node }} does not do its share of the work: {{ $labels.reason }}."
+
       - alert: DataprismLogTrouble
         expr: dataprism_log_trouble == 1
         for: 30s

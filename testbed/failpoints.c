@@ -3,6 +3,8 @@
  *
  *   snapshot.rename.after=kill@3    kill, pause or error: once, at the third hit
  *   *.sync.before=slow@200          each hit takes 200 ms
+ *   snapshot.*.before=hang@1        each hit waits until the rule changes
+ *   snapshot.*.before=fail@1        each hit fails
  *   log.sync.before=skip@1          each call is left out, and seems to succeed
  *   clock.read.after=shift@-3600    the wall clock is off by so many seconds
  *
@@ -78,14 +80,15 @@ static Outcome hit(Point point, const char *when) {
     long count = fnmatch(pattern, name, 0) == 0 ? ++hits : 0;
     pthread_mutex_unlock(&lock);
 
-    bool lasts = is(action, "slow") || is(action, "skip") || is(action, "shift");
+    bool lasts = is(action, "slow") || is(action, "skip") || is(action, "shift") || is(action, "hang") || is(action, "fail");
     if (!count || (!lasts && count != number)) return GO_ON;
     if (!lasts || count == 1) dprintf(2, "failpoint: %s\n", rule);
     if (is(action, "kill")) raise(SIGKILL);
     if (is(action, "pause")) raise(SIGSTOP);
     if (is(action, "slow")) usleep(number * 1000);
+    while (is(action, "hang") && strncmp(rule, rule_file, RULE_BYTES - 1) == 0) usleep(10000);
     if (is(action, "shift")) clock_shift = number;
-    return is(action, "error") ? FAIL : is(action, "skip") ? SKIP : GO_ON;
+    return is(action, "error") || is(action, "fail") ? FAIL : is(action, "skip") ? SKIP : GO_ON;
 }
 
 /* Which point a call is. The names of the folders are those of system.py. */

@@ -94,7 +94,9 @@ class Node:
     def __init__(self, data, pipeline, port=None, workers=2, environment=None, log=None):
         self.data, self.pipeline, self.workers = data, pipeline, workers
         self.port = port or free_port()
-        self.environment = dict(os.environ, SWIFT_BACKTRACE="enable=no", DATAPRISM_POSTGRES="127.0.0.1:0") | (environment or {})
+        self.environment = dict(os.environ, SWIFT_BACKTRACE="enable=no", DATAPRISM_POSTGRES="127.0.0.1:0")
+        # Tests kill the same node again and again.
+        self.environment |= {"DATAPRISM_PROBATION": "0"} | (environment or {})
         self.log_path = log or os.path.join(os.path.dirname(os.path.abspath(data)), "node.log")
         self.process = None
 

@@ -166,13 +166,27 @@ package final class WorkerPool: Sendable {
             }
             for await failure in group { if let failure { failures.append(failure) } }
         }
-        if let failure = failures.first { throw failure }
+        if let failure = failures.first {
+            if !failure.isTemporary { await store.dropCopies() }
+            throw failure
+        }
         await store.noteRestore()
     }
 
     /// The same for a source that ``SnapshotSource/isInMemory``.
     package func takeOver(_ source: SnapshotSource) async throws(StateError) {
         for processor in processors { try await processor.takeOver(source) }
+    }
+
+    /// Has each worker send a piece of the rows that the node's copy lacks. Returns false if no piece is due.
+    ///
+    /// - Parameter room: how many more bytes the copy takes.
+    package func copyMore(to outbox: CopyOutbox, room: Int) async -> Bool {
+        var hasSent: Bool = false
+        for processor in processors where await processor.copyMore(to: outbox, room: room / local.count) {
+            hasSent = true
+        }
+        return hasSent
     }
 
     /// The state and the work of the vnodes. nil if a step does not end in time.

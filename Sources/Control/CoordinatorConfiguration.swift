@@ -52,6 +52,8 @@ package struct CoordinatorConfiguration: Sendable {
 
     /// The folder of an embedded log.
     package var logFolder: String?
+    /// This node's own folder, whose disk it checks when its work stalls.
+    package var dataFolder: String?
 
     /// The pause between two turns of verifying views in the background. nil if none are.
     package var verifyInterval: Duration?

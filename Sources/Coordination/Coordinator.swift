@@ -126,6 +126,11 @@ package import Logging
                     try await seat.take()
                     let loop = SeatLoop(control: control, seat: seat, served: served, move: move)
                     group.addTask { await loop.run() }
+                    let check = SelfCheck(context, control: control, seat: seat, generations: generations)
+                    group.addTask { await check.run() }
+                    let standby = SnapshotStandby(
+                        context: context, control: control, seat: seat, served: served, store: snapshots.store)
+                    group.addTask { await standby.run() }
                     group.addTask(priority: .high) { await self.seat.runClock() }
                 }
                 let phases = PhaseWriter(
@@ -260,6 +265,15 @@ package import Logging
 
     /// Whether a query would find rows.
     package var findsRows: Bool { served.findsRows }
+
+    /// The epoch of the snapshot from which this node can take over for another one without asking the bucket for state.
+    package var snapshotAhead: Epoch? { get async { await snapshots.store?.epochAhead } }
+
+    /// Why clients should ask another node. nil if this one takes their requests, as it does while others recover.
+    package var unreadiness: CoordinationError? { served.unreadiness }
+
+    /// While the cluster recovers: for how long the rows that queries see have been the newest. Otherwise nil.
+    package nonisolated var ageOfRows: Duration? { served.ageOfRows }
 
     /// Why the node does not serve requests yet.
     package var catchingUp: CoordinationError { served.catchingUp }
@@ -507,5 +521,7 @@ package import Logging
     ///
     /// - Throws: ``CoordinationError``: `superseded` if the rows are no longer kept, `refused` if the bytes are no such
     ///   request.
-    package func serveRows(_ body: [UInt8]) async throws(CoordinationError) -> [UInt8] { try await served.rows(body) }
+    package nonisolated func serveRows(_ body: [UInt8]) async throws(CoordinationError) -> [UInt8] {
+        try await served.rows(body)
+    }
 }

@@ -77,6 +77,8 @@ struct NodeAssembly {
         configuration.isSafe = settings.isSafe
         if let delay = settings.maxDelay { configuration.delayMax = .milliseconds(delay) }
         configuration.verifyInterval = settings.verifyInterval.map { .seconds($0) }
+        if let seconds: Int = settings.probation { configuration.node.decisions.probation = Int64(seconds) * 1_000_000 }
+        configuration.dataFolder = settings.data
         configuration.logFields = fields
         if case .embedded(let folder) = settings.log { configuration.logFolder = folder }
         configuration.memory = memory
@@ -247,7 +249,7 @@ private struct CoordinatorService: Service {
         }
     }
 
-    /// A node that cannot hand over in this time stops anyway. The others will notice.
+    /// Longer than ``NodeLife/Settings/drainTimeout``, so only a node that cannot reach the log stops without having left.
     private static let leaveLimit = Duration.seconds(25)
 }
 

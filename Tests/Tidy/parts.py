@@ -51,6 +51,8 @@ ORDER = [
     "SeatLoop",  # appends the seat's decisions and reads them back
     "LeftTopics",  # deletes the topics of dropped sinks and virtual topics, and writers that are gone
     "Generations",  # begins and ends generations, and carries out the driver's effects
+    "SelfCheck",  # tries this node's duties when its work stalls
+    "SnapshotStandby",  # fetches the parts of snapshots that a recovery would need
     "TopicCheck",  # finds settings of topics that endanger records
     "ClockWatch",  # finds clocks that are wrong
     "RecordAges",  # finds the oldest record of each topic

@@ -105,7 +105,7 @@ extension Lane {
         var coldTables: [(path: String, names: Set<String>)] = []
         for name in source.files.compactMap(\.first) {
             let path: String = "\(fetched.folder)/\(name)"
-            coldTables.append((path, try SnapshotFile(path: path).coldTables))
+            coldTables.append((path, try fetched.file(name).coldTables))
         }
         var saved: Set<String> = Set(coldTables.flatMap(\.names))
         for (origin, view) in derived {

@@ -267,7 +267,7 @@ extension Lane {
             loader.begin(former: former, owners: source.owners, placesAnew: source.isSpreadFurther == true)
             for (age, file) in files.enumerated() where age == 0 || share != .cold {
                 if age > 0 { loader.beginFile() }
-                let file = try SnapshotFile(path: "\(fetched.folder)/\(file)")
+                let file = try fetched.file(file)
                 try file.checkName()
                 if age == 0, share != .hot { try file.loadCold(names, into: loader, from: fetched) }
                 if share != .cold { try file.load(names, into: loader, isOver: loader.isOver) }

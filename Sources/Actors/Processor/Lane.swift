@@ -17,7 +17,9 @@ final class Lane {
     var feeds: [TopicPartition: any SourceFeed] = [:]
     /// The tables on each topic of the log, also if this worker owns none of its partitions.
     var storedTables: [String: [SourceTable]] = [:]
-    var shards = ShardSet()
+    var shards = ShardSet() { didSet { copyFeed?.needsReview = true } }
+    /// nil unless another node keeps copies of the shards.
+    var copyFeed: CopyFeed?
     private let shardClock: ShardClock = ShardClock()
     var sinks: [RelationID: BlackholeOutlet] = [:]
     /// Shards of views that were set aside. Queries see their last rows until the views are built again.
@@ -416,11 +418,11 @@ final class Lane {
         // A node that others keep from working is not slow.
         guard ThreadClock.nanoseconds + outsideTime - processorTime.start >= limit * 10 * limits.cpu() else { return }
         let before = worker.dependents(of: slow.union(overgrown.keys))
-        // The pace of epochs soon adapts to the disk. A new build would only be slower.
+        // The pace of epochs soon adapts to the disk, so a view with state there may take three times as long.
         let onDisk: [RelationID: Int] = diskBytesByView
         let times = limits.stretched(worker.timeByRelation).filter {
-            $0.value >= limit * 1_000 && shards.views[$0.key] != nil && !before.contains($0.key)
-                && onDisk[$0.key] == nil
+            $0.value >= limit * (onDisk[$0.key] == nil ? 1_000 : 3_000) && shards.views[$0.key] != nil
+                && !before.contains($0.key)
         }
         var new: Set<RelationID> = []
         for (name, _) in times.sorted(by: { ($1.value, $0.key) < ($0.value, $1.key) }) {
@@ -639,6 +641,7 @@ final class Lane {
         if taps.donorsErr { report.donorsErr = true }
         if plan.move != nil { report.moved = move.report }
         if move.wantsLoad { measureLoad() }
+        report.copied = copyFeed?.finish(plan, bytesRead: bytesRead.values.reduce(0, +), shards)
         slow = []
         return report
     }

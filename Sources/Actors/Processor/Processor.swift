@@ -373,6 +373,7 @@ package actor Processor {
     func close() {
         isClosed = true
         for lane in lanes {
+            lane.copyFeed.take()?.endSending()
             if lane.move.unwritten != nil, !lane.isRunning {
                 former?.leave(FormerWorkers.Paused(lane: lane))
             } else if lane.id == .main, !isMainWorking {
@@ -400,6 +401,7 @@ package actor Processor {
         let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.id } else { nil } })
         departed = departed.filter { !names.contains($0.value.sink) }
         lane.copies = setup.copies
+        lane.copyFeed?.needsReview = true
         let outlets = LaneOutlets(
             worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
         if id == .main, let left: Lane = former?.takePaused()?.lane, setup.kind == .takeover {
@@ -557,6 +559,7 @@ package actor Processor {
         var report: StepReport = StepReport(worker: index, sources: [], bytesRead: [:])
         guard !isClosed else { return report }
         precondition(!lane(.main).isRunning && !lane(id).isRunning, "splicing within a step")
+        lane(.main).copyFeed?.dropAll()
         report.spliced = try lane(.main).splice(splice, from: lane(id))
         return report
     }
@@ -572,6 +575,16 @@ package actor Processor {
         }
 
         func begin() { began.store(MonotonicClock.nanoseconds, ordering: .relaxed) }
+    }
+
+    /// Sends a piece of the rows that the node's copy lacks. From the first call on, steps send their changes. Returns false if
+    /// no piece is due.
+    func copyMore(to outbox: CopyOutbox, room: Int) -> Bool {
+        guard !isClosed, let main: Lane = readable.first, main.id == .main, let epoch: Epoch = main.finishedEpoch else {
+            return false
+        }
+        if main.copyFeed == nil { main.copyFeed = CopyFeed(outbox, worker: index) }
+        return main.copyFeed?.sendMore(of: main.shards, asOf: epoch, room: room) == true
     }
 
     // MARK: Status

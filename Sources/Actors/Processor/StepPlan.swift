@@ -184,6 +184,9 @@ package struct StepReport: Hashable, Sendable, Codable {
     /// For each partition that the step has read, its first record. nil for none.
     package var firstRead: [TopicPartition: ReadRecord]?
 
+    /// The ``CopyOutbox/needed`` of the worker's node after the step. nil while that node has no copy.
+    package var copied: Int64?
+
     /// Only in the answer to a splice.
     package var spliced: SpliceReport?
     /// nil without a ``StepPlan/move``.

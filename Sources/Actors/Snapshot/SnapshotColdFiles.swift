@@ -118,16 +118,28 @@ extension SnapshotStore {
     /// What workers read of a snapshot.
     struct Fetched: Sendable {
         fileprivate let local: LocalFiles
+        /// The workers' files, if they are in a bucket.
+        fileprivate let copies: [String: BucketCopy]
         var folder: String { local.folder }
         let coldBytes: Int
         /// Opens a file of cold state.
         let cold: @Sendable (_ name: String) throws(SnapshotError) -> ColdRun
+
+        /// Opens the file of a worker.
+        func file(_ name: String) throws(SnapshotError) -> SnapshotFile {
+            guard let copy: BucketCopy = copies[name] else { return try SnapshotFile(path: "\(folder)/\(name)") }
+            return try SnapshotFile(copy, path: "\(folder)/\(name)")
+        }
     }
 
     /// Blocks of cold state are checked when they are read, unless damage has ended the last process: then a snapshot
     /// that has it must not be taken again.
     func fetch(_ source: SnapshotSource) async throws(SnapshotError) -> Fetched {
         let (hot, cold): ([String], [String]) = (source.files.flatMap { $0 }, source.cold ?? [])
+        var copies: [String: BucketCopy] = [:]
+        // Only a part of each file may be needed. But each open copy takes a descriptor.
+        if let bucket, hot.count <= Int(getdtablesize()) / 4 { copies = try await self.copies(of: hot, from: bucket) }
+        let whole: [String] = hot.filter { copies[$0] == nil }
         // Later snapshots name the files of the main lane, so the bucket keeps them for as long as it needs them.
         if let bucket, let disk: ColdDisk = .shared, !disk.isSuspect, !cold.isEmpty, source.only == nil,
             source.lane ?? .main == .main
@@ -136,20 +148,22 @@ extension SnapshotStore {
             if let lost: String = cold.first(where: { sizes[$0] == nil }) {
                 throw SnapshotError(bucket.address + lost, "is missing")
             }
-            return Fetched(local: try await local(hot), coldBytes: cold.reduce(0) { $0 + (sizes[$1] ?? 0) }) {
+            return Fetched(
+                local: try await local(whole), copies: copies, coldBytes: cold.reduce(0) { $0 + (sizes[$1] ?? 0) }
+            ) {
                 (name) throws(SnapshotError) in
                 try disk.run(at: "\(folder)/\(name)") { () throws(SnapshotError) in
                     try ColdDownload.open(name, size: sizes[name] ?? 0, from: bucket, into: folder, on: disk)
                 }
             }
         }
-        let files: LocalFiles = try await local(hot + cold)
+        let files: LocalFiles = try await local(whole + cold)
         var bytes: Int = 0
         for path in cold.map({ "\(files.folder)/\($0)" }) {
             bytes += try SnapshotFile.OpenFile(path).size
             if ColdDisk.shared?.isSuspect == true { _ = try SnapshotFile(path: path).verify() }
         }
-        return Fetched(local: files, coldBytes: bytes) { (name) throws(SnapshotError) in
+        return Fetched(local: files, copies: copies, coldBytes: bytes) { (name) throws(SnapshotError) in
             let path: String = "\(files.folder)/\(name)"
             func open() throws(SnapshotError) -> ColdRun {
                 try SnapshotFile.run(try SnapshotFile.OpenFile(path), path, on: .shared)

@@ -49,6 +49,7 @@ package struct SnapshotFile {
 
         /// Later lists only add to the keys of the first one.
         var hasKeys: Bool { kind == .rows && list == 0 }
+        var bytes: Range<Int> { offset..<offset + length }
     }
 
     static let magic = Array("dpstate1".utf8)
@@ -63,14 +64,25 @@ package struct SnapshotFile {
     /// In order of their offsets.
     let blocks: [Block]
     private let file: OpenFile
+    private let copy: BucketCopy?
     /// Set if it is a file of cold state instead. Such a one has no blocks, and no owner.
     let run: ColdRun?
     var size: Int { file.size }
 
     /// Reads the index.
-    package init(path: String) throws(SnapshotError) {
+    package init(path: String) throws(SnapshotError) { try self.init(path: path, try OpenFile(path), copy: nil) }
+
+    /// Of a copy that has its index. Other blocks are fetched when they are read.
+    ///
+    /// - Parameter path: what messages call the file.
+    init(_ copy: BucketCopy, path: String) throws(SnapshotError) {
+        try self.init(path: path, try OpenFile(copy, path: path), copy: copy)
+    }
+
+    private init(path: String, _ file: OpenFile, copy: BucketCopy?) throws(SnapshotError) {
         self.path = path
-        file = try OpenFile(path)
+        self.file = file
+        self.copy = copy
         run = path.hasSuffix(Self.coldEnding) ? try Self.run(file, path) : nil
         guard run == nil else {
             (owner, blocks) = (Owner(run: "", epoch: 0, worker: -1), [])
@@ -105,6 +117,7 @@ package struct SnapshotFile {
         let wanted = blocks.filter { places[$0.table] != nil && $0.kind != .cold && loader.wants($0.table, $0.vnodes) }
             .map { (place: places[$0.table] ?? 0, block: $0) }
             .sorted { ($0.place, $0.block.offset) < ($1.place, $1.block.offset) }
+        try copy?.waitFor(wanted.map(\.block.bytes), isOver: isOver)
         // For each table, the bytes of rows that are read before the loader is told how much follows.
         var sample = [Int](repeating: 0, count: tables.count)
         for (place, block) in wanted where block.hasKeys { sample[place] += block.length / Self.samples }
@@ -154,7 +167,8 @@ package struct SnapshotFile {
     }
 
     func rows(of block: Block) throws(SnapshotError) -> [Delta] {
-        try Self.deltas(try file.read(block.offset, block.length), checksum: UInt64(block.checksum), path)
+        try copy?.waitFor([block.bytes]) { false }
+        return try Self.deltas(try file.read(block.offset, block.length), checksum: UInt64(block.checksum), path)
     }
 
     // MARK: index
@@ -286,6 +300,13 @@ package struct SnapshotFile {
                 throw SnapshotError(path, number == 0 ? "is no file" : "cannot be read", number)
             }
             size = Int(status.st_size)
+        }
+
+        init(_ copy: BucketCopy, path: String) throws(SnapshotError) {
+            self.path = path
+            size = copy.size
+            descriptor = fcntl(copy.descriptor, F_DUPFD_CLOEXEC, 0)
+            guard descriptor >= 0 else { throw SnapshotError(path, "cannot be opened", errno) }
         }
 
         deinit { close(descriptor) }

@@ -4,13 +4,19 @@ package import Log
 
 /// The files of snapshots, in a folder or a bucket. All work on them is done on one thread of its own.
 ///
-/// With a bucket, the folder is this node's own. It holds files only while they are written or read.
+/// With a bucket, the folder is this node's own. Files have names there only while they are written or read: see ``BucketCopy``.
 package actor SnapshotStore {
     package nonisolated let folder: String
     package nonisolated let bucket: (any SnapshotBucket)?
     private nonisolated let executor = WorkerExecutor(index: -1)
     /// Whether workers have ever read or written their files here. Until then, the settings may be wrong.
     package private(set) var hasWorked = false
+
+    /// The files that a recovery may need, by name, and whether this node keeps any.
+    var keptCopies: [String: BucketCopy] = [:]
+    var keepsCopies: Bool = false
+    /// The epoch of the snapshot whose parts it has all fetched ahead. nil for none.
+    package internal(set) var epochAhead: Epoch?
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -79,6 +85,7 @@ package actor SnapshotStore {
         guard let bucket else { return }
         defer { unlink(path(file)) }
         try await bucket.put(file, from: path(file))
+        keepWritten(file, from: bucket)
     }
 
     /// Files that are brought in leave so many bytes of a disk free, or a twentieth of a small one: the log may need them.
@@ -126,7 +133,7 @@ package actor SnapshotStore {
     }
 
     /// So many files are fetched from a bucket at once.
-    private static let fetchesMax = 8
+    static let fetchesMax = 8
 
     func local(_ files: [String]) async throws(SnapshotError) -> LocalFiles {
         guard let bucket else { return LocalFiles(folder: folder, copies: nil) }
@@ -204,6 +211,30 @@ package actor SnapshotStore {
             bytes += file.size
         }
         return (rows, bytes)
+    }
+
+    /// Writes a small file, reads it and deletes it.
+    ///
+    /// - Parameter node: tells the file from those of other nodes.
+    package func tryAccess(as node: String) async throws(SnapshotError) {
+        let name: String = "check-\(node)"
+        try makeFolder()
+        let file: Int32 = Glibc.open(path(name), O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
+        guard file >= 0 else { throw SnapshotError(path(name), "cannot be written", errno) }
+        defer {
+            close(file)
+            unlink(path(name))
+        }
+        guard Glibc.write(file, "\n", 1) == 1, fdatasync(file) == 0 else {
+            throw SnapshotError(path(name), "cannot be written", errno)
+        }
+        guard let bucket else { return }
+        try await bucket.put(name, from: path(name))
+        _ = try await bucket.read(name, 0..<1)
+        // A store that keeps its files for good still takes snapshots.
+        do throws(SnapshotError) { try await bucket.delete(name) } catch {
+            guard error.isForbidden else { throw error }
+        }
     }
 
     // MARK: Deleting

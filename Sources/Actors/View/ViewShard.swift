@@ -62,6 +62,7 @@ package actor ViewShard {
         rows.epochOfChange = { [unowned self] in
             self.onOwnThread(with: ()) { shard, _ in
                 if !shard.hasHistory { shard.clock.note(shard) }
+                shard.copyFeed?.noteChange(of: shard.id)
                 return shard.clock.epoch.rawValue
             }
         }
@@ -105,6 +106,7 @@ package actor ViewShard {
 
     func apply(_ delta: Delta) {
         if !table.hasHistory { clock.note(self) }
+        copyFeed?.noteChange(of: id)
         if given?.areNew != false { table.apply(delta, epoch: clock.epoch.rawValue) }
         if lacksRows { clock.lacking.insert(id) }
         given?.rows.apply(delta, epoch: .min)
@@ -154,6 +156,7 @@ package actor ViewShard {
     func restore(to epoch: Epoch?) {
         if let last, last.epoch == epoch { return }
         last = (epoch, ())
+        copyFeed?.needsReview = true
         table.restore(to: epoch?.rawValue)
     }
 
@@ -169,6 +172,23 @@ package actor ViewShard {
     /// Moves the rows of a view to disk.
     func spill(to disk: ColdDisk) { if left == nil, lender == nil { table.spill(to: disk) } }
 
+    // MARK: Copies on another node
+
+    /// Set while another node gets its changes, and once that node also has all its rows.
+    weak var copyFeed: CopyFeed?
+    var hasCopy: Bool = false
+
+    /// Whether its rows are its own, are kept up to date, and are in memory.
+    var canBeCopied: Bool { lender == nil && left == nil && last == nil && !source.isCold }
+
+    /// The same as ``keeps(_:)``, but no query is asking.
+    func hasRows(asOf epoch: Epoch) -> Bool { epoch > absentUpTo && hasChanges(after: epoch) }
+
+    func changesToCopy(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
+        guard canBeCopied, hasChanges(after: epoch) else { return nil }
+        return hasHistory ? source.changes(from: epoch.rawValue, to: end.rawValue) : []
+    }
+
     // MARK: Snapshots
 
     /// The newest rows, as a table of a snapshot.
@@ -179,6 +199,7 @@ package actor ViewShard {
         if epoch != nil {
             guard last == nil else { return nil }
             clock.note(self)
+            copyFeed?.noteChange(of: id)
             firstOffsets = nil
             countedErrors = nil
         }
@@ -522,6 +543,8 @@ package actor ViewShard {
         package var diskBytes: Int?
         /// Rows that wait for answers of recorded functions. nil for none.
         package var waiting: Int?
+        /// How many of the shards have a copy on another node. nil for none.
+        package var copies: Int?
 
         package init(rows: Int = 0, bytes: Int = 0, diskBytes: Int? = nil) {
             self.diskBytes = diskBytes
@@ -533,6 +556,7 @@ package actor ViewShard {
             first.rows += second.rows
             first.bytes += second.bytes
             if let more: Int = second.waiting { first.waiting = (first.waiting ?? 0) + more }
+            if let more: Int = second.copies { first.copies = (first.copies ?? 0) + more }
             if let more: Int = second.diskBytes { first.diskBytes = (first.diskBytes ?? 0) + more }
         }
     }
@@ -585,7 +609,13 @@ package actor ViewShard {
 
     /// The sizes of shards of the same worker. So a status of thousands of views takes one hop.
     package func sizes(of shards: [RelationID: ViewShard]) -> [RelationID: Size] {
-        shards.mapValues { $0.assumeIsolated { $0.size } }
+        shards.mapValues { shard in
+            shard.assumeIsolated { shard in
+                var size: Size = shard.size
+                if shard.hasCopy { size.copies = 1 }
+                return size
+            }
+        }
     }
 
     /// The same for dead letters and the changes of sinks, added up by relation.

@@ -35,8 +35,8 @@ package struct Claim: Hashable, Sendable {
     }
 }
 
-/// A node's own report about how it is doing. Each of its messages carries it. Operators see it, but no decision
-/// depends on it.
+/// A node's own report about how it is doing. Each of its messages carries it. Operators see it, and only its
+/// ``report`` decides anything.
 package struct Vitals: Hashable, Sendable {
     /// The control version that it has folded. A node that is behind then reads the log.
     package var controlVersion: Int64
@@ -45,6 +45,7 @@ package struct Vitals: Hashable, Sendable {
     package var lag: Int64
     /// How busy its workers were, in thousandths of their time.
     package var load: UInt16
+    package var report = SelfReport()
 
     package init(controlVersion: Int64 = -1, committedEpoch: Int64 = 0, lag: Int64 = 0, load: UInt16 = 0) {
         self.controlVersion = controlVersion
@@ -68,6 +69,7 @@ package struct Member: Sendable {
     /// Whether it is dead because its process seems to have ended: it has answered before, now its port refuses this
     /// node, and all members that were asked say that they cannot reach it either.
     package internal(set) var isGone: Bool = false
+    var link = DirectLink()
     /// Present while it is suspect.
     var suspicion: Suspicion?
     /// How many more times the claim about it is passed on.

@@ -36,7 +36,9 @@ extension Membership {
         let sequence = nextSequence()
         let target = members[index].node
         probes.append(
-            Probe(target: target, sequence: sequence, deadline: now + settings.probeTimeout * Int64(1 + health)))
+            Probe(
+                target: target, sequence: sequence, began: now,
+                deadline: now + settings.probeTimeout * Int64(1 + health)))
         effects.append(.send(message(.ping(sequence: sequence, target: target), to: index), to: target))
     }
 
@@ -61,7 +63,10 @@ extension Membership {
             let probe = probes.remove(at: position)
             if members[sender].node == probe.target {
                 members[sender].answered = now
+                members[sender].link.noteAnswer(after: now - probe.began)
                 if !probe.isIndirect { health = max(0, health - 1) }
+            } else if let target: Int = index(of: probe.target), members[target].link.isInDoubt {
+                want(probe.target.name)
             }
             return
         }
@@ -69,12 +74,14 @@ extension Membership {
             let relay = relays.remove(at: position)
             guard let index = index(of: relay.requester) else { return }
             members[sender].answered = now
+            members[sender].link.noteAnswer()
             effects.append(
                 .send(message(.ack(sequence: relay.requesterSequence), to: index), to: relay.requester))
             return
         }
         // This may answer a ping that was given up or sent to a member thought dead. In any case, both directions work.
         members[sender].answered = now
+        members[sender].link.noteAnswer()
     }
 
     mutating func nacked(_ sequence: UInt32, now: Instant, into effects: inout [Effect]) {
@@ -139,6 +146,7 @@ extension Membership {
                 probes.remove(at: position)
                 continue
             }
+            if !probes[position].isIndirect { members[target].link.noteMiss(now: now) }
             if !probes[position].isIndirect, askOthers(position, target, now: now, using: &rng, into: &effects) {
                 position += 1
             } else {

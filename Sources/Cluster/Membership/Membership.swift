@@ -80,6 +80,7 @@ package struct Membership: Sendable {
     struct Probe: Sendable {
         var target: NodeID
         var sequence: UInt32
+        var began: Instant
         var deadline: Instant
         var isIndirect = false
         var isRefused: Bool = false

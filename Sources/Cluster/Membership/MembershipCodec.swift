@@ -8,7 +8,7 @@ internal import Binary
 /// │ claims u16 × (node, refutation u32, status u8, accuser name) │ fields u8 × (tag u8, length u16, bytes)
 /// node: name, incarnation i64
 /// ```
-/// Later versions add fields at the end. Readers skip fields with unknown tags. These bytes can be decoded for ever.
+/// The field with the tag 2 is a ``SelfReport``. Later versions add fields at the end. Readers skip fields with unknown tags. These bytes can be decoded for ever.
 package enum MembershipCodec {
     package static let version: UInt8 = 1
     /// Longer messages are refused. 1 024 claims with the longest names fit.
@@ -34,7 +34,7 @@ package enum MembershipCodec {
 
     /// - Parameters:
     ///   - cluster: a hash of the cluster's id.
-    ///   - fields: the fields of a later version. There may be 255, each shorter than 64 KiB.
+    ///   - fields: the fields of a later version. There may be 254, each shorter than 64 KiB.
     package static func encode(
         _ message: MembershipMessage, cluster: UInt64, version: UInt8 = Self.version, fields: [Field] = []
     ) -> [UInt8] {
@@ -66,6 +66,9 @@ package enum MembershipCodec {
             writer.put(claim.status.rawValue)
             writer.put(name: claim.accuser.text)
         }
+        let report: SelfReport = message.vitals.report
+        let fields: [Field] =
+            report == SelfReport() ? fields : [Field(tag: SelfReport.tag, bytes: report.bytes)] + fields
         writer.put(UInt8(fields.count))
         for field in fields {
             writer.put(field.tag)
@@ -100,8 +103,9 @@ package enum MembershipCodec {
         var claims: [Claim] = []
         for _ in 0..<count { claims.append(try claim(&reader)) }
         for _ in 0..<(try reader.byte()) {
-            _ = try reader.byte()
-            try reader.skip(Int(try reader.big(UInt16.self)))
+            let tag: UInt8 = try reader.byte()
+            let field: [UInt8] = try reader.array(Int(try reader.big(UInt16.self)))
+            if tag == SelfReport.tag { vitals.report = try SelfReport(field) }
         }
         // An unknown version may end with content that only it understands.
         guard reader.isAtEnd || version > Self.version else { throw .trailing(reader.remaining) }
@@ -150,7 +154,7 @@ package enum MembershipCodec {
         NodeID(try name(&reader), Incarnation(try reader.big(Int64.self)))
     }
 
-    private static func name(_ reader: inout ByteReader) throws(MembershipCodecError) -> NodeName {
+    static func name(_ reader: inout ByteReader) throws(MembershipCodecError) -> NodeName {
         let text = try reader.text(Int(try reader.byte()))
         guard let name = NodeName(text) else { throw .nameInvalid }
         return name

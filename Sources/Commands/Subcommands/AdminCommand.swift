@@ -52,6 +52,9 @@ struct AdminCommand: AsyncParsableCommand {
                         Display.count(member.committedEpoch.rawValue),
                     ]
                 }, numbers: [6, 7, 8], expendable: ["listen", "epoch", "workers", "zone"])
+            for member in status.members {
+                if let trouble: String = member.trouble { print("\(member.name): \(trouble)") }
+            }
         }
     }
 

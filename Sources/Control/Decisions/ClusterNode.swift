@@ -37,6 +37,8 @@ package struct ClusterNode: Sendable {
         case prepared
         /// The answer to ``Effect/measure``.
         case measured(ClusterLoad)
+        /// What this node's own checks have found. It has no opinion on the control log, and no entries of a bench.
+        case checked(SelfReport)
         case leave(reason: String)
         /// The time ``ClusterNode/deadline`` has come.
         case tick
@@ -87,6 +89,10 @@ package struct ClusterNode: Sendable {
     package private(set) var adopted: Assignment?
     private var tasks: [String] = []
     private var vitals = Vitals()
+    private var checked = SelfReport()
+    /// When this node last failed to read the control log, and when it last sent its report out of turn.
+    private var lackedLogAt: Instant?
+    private var reportedAt: Instant?
     /// The authors of the records accepted since the last ``Event/read(began:committed:)``.
     private var authors: Set<Incarnation> = []
 
@@ -99,6 +105,15 @@ package struct ClusterNode: Sendable {
     }
 
     package var own: NodeID? { life.own }
+
+    /// What this node tells the others about itself.
+    package var report: SelfReport { vitals.report }
+
+    /// The nodes that the coordinator gives no work, as far as this node has heard.
+    package func benched(in cluster: ClusterState) -> [SelfReport.Benched] {
+        guard let lead: NodeID = cluster.currentLead?.node else { return [] }
+        return lead == own ? report.benched : membership?[lead.name]?.vitals.report.benched ?? []
+    }
 
     /// When ``Event/tick`` is due.
     package var deadline: Instant {
@@ -119,7 +134,10 @@ package struct ClusterNode: Sendable {
         case .read(let began, let committed): read(began: began, committed: committed, &turn, using: &rng)
         case .signed(let term): decide(.signed(term: term), &turn, using: &rng)
         case .asked(let term): decide(.asked(term: term), &turn, using: &rng)
-        case .membership(let message): suggest(.received(message), &turn, using: &rng)
+        case .membership(let message):
+            let known: SelfReport? = membership?[message.sender.name]?.vitals.report
+            suggest(.received(message), &turn, using: &rng)
+            if known != nil, known != message.vitals.report { decide(.look, &turn, using: &rng) }
         case .undeliverable(let sequence): suggest(.undeliverable(sequence: sequence), &turn, using: &rng)
         case .refused(let sequence): suggest(.refused(sequence: sequence), &turn, using: &rng)
         case .closed(let name): suggest(.closed(name), &turn, using: &rng)
@@ -131,6 +149,9 @@ package struct ClusterNode: Sendable {
         case .unreported(let node): decide(.unreported(node), &turn, using: &rng)
         case .prepared: decide(.prepared, &turn, using: &rng)
         case .measured(let load): decide(.measured(load), &turn, using: &rng)
+        case .checked(let report):
+            checked = report
+            renewReport(&turn, using: &rng)
         case .leave(let reason): live(.leave(reason: reason), &turn, using: &rng)
         case .tick: tick(&turn, using: &rng)
         }
@@ -150,6 +171,53 @@ package struct ClusterNode: Sendable {
         if life.deadline <= turn.now { live(.tick, &turn, using: &rng) }
         if let deadline = membership?.deadline, deadline <= turn.now { suggest(.tick, &turn, using: &rng) }
         if membership != nil, decisions.deadline <= turn.now { decide(.look, &turn, using: &rng) }
+        renewReport(&turn, using: &rng)
+    }
+
+    // MARK: This node's report
+
+    /// A node that has not read the control log for so many microseconds cannot reach it. It reads each second.
+    private static let logPatience: Int64 = 3_000_000
+    /// After an outage of the log itself, other nodes may need so many microseconds longer than this one to find it again.
+    package static let outageTail: Int64 = 12_000_000
+    /// While a node has trouble, it tells the coordinator after so many microseconds again.
+    private static let reportInterval: Int64 = 1_000_000
+
+    private mutating func renewReport(_ turn: inout Turn, using rng: inout some RandomNumberGenerator) {
+        guard membership != nil, let lastRead: Instant = life.lastRead else { return }
+        var next: SelfReport = checked
+        if turn.now - lastRead >= Self.logPatience {
+            next.failing.insert(.controlLog)
+            lackedLogAt = turn.now
+        } else if lackedLogAt.map({ turn.now - $0 >= Self.outageTail }) != false,
+            turn.now - lastRead < Self.logPatience / 2, hasMember(failingAt: .controlLog)
+        {
+            next.passing.insert(.controlLog)
+        }
+        next.unreachable = Set(next.unreachable + (membership?.unreachable(now: turn.now) ?? [])).sorted()
+        next.distant = membership?.distant ?? []
+        next.benched = decisions.bench.entries
+        let isNews: Bool = exchange(&vitals.report, with: next) != next
+        if isNews {
+            suggest(.vitals(vitals), &turn, using: &rng)
+            decide(.look, &turn, using: &rng)
+        }
+        guard isNews || next.hasTrouble && reportedAt.map({ turn.now - $0 >= Self.reportInterval }) != false else {
+            return
+        }
+        reportedAt = turn.now
+        // A probe carries the report. The oldest members are the first to take over from a sick coordinator.
+        let lead: NodeID? = turn.cluster.currentLead?.node
+        let heirs: [NodeID] = turn.cluster.lives.map(\.node).filter { $0 != own }.sorted {
+            $0.incarnation < $1.incarnation
+        }
+        let told: [NodeName] =
+            lead == own ? heirs.prefix(3).map(\.name) + next.benched.map(\.name) : lead.map { [$0.name] } ?? []
+        for name in told { suggest(.probe(name), &turn, using: &rng) }
+    }
+
+    private func hasMember(failingAt duty: SelfReport.Duties) -> Bool {
+        membership?.members.contains { $0.vitals.report.failing.contains(duty) } == true
     }
 
     // MARK: The log
@@ -174,6 +242,7 @@ package struct ClusterNode: Sendable {
         }
         authors.removeAll(keepingCapacity: true)
         decide(.look, &turn, using: &rng)
+        renewReport(&turn, using: &rng)
     }
 
     private mutating func list(_ turn: inout Turn, using rng: inout some RandomNumberGenerator) {
@@ -240,7 +309,7 @@ package struct ClusterNode: Sendable {
     private mutating func decide(
         _ event: CoordinatorDecisions.Event, _ turn: inout Turn, using rng: inout some RandomNumberGenerator
     ) {
-        guard let own, let members = membership?.views else { return }
+        guard let own, let members = membership?.views(ownReport: vitals.report) else { return }
         let facts = CoordinatorDecisions.Facts(
             own: own, fold: turn.fold, lastRead: life.lastRead ?? turn.now, members: members, tasks: tasks)
         for effect in decisions.handle(event, facts: facts, now: turn.now) {
@@ -260,14 +329,15 @@ package struct ClusterNode: Sendable {
 
 extension Membership {
     /// The membership's opinions, as the decisions need them.
-    fileprivate var views: [CoordinatorDecisions.Facts.Member] {
+    fileprivate func views(ownReport: SelfReport) -> [CoordinatorDecisions.Facts.Member] {
         var views: [CoordinatorDecisions.Facts.Member] = []
         views.reserveCapacity(members.count)
         for index in members.indices {
             views.append(
                 .init(
                     node: members[index].node, status: members[index].status,
-                    answered: members[index].answered, isGone: members[index].isGone))
+                    answered: members[index].answered, isGone: members[index].isGone,
+                    report: members[index].node == own ? ownReport : members[index].vitals.report))
         }
         return views
     }

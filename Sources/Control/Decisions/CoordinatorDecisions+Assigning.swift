@@ -13,7 +13,8 @@ extension CoordinatorDecisions {
             // A suspect keeps the work that it has, but gets none if it is new: all would wait for it.
             let unfit: MemberStatus = cluster.assignment?.contains(life.node) == false ? .suspect : .dead
             return life.isAdmitted && !unreported.contains(life.node)
-                && (life.node == facts.own || (facts.status(life.node) ?? .alive) < unfit)
+                && (life.node == facts.own
+                    || (facts.status(life.node) ?? .alive) < unfit && bench.admits(life.node, facts))
         }
         let chosen = facts.fold.preferred(of: members)
         guard !chosen.isEmpty else { return }
@@ -125,7 +126,9 @@ extension CoordinatorDecisions {
         guard let nodes: [NodeID] = cluster.assignment?.nodes else { return nil }
         if let gone = nodes.first(where: { !cluster.isCurrent($0) }) { return "\(gone) has ended" }
         for node in nodes where !chosen.contains(where: { $0.node == node }) {
-            guard let life = members.first(where: { $0.node == node }) else { return "\(node) is dead" }
+            guard let life = members.first(where: { $0.node == node }) else {
+                return bench.sickness(of: node).map { "\(node) is sick: \($0)" } ?? "\(node) is dead"
+            }
             if !facts.fold.pluginsLacked(by: life).isEmpty { return "\(node) lacks a plug-in" }
         }
         if restart.generation == cluster.generation { return restart.reason }

@@ -13,6 +13,9 @@ package import Log
 /// ``Settings/leadSilence``. So a quiet cluster writes nothing. Two sides of a partition that both reach the log do not
 /// fight: the side with the coordinator continues, and the nodes of the other side are removed and join again.
 ///
+/// A coordinator that reports that it cannot reach the log is asked and replaced in the same way. With any other sickness, it
+/// hands the lead over. Sick nodes stay members, but lose their work: see ``Bench``.
+///
 /// A coordinator that finds most members dead, or gets answers from none, doubts itself first. It stays silent for
 /// ``Settings/yieldTime``, so that members that see each other can take over.
 package struct CoordinatorDecisions: Sendable {
@@ -75,8 +78,13 @@ package struct CoordinatorDecisions: Sendable {
             package var answered: Instant?
             /// Whether its process seems to have ended.
             package var isGone: Bool
+            package var report: SelfReport
 
-            package init(node: NodeID, status: MemberStatus, answered: Instant?, isGone: Bool = false) {
+            package init(
+                node: NodeID, status: MemberStatus, answered: Instant?, isGone: Bool = false,
+                report: SelfReport = SelfReport()
+            ) {
+                self.report = report
                 self.node = node
                 self.status = status
                 self.answered = answered
@@ -99,6 +107,10 @@ package struct CoordinatorDecisions: Sendable {
         package var cluster: ClusterState { fold.cluster }
 
         func isGone(_ node: NodeID) -> Bool { members.contains { $0.isGone && $0.node == node } }
+
+        func lacksLog(_ node: NodeID) -> Bool {
+            members.contains { !$0.report.failing.isDisjoint(with: .log) && $0.node == node }
+        }
 
         func status(_ node: NodeID) -> MemberStatus? {
             for index in members.indices where members[index].node == node { return members[index].status }
@@ -146,6 +158,9 @@ package struct CoordinatorDecisions: Sendable {
         package var measureLimit: Int64 = 3_000_000
         /// So long a new coordinator waits for the former one to hand its workers over.
         package var handoverLimit: Int64 = 8_000_000
+        /// A node that has failed twice waits so long for new work. The time doubles with each further failure. After a first
+        /// sickness, it waits half as long.
+        package var probation: Int64 = 10_000_000
 
         package init() {}
     }
@@ -177,6 +192,7 @@ package struct CoordinatorDecisions: Sendable {
     var drained: [NodeID] = []
     var restart: (generation: Generation, reason: String) = (0, "")
     var watch = LoadWatch()
+    var bench = Bench()
     /// When it last asked for the load.
     var measuredAt: Instant?
     /// The last offset below which it asked to trim the control log.
@@ -269,6 +285,7 @@ package struct CoordinatorDecisions: Sendable {
         condemned = []
         restart = (0, "")
         watch = LoadWatch()
+        bench = Bench()
         measuredAt = nil
     }
 
@@ -285,7 +302,8 @@ package struct CoordinatorDecisions: Sendable {
         }
         let reason: String
         if let lead = cluster.currentLead {
-            guard let status = facts.status(lead.node), status > .alive else {
+            let lacksLog: Bool = facts.lacksLog(lead.node) && !facts.lacksLog(facts.own)
+            guard let status = facts.status(lead.node), status > .alive || lacksLog else {
                 vacantSince = nil
                 return
             }
@@ -298,7 +316,7 @@ package struct CoordinatorDecisions: Sendable {
                 return
             }
             let due = asked + (isGone ? settings.goneSilence : settings.leadSilence)
-            guard status >= .dead, now >= due else {
+            guard status >= .dead || lacksLog, now >= due else {
                 vacantSince = nil
                 if now < due { wake(at: due) }
                 return
@@ -310,7 +328,10 @@ package struct CoordinatorDecisions: Sendable {
                 wake(at: now + settings.lookInterval)
                 return
             }
-            reason = "\(lead.node) is \(status) according to gossip, and silent in the log"
+            reason =
+                status < .dead
+                ? "\(lead.node) cannot reach the log"
+                : "\(lead.node) is \(status) according to gossip, and silent in the log"
         } else {
             reason = cluster.lead.map { "\($0) has ended" } ?? "there was none"
         }
@@ -388,25 +409,31 @@ package struct CoordinatorDecisions: Sendable {
         remove(facts, now: now, into: &effects)
         admit(facts, now: now, into: &effects)
         shorten(facts, now: now, into: &effects)
+        wake(at: bench.review(facts, probation: settings.probation, now: now))
         if handOver(facts, now: now, into: &effects) { return }
         assign(facts, now: now, into: &effects)
     }
 
-    /// A coordinator that drains hands over the lead first, because the coordinator must take part. Returns whether it
+    /// A coordinator that drains or is sick hands over the lead first, because the coordinator must take part. Returns whether it
     /// does.
     private mutating func handOver(_ facts: Facts, now: Instant, into effects: inout [Effect]) -> Bool {
+        let sickness: String? = bench.sickness(of: facts.own)
         guard let own = facts.cluster.life(facts.own.incarnation),
-            own.isDraining || !facts.fold.pluginsLacked(by: own).isEmpty
+            own.isDraining || sickness != nil || !facts.fold.pluginsLacked(by: own).isEmpty
         else { return false }
         let others = facts.fold.preferred(
-            of: facts.cluster.lives.filter { $0.node == facts.own || $0.isAdmitted && facts.status($0.node) == .alive })
+            of: facts.cluster.lives.filter {
+                bench.sickness(of: $0.node) == nil
+                    && ($0.node == facts.own || $0.isAdmitted && facts.status($0.node) == .alive)
+            })
         guard !others.contains(where: { $0.node == facts.own }) else { return false }
         guard let oldest = others.min(by: { $0.node.incarnation < $1.node.incarnation }) else { return false }
         if facts.cluster.leadTarget == nil {
             let record = ClusterRecord.moveLead(
                 ClusterRecord.MoveLead(
                     to: oldest.node.incarnation, author: facts.own.incarnation,
-                    reason: "\(facts.own) \(own.isDraining ? "is being drained" : "lacks a plug-in")")
+                    reason: sickness.map { "\(facts.own) is sick: \($0)" }
+                        ?? "\(facts.own) \(own.isDraining ? "is being drained" : "lacks a plug-in")")
             )
             append(.move(after: facts.cluster.term), record, now: now, into: &effects)
         }

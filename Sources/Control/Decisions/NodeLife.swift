@@ -44,8 +44,8 @@ package struct NodeLife: Sendable {
         /// and starts over once a life has lasted that long. So an unstable node costs the others little.
         package var rejoinFirst: Int64 = 100_000
         package var rejoinMost: Int64 = 5_000_000
-        /// A node that wants to leave does so after this time, even if it still owns something.
-        package var drainTimeout: Int64 = 30_000_000
+        /// A node that wants to leave does so after this time, even if it still owns something. Its process stops soon after.
+        package var drainTimeout: Int64 = 20_000_000
         /// If a node has not read the log for this long, it answers nothing, because its knowledge may be out of date.
         package var lease: Int64 = 5_000_000
 

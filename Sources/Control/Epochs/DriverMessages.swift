@@ -152,6 +152,8 @@ extension EpochDriver {
         /// The newest valid epoch. nil before the first.
         package var last: EpochRecord?
         package var beforeLast: EpochRecord?
+        /// The last few epochs before the newest, the oldest first. Subscribers may be at one of them.
+        package var earlier: [EpochRecord] = []
         /// For each vnode, the number of its worker.
         package var owners: [Int32] = []
         /// The last tick below that epoch's frontier.

@@ -186,7 +186,7 @@ package struct EpochDriver: Sendable {
         term = opening.term
         lane.open(opening, pass.fold)
         let (absent, stops) = pipeline.open(opening, &lane, pass.fold)
-        recovery = Recovery(last: opening.last, snapshot: opening.snapshot, stops: stops)
+        recovery = Recovery(opening, stops: stops, pass.fold)
         phase = .installing
         lane.installAll(but: absent, from: opening.snapshot, &pass)
     }
@@ -200,7 +200,7 @@ package struct EpochDriver: Sendable {
 
     /// The workers have the state of the last recorded epoch. Epochs and changes follow.
     private mutating func recovered(_ reports: [StepReport], _ pass: inout Pass) {
-        lane.recovered(to: recovery.last, nodeCount: nodeCount, now: pass.now)
+        lane.recovered(to: recovery.last, keeping: recovery.firstKept, nodeCount: nodeCount, now: pass.now)
         pipeline.review(recovery, reports, &lane, &pass)
         lane.isLive = true
         if !lane.isForced { lane.catchUp.check(lane.committed.frontier, stopped: lane.sources.stopped, &pass) }

@@ -134,14 +134,14 @@ package struct MainLane: Sendable {
         install(setup, isNew: true, &pass)
     }
 
-    mutating func recovered(to last: EpochRecord?, nodeCount: Int, now: Instant) {
+    mutating func recovered(to last: EpochRecord?, keeping first: Epoch?, nodeCount: Int, now: Instant) {
         if let last {
-            history = [(last.epoch, now)]
+            history = (first.map { [($0, now)] } ?? []) + [(last.epoch, now)]
             clock = EpochClock(limits: settings.limits, epoch: last.epoch, frontier: last.frontier)
             committed = EpochDriver.Committed(epoch: last.epoch, frontier: last.frontier, clock: time)
         }
         clock.nodeCount = nodeCount
-        for id in exchange(&recovering, with: []) { activeSince[id] = committed.epoch }
+        for id in exchange(&recovering, with: []) { activeSince[id] = first ?? committed.epoch }
         // Constant rows and aggregates of nothing appear with the first epoch. What was detached leaves with it.
         isForced = !leaving.isEmpty || last == nil && !nodes.isEmpty
     }

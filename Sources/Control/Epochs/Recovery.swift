@@ -8,12 +8,16 @@ internal import Log
 ///
 /// After a snapshot, rows get the number of the next stop or of the last epoch: they are newer than the snapshot's, and
 /// no query asks for an epoch between.
+///
+/// In a cluster, the last few epochs are stops too, and the shards keep their rows. So subscribers go on from these epochs.
 struct Recovery: Sendable {
     /// The newest valid epoch. nil before the first.
     let last: EpochRecord?
     /// nil to replay everything.
     let snapshot: SnapshotStart?
     let stops: [SinkStop]
+    /// The oldest epoch whose rows the shards keep. nil if that is the last one.
+    private(set) var firstKept: Epoch?
     private var stopsPassed: Int = 0
     private var cursor = ReplayCursor(from: [:])
     /// Of a partition in one step.
@@ -21,10 +25,36 @@ struct Recovery: Sendable {
     private var label: Epoch = ViewShard.replayEpoch
     private var isLastStep: Bool = false
 
-    init(last: EpochRecord? = nil, snapshot: SnapshotStart? = nil, stops: [SinkStop] = []) {
-        self.last = last
-        self.snapshot = snapshot
-        self.stops = stops
+    init() {
+        last = nil
+        snapshot = nil
+        stops = []
+    }
+
+    init(_ opening: EpochDriver.Opening, stops: [SinkStop], _ fold: ControlState) {
+        last = opening.last
+        snapshot = opening.snapshot
+        var kept: [EpochRecord] = []
+        if let last, let snapshot, last.building == nil, last.holds == nil {
+            // Only with the same catalog do the same records give the rows that subscribers have seen.
+            for record in opening.earlier.reversed() {
+                let next: EpochRecord = kept.first ?? last
+                guard record.epoch + 1 == next.epoch, record.epoch >= snapshot.manifest.epoch,
+                    record.controlVersion >= fold.catalogVersion, record.building == nil, record.holds == nil,
+                    record.clock ?? .min <= next.clock ?? .min, record.clock ?? .min >= snapshot.manifest.clock ?? .min
+                else { break }
+                kept.insert(record, at: 0)
+            }
+        }
+        firstKept = kept.first?.epoch
+        let keptStops: [SinkStop] = kept.filter { $0.epoch > opening.snapshot?.manifest.epoch ?? .min }.map { record in
+            SinkStop(
+                epoch: record.epoch, frontier: record.frontier, clock: record.clock,
+                sinks: stops.first { $0.epoch == record.epoch }?.sinks ?? [])
+        }
+        self.stops = (stops.filter { stop in !keptStops.contains { $0.epoch == stop.epoch } } + keptStops).sorted {
+            $0.epoch < $1.epoch
+        }
     }
 
     /// Returns false if nothing is left to replay.
@@ -61,7 +91,7 @@ struct Recovery: Sendable {
         var plan: StepPlan = lane.nextStep(
             epoch: isLastStep ? last.epoch : label, bounds: bounds,
             watermarks: lane.sources.reports.operatorWatermarks(pass.fold),
-            clock: isLastStep ? lane.time : nil, forgetBefore: label)
+            clock: isLastStep ? lane.time : nil, forgetBefore: min(label, firstKept ?? .max))
         if let stop, isWhole {
             plan.clock = stop.isAhead(of: lane.time) ? nil : stop.clock
             plan.cuts = stop.cuts

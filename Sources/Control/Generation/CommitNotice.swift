@@ -30,6 +30,8 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     /// The owners of the vnodes at the epoch. nil if none has moved in this generation, or since the notice that ``changes`` add to.
     package var owners: [Int32]?
     package var split: VNode.Split?
+    /// For each member, the last entry that the copy of its shards needs for this epoch. nil if there are no copies.
+    package var copied: [Int64]?
 
     /// The last epoch in which a view's rows are correct.
     package struct Stale: Sendable, Codable, Hashable {

@@ -120,6 +120,10 @@ struct BackfillPlanner {
         }
     }
 
+    private func wereReadUnder(_ views: some Sequence<RelationID>) -> Bool {
+        wereRead(Set(views.flatMap { fold.tables(under: $0) }.map(\.id)))
+    }
+
     // MARK: As if they were new
 
     private func backfillFromLog(_ new: [GraphNode], _ inputs: GraphInputs) -> Decision {
@@ -137,6 +141,13 @@ struct BackfillPlanner {
     /// Whose state new views start from. nil if they replay the log.
     private func reach(for new: [GraphNode], _ inputs: GraphInputs) -> Supply.Reach? {
         let catalog: CatalogState = change.catalog
+        // The rows of other views would otherwise come in one step of the main lane, for which all views wait.
+        if change.slice == nil, !inputs.views.isEmpty, inputs.tables.isEmpty, inputs.shared.isEmpty,
+            wereReadUnder(inputs.views.keys),
+            change.ids.allSatisfy({ catalog[$0].map { $0.isQueryable && $0.schema == nil } == true })
+        {
+            return .tables
+        }
         guard change.slice == nil, wereRead(inputs.tables),
             change.ids.allSatisfy({
                 catalog[$0].map { $0.isQueryable && $0.schema == nil && $0.standby == nil } == true

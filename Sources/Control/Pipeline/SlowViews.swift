@@ -18,9 +18,9 @@ struct SlowViews: Sendable {
     private static let viewTimePerRecord: Int64 = 100
     /// It may always take this long.
     private static let viewTimeMin: Int64 = 1_000_000
-    /// With fewer records than this, there is no stream that the view cannot keep up with. So it may take as long as any
-    /// step.
+    /// With fewer records than this, there is no stream that the view cannot keep up with. So it may take longer.
     private static let manyRecords: Int64 = 1_000
+    private static let viewTimeForFew: Int64 = 3_000_000
     /// The second pause in microseconds, since the first backfill begins at once. Each one is twice as long as the last.
     private static let pauseMin: Int64 = 10_000_000
     /// The longest pause. A view that has kept up for this long begins anew.
@@ -31,7 +31,7 @@ struct SlowViews: Sendable {
     /// Where records are gone, its backfill begins with a snapshot. nil if that would fail: then all take as long as they need.
     mutating func viewTime(records: Int64, canRestore: Bool, _ lane: MainLane, _ fold: ControlState) -> Int64? {
         guard canRestore || !hasCutTables(fold, \.hasCutTables) else { return nil }
-        guard records >= Self.manyRecords else { return lane.settings.viewTime }
+        guard records >= Self.manyRecords else { return min(lane.settings.viewTime, Self.viewTimeForFew) }
         return min(lane.settings.viewTime, max(Self.viewTimeMin, records * Self.viewTimePerRecord))
     }
 

@@ -11,7 +11,9 @@ package import Log
 package struct EpochLog: Sendable {
     /// The newest valid epoch, and the one before it.
     package private(set) var last: EpochRecord?
-    package private(set) var beforeLast: EpochRecord?
+    package var beforeLast: EpochRecord? { earlier.last }
+    /// The last few epochs before the newest, the oldest first.
+    package private(set) var earlier: [EpochRecord] = []
     /// Whether records were passed over, because the whole one before them was not read.
     private var lacksStart: Bool = false
     /// Where the last whole record begins, and the cost of those since, in offsets.
@@ -33,6 +35,7 @@ package struct EpochLog: Sendable {
     private static let keptMin: Int = 16
     /// So many stay for `as_of` and for subscribers, as far as they fit into so many bytes.
     private static let (keptMax, keptBytes): (Double, Double) = (10_000, 4 * 1_048_576)
+    private static let earlierMax: Int = 8
     private static let pieceKind: String = "offsets"
 
     private struct Header: Decodable {
@@ -115,7 +118,9 @@ package struct EpochLog: Sendable {
 
     /// `moved` is nil for a whole record.
     private mutating func note(_ record: EpochRecord, moved: Int?, bytes: Int) {
-        (last, beforeLast) = (record, last)
+        if let former: EpochRecord = exchange(&last, with: record) {
+            earlier = earlier.suffix(Self.earlierMax - 1) + [former]
+        }
         cost = moved.map { cost + $0 + Self.recordCost } ?? 0
         if moved == nil { recent = (recent.bytes / 2, recent.epochs / 2) }
         recent = (recent.bytes + Double(bytes), recent.epochs + 1)

@@ -137,7 +137,9 @@ extension Generations {
                 try await group.perform(RestoreLane(source: start))
                 context.logger.info("a replay goes on from its checkpoint")
             }
-            let reports: [StepReport] = try await group.perform(RunStep(plan: plan)).flatMap { $0 }
+            let byMember: [[StepReport]] = try await group.perform(RunStep(plan: plan))
+            if lane == .main { copied = byMember.map { $0.compactMap(\.copied).max() ?? 0 } }
+            let reports: [StepReport] = byMember.flatMap { $0 }
             served.appendTimes.read(reports)
             return reports.sorted { $0.worker < $1.worker }
         case .install(var setup, let isNew):
@@ -246,7 +248,7 @@ extension Generations {
     private func open(_ part: Part) async throws(CoordinationError) -> EpochDriver.Opening {
         try await openEdges(of: part)
         for remote in part.remotes { try await remote.connect() }
-        try await appends.releaseOthers()
+        try await appends.releaseOthers(and: seat.membersWithoutLog)
         let writer = try await context.openWriter("coordinator")
         current.epochWriter = writer
         current.epochLog = try await readEpochs()
@@ -264,6 +266,7 @@ extension Generations {
         var opening = EpochDriver.Opening(
             term: Term(writer.epoch), last: last, clock: clock, sinks: sinks, snapshot: snapshot)
         (opening.unreadableSinks, opening.beforeLast) = (unreadable, beforeLast)
+        if context.cluster != nil { opening.earlier = current.epochLog.earlier }
         opening.owners = part.placement.owners
         return opening
     }

@@ -11,6 +11,15 @@ extension Generations {
         current.partBell.ring()
     }
 
+    /// The nodes that the streams of two recent generations have not reached. Gossip may still get through to them.
+    var unreachedPeers: [NodeName] {
+        failedStreams.removeAll { context.now - $0.time > Self.failedStreamTime }
+        let peers: [NodeName] = failedStreams.map(\.peer)
+        return Set(peers.filter { peer in peers.count { $0 == peer } >= 2 }).sorted()
+    }
+
+    private static let failedStreamTime: Int64 = 20_000_000
+
     /// If a connection ended no longer ago than this, it may be the reason for a present failure.
     private static let closingTime: Int64 = 2_000_000
     /// How long to wait for a connection to end. Another node may have noticed it first and closed its edges.

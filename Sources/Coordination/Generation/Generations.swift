@@ -36,11 +36,15 @@ internal import Synchronization
     /// The generation has failed for a reason that the next one avoids: a damaged snapshot, or a view that is suspended now.
     var mayBeginAgain = false
     private var kept: Kept?
+    /// On the driver: see ``CommitNotice/copied``.
+    var copied: [Int64] = []
     /// What backfills read before their first step.
     var checkpoints: [LaneID: SnapshotSource] = [:]
     nonisolated let meter: LoadMeter
     /// When connections to other nodes ended recently.
     var closings: [NodeName: Instant] = [:]
+    /// When recent generations have ended because their streams could not reach a node.
+    var failedStreams: [(peer: NodeName, time: Instant)] = []
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, current: CurrentGeneration, served: Served,
@@ -116,7 +120,9 @@ internal import Synchronization
             leads: true, exchange: nil)
     }
 
-    private func localMember(_ placement: Placement, index: Int, kept: Kept? = nil) -> LocalMember {
+    private func localMember(_ placement: Placement, index: Int, kept: Kept? = nil, copySender: CopySender? = nil)
+        -> LocalMember
+    {
         let memory = context.configuration.memory
         // The edges that begin here may fill an eighth of what is not for views.
         let workers: Int = placement.members[index].workers
@@ -128,7 +134,8 @@ internal import Synchronization
             former: context.cluster == nil ? nil : formerWorkers, threads: kept?.threads
         )
         return LocalMember(
-            pool, memory: memory, snapshots: snapshots.store, pace: context.pace, inherited: kept?.handover
+            pool, memory: memory, snapshots: snapshots.store, pace: context.pace, inherited: kept?.handover,
+            copySender: copySender
         ) {
             [weak self] epoch, error in
             self?.resignation.withLock { $0 = (epoch, error) }
@@ -143,7 +150,12 @@ internal import Synchronization
         guard let index = nodes.firstIndex(of: own) else { preconditionFailure("\(own) is not in its assignment") }
         let left: Kept? = kept.take()
         let goesOn: Bool = assignment.isHandedOver && left?.handover.generation == assignment.generation - 1
-        let member = localMember(placement, index: index, kept: goesOn ? left : nil)
+        let origin = CopyMessage.Origin(
+            generation: assignment.generation, place: index, workers: placement.workers(ofMember: index))
+        let sender: CopySender? = state.holderOfCopies(of: own, in: assignment).map {
+            CopySender(origin, to: $0, cluster)
+        }
+        let member = localMember(placement, index: index, kept: goesOn ? left : nil, copySender: sender)
         let fabric: ExchangeFabric = member.pool.fabric
         let breakOff: @Sendable (String) -> Void = { [weak current] in current?.breakOff(assignment.generation, $0) }
 
@@ -155,7 +167,7 @@ internal import Synchronization
         cluster.acceptEdges(exchange)
         let members = nodes.map { node -> any Member in
             if node == own { return member }
-            return RemoteMember(node: node, generation: assignment.generation, seat: cluster)
+            return served.remote(node, in: assignment, cluster)
         }
         return Part(
             placement: placement, member: member, group: WorkerGroup(placement: placement, members: members),
@@ -195,6 +207,9 @@ internal import Synchronization
                 group.addTask { await self.untilConnectionChanges() }
             }
             if !part.leads { group.addTask { await self.passOnDemand(part) } }
+            if let sender: CopySender = part.member.copySender {
+                group.addTask { await self.keepCopies(of: part, sender) }
+            }
             if seat.pluginPause != nil { group.addTask { await self.untilNoPluginIsLacked() } }
             group.addTask { await self.untilOver(part) }
             var effects = current.runsEpochs ? current.handle(.begin(with: part.remotes.map(\.node))) : []
@@ -242,6 +257,15 @@ internal import Synchronization
             seat.adopted?.generation == part.generation
         else { return }
         exchange.open()
+    }
+
+    /// The rows of a recovery are no epoch's, so copies begin after it.
+    private func keepCopies(of part: Part, _ sender: CopySender) async -> Outcome {
+        let serves: Bool = await News(.epochs, context).wait {
+            served.serving?.group.placement.generation == part.generation
+        }
+        if serves { await sender.run(part.member.pool, beside: served.copies) }
+        return .background
     }
 
     /// Tells the driver when a reader on this node waits for an epoch.
@@ -305,6 +329,7 @@ internal import Synchronization
         current.begin(part)
         (began, recovery, mayBeginAgain) = (context.now, nil, false)
         board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [])
+        copied = []
         served.forgetNotice()
         sources.reset()
         if let pause = seat.pause {
@@ -331,12 +356,14 @@ internal import Synchronization
         }
     }
 
-    /// A node that lacks a plug-in, or whose move waits, has no part. It must hear of epochs too, to answer its clients.
+    /// A node that lacks a plug-in, is on the bench, or whose move waits, has no part. It must hear of epochs too, to answer its clients.
     private func tellWaitingNodes(_ part: Part) async -> Outcome {
         var (told, sender): ([NodeID], Task<Void, Never>?) = ([], nil)
         while !Task.isCancelled {
+            let benched: [NodeName] = seat.benched.map(\.name)
             let late: [NodeID] = state.cluster.lives.filter {
-                (!state.pluginsLacked(by: $0).isEmpty || state.cluster.move?.obstacle != nil || told.contains($0.node))
+                (!state.pluginsLacked(by: $0).isEmpty || benched.contains($0.node.name)
+                    || state.cluster.move?.obstacle != nil || told.contains($0.node))
                     && !board.tells($0.node) && $0.node != seat.own
             }
             .map(\.node)
@@ -359,13 +386,16 @@ internal import Synchronization
         await part.member.close("generation \(part.generation) is over")
         kept = await part.member.handover.map { Kept(handover: $0, threads: part.member.pool.threads) }
         part.exchange?.close()
+        for peer in part.exchange?.unreached.withLock({ $0 }) ?? [] { failedStreams.append((peer, context.now)) }
         snapshots.end(CoordinationError(.superseded, "the nodes have changed: ask again"))
         served.retain(part)
     }
 
     /// Shows what is committed to this node's queries and to the other nodes.
-    func publish(_ notice: CommitNotice) {
+    func publish(_ given: CommitNotice) {
         guard let part = current.part else { return }
+        var notice: CommitNotice = given
+        if copied.contains(where: { $0 > 0 }) { notice.copied = copied }
         if notice.isReady {
             served.serve(Serving(notice, in: part.group))
         }

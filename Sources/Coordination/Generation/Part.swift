@@ -39,12 +39,15 @@ struct Serving: Sendable {
     var holds: [ViewHold]
     /// The worker that has each key's rows of the newest epoch.
     var owners: KeyOwners
+    /// See ``CommitNotice/copied``.
+    var copied: [Int64]
 
     init(_ notice: CommitNotice, in group: WorkerGroup) {
         (self.group, frontier) = (group, notice.frontier)
         (epoch, clock, activeSince, stale) = (notice.epoch, notice.clock, notice.activeSince, notice.stale ?? [:])
         (controlVersion, switching) = (notice.controlVersion, notice.switching ?? [])
         holds = notice.holds ?? []
+        copied = notice.copied ?? []
         owners = KeyOwners(notice.owners ?? group.placement.owners, split: notice.split)
     }
 

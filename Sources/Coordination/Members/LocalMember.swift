@@ -23,15 +23,28 @@ package actor LocalMember: Member {
     var handover: Handover?
     /// Whether the workers have their first state. Until then, they may not answer.
     var hasRun: Bool = false
+    private(set) var commands = Commands()
+    /// nil if no other node keeps copies of the shards.
+    nonisolated let copySender: CopySender?
+
+    /// What has become of the driver's commands. A ``SelfCheck`` looks at that.
+    struct Commands {
+        var begun: Int = 0
+        /// When each unfinished one began, by its number.
+        var running: [Int: ContinuousClock.Instant] = [:]
+        var failureCount: Int = 0
+    }
+
     /// The shards of versions that no longer serve, and since when. Subscribers read them even if they are dropped at once.
     private var superseded: [RelationID: (shards: [ViewShard], since: ContinuousClock.Instant)] = [:]
     private static let supersededTime: Duration = .seconds(10)
 
     package init(
         _ pool: WorkerPool, memory: MemoryBudget = MemoryBudget(), snapshots: SnapshotStore? = nil,
-        pace: EpochPace = EpochPace(), inherited: Handover? = nil,
+        pace: EpochPace = EpochPace(), inherited: Handover? = nil, copySender: CopySender? = nil,
         resign: @escaping @Sendable (Epoch, CoordinationError) -> Void = { _, _ in }
     ) {
+        self.copySender = copySender
         self.resign = resign
         self.pace = pace
         self.inherited = inherited
@@ -43,7 +56,14 @@ package actor LocalMember: Member {
     }
 
     func perform<Command: MemberCommand>(_ command: Command) async throws(CoordinationError) -> Command.Answer {
-        try await command.perform(by: self)
+        commands.begun += 1
+        let number: Int = commands.begun
+        commands.running[number] = .now
+        defer { commands.running[number] = nil }
+        do throws(CoordinationError) { return try await command.perform(by: self) } catch {
+            commands.failureCount += 1
+            throw error
+        }
     }
 
     /// See ``StepPlan/superseded``.
@@ -63,113 +83,37 @@ package actor LocalMember: Member {
         for index in made.indices { shards[index].merge(made[index]) }
     }
 
+    /// Reads the shards as they are now.
+    var reader: ShardReader {
+        ShardReader(workers: pool.local, shards: shards, superseded: superseded.mapValues(\.shards), memory: memory)
+    }
+
     package func rows(
         _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch
     ) async throws(CoordinationError) -> [Delta] {
-        var rows: [Delta] = []
-        // A view that was just dropped has no shards. That must not look like a view without rows.
-        var own: [ViewShard] = shards.compactMap { $0.shard(kind, of: name) }
-        if kind == .views, own.isEmpty { own = superseded[name]?.shards ?? [] }
-        guard kind != .views || own.count == shards.count else { throw Self.dropped(name) }
-        let room = memory.share(.queries)
-        for shard in own {
-            // Made at once, so there must be room before.
-            // The changes of a sink have a budget of their own.
-            if kind != .sinks, !room.set(room.bytes + (await shard.size.bytes)) {
-                throw Self.tooLarge(name, room.queryError)
-            }
-            guard let found = await kind == .sinks ? shard.untaken(upTo: epoch) : shard.rows(asOf: epoch) else {
-                throw await Self.missing(name, epoch, in: [shard])
-            }
-            rows += found
-        }
-        return rows
+        try await reader.rows(kind, of: name, asOf: epoch)
     }
 
     func rows(of view: RelationID, asOf epoch: Epoch, key: RowsRequest.Key) async throws(CoordinationError) -> [Delta] {
-        guard pool.local.contains(key.worker),
-            let shard = shards[key.worker - pool.local.lowerBound].shard(.views, of: view)
-        else {
-            throw Self.dropped(view)
-        }
-        guard let rows = await shard.rows(asOf: epoch, key: key.values, types: key.types) else {
-            throw await Self.missing(view, epoch, in: [shard])
-        }
-        return rows
-    }
-
-    private static func tooLarge(_ name: RelationID, _ error: QueryError) -> CoordinationError {
-        CoordinationError(.tooLarge, "the rows of \"\(name.label)\" cannot be read: \(error.message)")
+        try await reader.rows(of: view, asOf: epoch, key: key)
     }
 
     package func changes(
         of sink: RelationID, after epoch: Epoch, upTo end: Epoch
     ) async throws(CoordinationError) -> [Delta] {
-        var changes: [Delta] = []
-        for shard in shards.compactMap({ $0.shard(.sinks, of: sink) }) {
-            guard let found = await shard.take(after: epoch, upTo: end) else {
-                throw CoordinationError(.superseded, "epoch \(end) of sink \"\(sink.label)\" is no longer kept")
-            }
-            changes += found
-        }
-        return changes
+        try await reader.changes(of: sink, after: epoch, upTo: end)
     }
 
     func changes(
         ofView view: RelationID, after epoch: Epoch, upTo end: Epoch
     ) async throws(CoordinationError) -> [Delta] {
-        var changes: [Delta] = []
-        for set in shards {
-            guard let shard: ViewShard = set.shard(.views, of: view) else { throw Self.dropped(view) }
-            guard let found: [Delta] = await shard.changes(after: epoch, upTo: end) else {
-                throw await Self.missing(view, epoch, in: [shard])
-            }
-            changes += found
-        }
-        return changes
+        try await reader.changes(ofView: view, after: epoch, upTo: end)
     }
 
     package func rows(
         _ kind: ShardSet.Kind, of name: RelationID, asOf epoch: Epoch, through fragment: QueryFragment
     ) async throws(CoordinationError) -> FragmentRows {
-        let found = shards.compactMap { $0.shard(kind, of: name) }
-        guard kind != .views || found.count == shards.count else { throw Self.dropped(name) }
-        var parts: [Result<[Delta]?, QueryError>] = []
-        // Held until all are there.
-        let rooms = found.map { _ in memory.share(.queries) }
-        defer { for room in rooms { room.set(0) } }
-        if found.count == 1 {
-            parts = [await found[0].found(asOf: epoch, fragment, rooms[0])]
-        } else {
-            await withTaskGroup(of: Result<[Delta]?, QueryError>.self) { group in
-                for (shard, room) in zip(found, rooms) {
-                    group.addTask { await shard.found(asOf: epoch, fragment, room) }
-                }
-                for await part in group { parts.append(part) }
-            }
-        }
-        var rows: [Delta] = []
-        for part in parts {
-            switch part {
-            case .success(let made?): rows += made
-            case .success(nil): throw await Self.missing(name, epoch, in: found)
-            case .failure(let error): return .failure(error)
-            }
-        }
-        return .success(rows)
-    }
-
-    private static func dropped(_ name: RelationID) -> CoordinationError {
-        CoordinationError(.superseded, "view \(name.label) is no longer here")
-    }
-
-    /// Why shards do not have the rows of an epoch.
-    private static func missing(_ name: RelationID, _ epoch: Epoch, in shards: [ViewShard]) async -> CoordinationError {
-        for shard in shards where await shard.isReleased {
-            return CoordinationError(
-                .notReady, "the last rows of \"\(name.label)\" were evicted to free memory for other views")
-        }
-        return CoordinationError(.superseded, "epoch \(epoch) of \(name.label) is no longer kept")
+        try await reader.rows(kind, of: name, asOf: epoch, through: fragment)
     }
 
     package func facts() async -> MemberFacts {
@@ -212,18 +156,5 @@ package actor LocalMember: Member {
     package func close(_ reason: String) async {
         await sinks.close()
         await pool.close(reason)
-    }
-}
-
-extension ViewShard {
-    /// The fragment's result for the shard's rows, or the query's error. nil if the epoch was forgotten.
-    fileprivate nonisolated func found(
-        asOf epoch: Epoch, _ fragment: QueryFragment, _ room: MemoryBudget.Share
-    ) async -> Result<[Delta]?, QueryError> {
-        do throws(QueryError) {
-            return .success(try await rows(asOf: epoch, fragment, in: room))
-        } catch {
-            return .failure(error)
-        }
     }
 }

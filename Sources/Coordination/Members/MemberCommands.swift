@@ -312,7 +312,9 @@ struct RunStep: MemberCommand {
         member.pool.service.begin(plan)
         if let ids: Set<RelationID> = plan.superseded { member.keep(superseded: ids) }
         do throws(StepFailure) {
-            return try await member.pool.run(plan)
+            let reports: [StepReport] = try await member.pool.run(plan)
+            await member.copySender?.awaitDelivery(of: reports)
+            return reports
         } catch {
             throw CoordinationError(error.partition == nil ? .superseded : .sourceFailed, "\(error)")
         }

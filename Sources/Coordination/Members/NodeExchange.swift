@@ -87,6 +87,8 @@ package final class NodeExchange: ExchangeLink {
     private let onBroken: @Sendable (String) -> Void
     /// The members that need a stream, each once.
     private let wanted: (stream: AsyncStream<Int>, continuation: AsyncStream<Int>.Continuation)
+    /// The nodes to which no connection could be made.
+    let unreached = Mutex<[NodeName]>([])
     private let isFenced = Atomic<Bool>(false)
     private let isClosed = Atomic<Bool>(false)
     private let isBroken = Atomic<Bool>(false)
@@ -138,8 +140,9 @@ package final class NodeExchange: ExchangeLink {
                 guard end.status == .unavailable, !connection.isUsable else { throw end }
                 counters.update { $0.resumed += 1 }
             } catch {
-                if !Task.isCancelled { broke("the stream to \(peer.node) ended: \(error)") }
-                return
+                guard !Task.isCancelled else { return }
+                if error.status == .unavailable { unreached.withLock { $0.append(peer.node.name) } }
+                return broke("the stream to \(peer.node) ended: \(error)")
             }
         }
     }

@@ -8,6 +8,8 @@ struct RemoteMember: Member {
     let node: NodeID
     let generation: Generation
     let seat: ClusterSeat
+    /// nil if no node keeps copies of its shards.
+    var standIn: StandIn?
 
     /// How long a change between two steps, or a read, may take.
     static let callLimit = Duration.seconds(60)
@@ -65,8 +67,18 @@ struct RemoteMember: Member {
         return try await rows(request)
     }
 
+    /// Sends a ``ShardRequest`` to the node, or to the copies of its shards if the node does not answer.
+    func fetch(_ request: [UInt8], within limit: Duration) async throws(CoordinationError) -> [UInt8] {
+        guard let standIn else { return try await seat.fetchRows(request, node, limit) }
+        return try await standIn.fetch(request, within: limit)
+    }
+
     private func rows(_ request: RowsRequest) async throws(CoordinationError) -> [Delta] {
-        let bytes = try await seat.fetchRows(try request.encoded(), node, Self.callLimit)
+        // The changes of sinks have no copies.
+        let bytes: [UInt8] =
+            request.kind == .sinks
+            ? try await seat.fetchRows(try request.encoded(), node, Self.callLimit)
+            : try await fetch(try request.encoded(), within: Self.callLimit)
         do throws(DeltaCodecError) {
             return try DeltaCodec.decodeAll(bytes)
         } catch {
@@ -80,7 +92,7 @@ struct RemoteMember: Member {
         let request = FragmentRequest(
             generation: generation, shards: kind, name: name, epoch: epoch, fragment: fragment)
         do throws(CoordinationError) {
-            let bytes = try await seat.fetchRows(try request.encoded(), node, Self.scanLimit)
+            let bytes = try await fetch(try request.encoded(), within: Self.scanLimit)
             return try FragmentAnswer.decode(bytes, from: "\(name.label) on \(node)")
         } catch {
             guard error.code == .refused else { throw error }

@@ -1,4 +1,5 @@
 internal import Actors
+internal import Cluster
 package import Dataflow
 package import Log
 package import Reading
@@ -70,10 +71,12 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
     private static let writerID = "ingest"
 
     /// Ends open appends of nodes that are no longer members, so that they hold up nobody.
-    func releaseOthers() async throws(CoordinationError) {
+    ///
+    /// - Parameter cutOff: members that cannot end their appends either.
+    func releaseOthers(and cutOff: Set<NodeID>) async throws(CoordinationError) {
         guard context.cluster != nil else { return }
         let prefix = PlatformTopic.prefix + Self.writerID + "."
-        let living = Set(control.state.cluster.lives.map { prefix + $0.directory })
+        let living = Set(control.state.cluster.lives.filter { !cutOff.contains($0.node) }.map { prefix + $0.directory })
         try await context.retrying { () async throws(LogError) in
             try await context.log.release(writers: prefix, except: living)
         }
@@ -142,6 +145,9 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
         _ records: RecordSet, to name: String, _ target: AppendTarget, _ idempotency: AppendKey?, start: Int64
     ) async throws(CoordinationError) -> AppendReceipt {
         if let idempotency, let answer = try await storedAnswer(name, idempotency, target) { return answer }
+        if idempotency != nil, Task.isCancelled {
+            throw CoordinationError(.stopped, "nobody waits for the append any more")
+        }
         guard records.count > 0 else { return AppendReceipt(topic: name, tag: target.tag, locations: []) }
         // This runs on the caller's executor, so that large requests do not hold up the coordinator.
         let placed = target.place(records, parses: true)

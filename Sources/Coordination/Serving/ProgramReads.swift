@@ -180,9 +180,8 @@ struct ProgramRequest: Sendable {
             read: read)
     }
 
-    /// This does not run on the node's actor, which must answer gossip meanwhile.
-    @concurrent func answer(by member: LocalMember) async -> [UInt8] {
-        let sets: [ShardSet] = await member.shardsByWorker.filter { workers.contains($0.worker) }.map(\.shards)
+    func answer(by reader: ShardReader) async -> [UInt8] {
+        let sets: [ShardSet] = zip(reader.workers, reader.shards).filter { workers.contains($0.0) }.map(\.1)
         guard sets.count(where: { $0.shard(.views, of: read.relation) != nil }) == workers.count else { return [] }
         let shards: [ViewShard] = sets.compactMap { $0.shard(read.isOfErrors ? .errors : .views, of: read.relation) }
         return await shards.read(read, asOf: epoch)?.bytes ?? []
@@ -195,7 +194,7 @@ extension RemoteMember {
     {
         let request = ProgramRequest(generation: generation, epoch: epoch, workers: workers, read: read)
         do throws(CoordinationError) {
-            return ShardRead.FoundRows(try await seat.fetchRows(request.bytes, node, limit))
+            return ShardRead.FoundRows(try await fetch(request.bytes, within: limit))
         } catch { return nil }
     }
 }

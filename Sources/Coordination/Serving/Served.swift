@@ -25,6 +25,11 @@ internal import Synchronization
     private var retained: [Generation: (member: LocalMember, since: Instant)] = [:]
     /// Epochs that reads are using, with their number.
     private var pins: [Epoch: Int] = [:]
+    /// When `serving` was last renewed, in nanoseconds of the monotonic clock. The second has that during a recovery, and else 0.
+    private var servedAt: Int64 = 0
+    private nonisolated let recoveringSince = Atomic<Int64>(0)
+    /// The copies of other nodes' shards.
+    nonisolated let copies: CopyStore
     private var stage = PipelineStatus.Phase.idle
     var throughput = Throughput()
     var appendTimes: AppendTimes = AppendTimes()
@@ -46,8 +51,10 @@ internal import Synchronization
         self.control = control
         self.seat = seat
         self.generation = generation
+        copies = CopyStore(memory: context.configuration.memory)
         control.accepted.listen(self) { served, _ in
             served.tickets.revoke()
+            served.noteRecovery()
         }
         seat.events.listen(self) { served, event in
             served.tickets.revoke()
@@ -77,8 +84,14 @@ internal import Synchronization
             && serving?.switching == next.switching
         if serving?.group.placement.generation != next.group.placement.generation {
             began = (.now, next.controlVersion)
+            copies.forget(before: next.group.placement.generation)
+        }
+        for (member, number) in zip(next.group.members, next.copied) {
+            (member as? RemoteMember)?.standIn?.expect(number)
         }
         serving = next
+        servedAt = MonotonicClock.nanoseconds
+        if recoveringSince.load(ordering: .relaxed) != 0 { noteRecovery() }
         tickets.revoke()
         isOutlived = false
         let oldest = context.now + -Self.keptTime
@@ -136,7 +149,18 @@ internal import Synchronization
         if let serving, serving.group.placement.generation == generation { return serving.group }
         return WorkerGroup(
             placement: Placement(assignment),
-            members: assignment.nodes.map { RemoteMember(node: $0, generation: generation, seat: cluster) })
+            members: assignment.nodes.map { remote($0, in: assignment, cluster) })
+    }
+
+    /// The workers of another node, with the way to their copies.
+    func remote(_ node: NodeID, in assignment: Assignment, _ cluster: ClusterSeat) -> RemoteMember {
+        var member = RemoteMember(node: node, generation: assignment.generation, seat: cluster)
+        guard let holder: NodeID = control.state.holderOfCopies(of: node, in: assignment),
+            let place: Int = assignment.nodes.firstIndex(of: node)
+        else { return member }
+        member.standIn = StandIn(
+            for: node, place: place, holder: holder == seat.own ? .here(copies) : .other(holder), cluster)
+        return member
     }
 
     /// The relations that queries can name.
@@ -180,6 +204,29 @@ internal import Synchronization
 
     /// Whether this node covers everything that the log held when the generation began.
     var isReady: Bool { phase == .ready && isServing && (generation.progress.isCaughtUp || notice?.isReady == true) }
+
+    /// See ``Coordinator/unreadiness``.
+    var unreadiness: CoordinationError? {
+        if let sickness: String = seat.sickness {
+            return CoordinationError(.notReady, "this node is sick: \(sickness)")
+        }
+        guard phase == .ready, isServing else { return catchingUp }
+        return seat.holdsLease ? nil : CoordinationError(.notReady, "this node cannot reach the log")
+    }
+
+    /// See ``Coordinator/ageOfRows``.
+    nonisolated var ageOfRows: Duration? {
+        let since: Int64 = recoveringSince.load(ordering: .relaxed)
+        return since == 0 ? nil : .nanoseconds(MonotonicClock.nanoseconds - since)
+    }
+
+    private func noteRecovery() {
+        let isRecovering: Bool =
+            context.cluster != nil && serving != nil
+            && (serving?.group.placement.generation != control.state.cluster.generation
+                || control.state.cluster.assignment?.nodes.allSatisfy(control.state.cluster.isCurrent) == false)
+        recoveringSince.store(isRecovering ? servedAt : 0, ordering: .relaxed)
+    }
 
     /// Whether the command that runs this node has still to deploy its pipeline.
     var awaitsPipeline = false
@@ -266,29 +313,11 @@ internal import Synchronization
 
     // MARK: Rows for other nodes
 
-    /// Serves a ``ProgramRequest``, a ``FragmentRequest`` or a ``RowsRequest``.
-    func rows(_ body: [UInt8]) async throws(CoordinationError) -> [UInt8] {
-        if let request = ProgramRequest.decode(body) {
-            return await request.answer(by: try member(of: request.generation))
-        }
-        if let request = FragmentRequest(body) {
-            let member = try member(of: request.generation)
-            return await Self.encode(
-                try await member.rows(
-                    request.shards, of: request.name, asOf: request.epoch, through: request.fragment))
-        }
-        let request = try RowsRequest(body)
-        let member = try member(of: request.generation)
-        if let key = request.key {
-            return await Self.encode(try await member.rows(of: request.name, asOf: request.epoch, key: key))
-        }
-        guard let after = request.after else {
-            return await Self.encode(try await member.rows(request.kind, of: request.name, asOf: request.epoch))
-        }
-        if request.kind == .views {
-            return await Self.encode(try await member.changes(ofView: request.name, after: after, upTo: request.epoch))
-        }
-        return await Self.encode(try await member.changes(of: request.name, after: after, upTo: request.epoch))
+    /// Serves a ``ShardRequest`` or a ``CopyMessage``.
+    nonisolated func rows(_ body: [UInt8]) async throws(CoordinationError) -> [UInt8] {
+        if let message = try CopyMessage(body) { return try await copies.answer(message) }
+        let request = try ShardRequest(body)
+        return try await request.answer(by: try await member(of: request.subject.generation).reader)
     }
 
     private func member(of generation: Generation) throws(CoordinationError) -> LocalMember {
@@ -297,17 +326,6 @@ internal import Synchronization
             throw CoordinationError(.superseded, "rows of generation \(generation) are no longer kept here")
         }
         return member
-    }
-
-    @concurrent private nonisolated static func encode(_ answer: FragmentRows) async -> [UInt8] {
-        FragmentAnswer.encode(answer)
-    }
-
-    /// This does not run on the node's actor, which must answer gossip meanwhile.
-    @concurrent private nonisolated static func encode(_ deltas: [Delta]) async -> [UInt8] {
-        var bytes: [UInt8] = []
-        for delta in deltas { DeltaCodec.encode(delta, to: &bytes) }
-        return bytes
     }
 }
 

@@ -107,6 +107,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var stateBytes: Int?
         /// The files of its rows, and its share of the operators' files. nil from an earlier build.
         package var diskBytes: Int?
+        /// The share of its shards that have a copy on another node. nil on a node that is alone.
+        package var copied: Double?
 
         package var memory: Int { bytes + (stateBytes ?? 0) }
     }

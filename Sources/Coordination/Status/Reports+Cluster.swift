@@ -18,7 +18,8 @@ extension Reports {
                 isCoordinator: cluster.lead == life.node, isAdmitted: life.isAdmitted, isDraining: life.isDraining,
                 controlVersion: life.node == seat.own ? state.version : member?.vitals.controlVersion ?? -1,
                 committedEpoch: life.node == seat.own
-                    ? served.serving?.epoch ?? 0 : Epoch(member?.vitals.committedEpoch ?? 0))
+                    ? served.serving?.epoch ?? 0 : Epoch(member?.vitals.committedEpoch ?? 0),
+                trouble: seat.trouble(of: life.node))
         }
         let tasks =
             cluster.assignment?.tasks.map { (state.name(ofTask: $0.task), $0.node.name.text) } ?? []

@@ -151,6 +151,9 @@ extension Reports {
             if let size = facts.views[relation.id] {
                 view.rows = size.rows
                 view.bytes = size.bytes
+                if let placement = served.serving?.group.placement, placement.members.count > 1 {
+                    view.copied = Double(size.copies ?? 0) / Double(placement.workerCount)
+                }
             }
             view.stateBytes = gauges.wiring.share(of: name) { facts.operators[$0]?.stateBytes }
             view.diskBytes =

@@ -99,6 +99,13 @@ struct NodeFlags: ParsableArguments {
             valueName: "milliseconds"))
     var maxDelay: Int?
 
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp(
+            "How long a node that has failed twice waits for new work. Each further failure doubles that, up to 32 times (default: 10).",
+            valueName: "seconds"))
+    var probation: Int?
+
     @OptionGroup var plugins: PluginFlags
 
     @Option(help: ArgumentHelp("A JSON or YAML file of settings.", valueName: "file"))
@@ -180,7 +187,7 @@ extension NodeFlags {
             data: data, log: log, workers: workers, memory: memory, stateMemory: stateMemory, stateDisk: stateDisk,
             backlogDisk: backlogDisk, files: files, postTo: postTo, snapshots: snapshots, archive: archive,
             snapshotInterval: snapshotInterval, snapshotsKept: snapshotsKept, snapshotDisk: snapshotDisk,
-            verifyInterval: verifyInterval, maxDelay: maxDelay,
+            verifyInterval: verifyInterval, maxDelay: maxDelay, probation: probation,
             configuration: config)
         flags.plugins = plugins.plugins
         flags.hosts = plugins.given

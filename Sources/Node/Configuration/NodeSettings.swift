@@ -64,6 +64,8 @@ struct NodeSettings: Sendable {
     var verifyInterval: Int?
     /// The longest that small changes wait for more, in milliseconds. nil for the default.
     var maxDelay: Int?
+    /// How long a node that has failed twice waits for new work, in seconds. nil for the default.
+    var probation: Int?
     /// All relations and connectors are paused.
     var isSafe = false
     /// The user gave no address, so another port will do if several nodes share a machine.
@@ -103,6 +105,7 @@ struct NodeSettings: Sendable {
         var snapshotDisk: String?
         var verifyInterval: Int?
         var maxDelay: Int?
+        var probation: Int?
         var configuration: String?
         var cluster: ClusterSettings.Flags = ClusterSettings.Flags()
     }
@@ -112,7 +115,8 @@ struct NodeSettings: Sendable {
         "snapshots", "archive",
         "snapshot-interval", "snapshots-kept", "snapshot-disk", "state-memory", "state-disk", "backlog-disk", "safe",
         "admin-token-file", "proxy", "http-cert", "http-key", "http-client-ca", "name", "listen", "advertise", "join",
-        "zone", "vnodes", "verify-interval", "max-delay", "plugins", "python", "python-timeout", "plugin-memory",
+        "zone", "vnodes", "verify-interval", "max-delay", "probation", "plugins", "python", "python-timeout",
+        "plugin-memory",
         "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
     ]
 
@@ -248,6 +252,17 @@ struct NodeSettings: Sendable {
             }
         if let delay = settings.maxDelay, !(0...10_000).contains(delay) {
             throw ConfigurationFailure("max-delay: \(delay); it must be 0 to 10000 milliseconds")
+        }
+        settings.probation =
+            if let given = flags.probation {
+                given
+            } else {
+                try await places.asking("probation", "a whole number of seconds") {
+                    try await reader.fetchInt(forKey: "probation")
+                }
+            }
+        if let seconds: Int = settings.probation, !(0...3_600).contains(seconds) {
+            throw ConfigurationFailure("probation: \(seconds); it must be 0 to 3600 seconds")
         }
         let stateMemory = try await places.text("state-memory", flags.stateMemory)
         let stateDisk = try await places.text("state-disk", flags.stateDisk)

@@ -108,6 +108,6 @@ struct OriginCheck: Sendable {
         headers[.accessControlAllowOrigin] = page
         headers[.vary] = "Origin"
         headers[.accessControlExposeHeaders] =
-            "Dataprism-Columns, Dataprism-Epoch, Dataprism-Frontier, Dataprism-Loading, Dataprism-Notice, Dataprism-Stale, Retry-After"
+            "Dataprism-Age, Dataprism-Columns, Dataprism-Epoch, Dataprism-Frontier, Dataprism-Loading, Dataprism-Notice, Dataprism-Stale, Retry-After"
     }
 }

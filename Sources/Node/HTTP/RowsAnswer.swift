@@ -19,6 +19,7 @@ struct RowsAnswer: Sendable {
     private var frontier: Frontier?
     private var points = Frontier()
     private var token: String?
+    private var age: Duration?
     private var stoppedTables: Set<String> = []
     private var loadingTables: Set<String> = []
     /// The notice of the statement whose rows are sent.
@@ -28,6 +29,8 @@ struct RowsAnswer: Sendable {
     private static let epochHeader = HTTPField.Name("Dataprism-Epoch")
     /// Names stopped tables. The rows show their last known state.
     private static let staleHeader = HTTPField.Name("Dataprism-Stale")
+    /// During a recovery, it has the seconds for which the rows have been the newest.
+    private static let ageHeader = HTTPField.Name("Dataprism-Age")
     private static let loadingHeader = HTTPField.Name("Dataprism-Loading")
     /// Has the notice that comes with the rows, such as that a view lacks failed rows.
     private static let noticeHeader = HTTPField.Name("Dataprism-Notice")
@@ -66,6 +69,7 @@ struct RowsAnswer: Sendable {
 
     /// Makes the token, after the last result. With the header `Dataprism-Frontier: offsets`, it spells the offsets out.
     mutating func makeToken(for request: Request, _ coordinator: Coordinator, timeout: Duration) async {
+        if epoch != nil { age = coordinator.ageOfRows }
         guard let frontier else { return }
         if Self.frontierHeader.flatMap({ request.headers[$0] }) != "offsets" {
             token = await coordinator.token(covering: points, timeout: timeout)
@@ -78,6 +82,7 @@ struct RowsAnswer: Sendable {
     func response(until deadline: ContinuousClock.Instant?, _ channel: any Channel) -> Response {
         var headers: HTTPFields = [.contentType: "application/x-ndjson"]
         if let epoch, let name = Self.epochHeader { headers[name] = epoch.description }
+        if let age, let name = Self.ageHeader { headers[name] = "\((age / .milliseconds(1)).rounded(.up) / 1_000)" }
         if let token, let name = Self.frontierHeader { headers[name] = token }
         if !stoppedTables.isEmpty, let name = Self.staleHeader {
             headers[name] = stoppedTables.sorted().map(Self.headerText).joined(separator: ",")

@@ -33,6 +33,7 @@ extension OwnState {
             },
             .count("disk") { $0.view?.diskBytes },
             .time("holds_since") { $0.relation.starts?.last?.time },
+            .real("copied") { $0.view?.copied },
         ]
     ) { await running($0, where: \.isQueryable) }
 
@@ -151,6 +152,7 @@ extension OwnState {
             .number("epoch") { $0.line.committedEpoch?.rawValue },
             .number("lag") { $0.line.lag },
             .text("error") { $0.line.error },
+            .text("trouble") { $0.member?.trouble },
         ]
     ) { context in
         let cluster: ClusterStatus = await context.coordinator.clusterStatus()

@@ -103,7 +103,7 @@ enum OwnState {
 
     // MARK: Roles
 
-    private static let ofAccess: [SystemTable] = [roles, grants, audit]
+    private static let ofAccess: [SystemTable] = [roles, roleUse, grants, audit]
 
     private static let roles: SystemTable = table(
         "roles", of: (name: String, role: Role).self,
@@ -120,6 +120,32 @@ enum OwnState {
             .flag("nosql") { $0.role.sendsNoSQL == true },
         ]
     ) { ($0.rights?.policy ?? $0.coordinator.lastPolicy)?.roles(shownTo: $0.rights) ?? [] }
+
+    private typealias Use = (name: String, views: [(status: PipelineStatus.View?, busy: Double?)])
+
+    /// A view counts for its owner, and for each role that its owner is a member of, as it does for their limits.
+    private static let roleUse: SystemTable = table(
+        "role_use", of: Use.self,
+        [
+            .text("name") { $0.name },
+            .count("views") { $0.views.count },
+            .count("view_memory") { $0.views.reduce(0) { $0 + ($1.status?.memory ?? 0) } },
+            .count("view_disk") { $0.views.reduce(0) { $0 + ($1.status?.diskBytes ?? 0) } },
+            .real("busy") { use in (use.views.compactMap(\.busy).reduce(0, +) * 1e3).rounded() / 1e3 },
+        ]
+    ) { context in
+        guard let policy: Policy = context.rights?.policy ?? context.coordinator.lastPolicy else { return [] }
+        let status: PipelineStatus = await context.coordinator.status()
+        let measures: Measures = await context.coordinator.measures()
+        var views: [String: [Relation]] = [:]
+        for view in context.catalog.ordered where view.isMaintained {
+            let roles: Set<String> = policy.access.closure(of: [view.owner ?? Access.admin])
+            for role in roles { views[role, default: []].append(view) }
+        }
+        return policy.roles(shownTo: context.rights).map { name, _ in
+            (name, views[name, default: []].map { (status.views[$0.name], measures.flows[$0.id]?.busy) })
+        }
+    }
 
     private static let grants: SystemTable = table(
         "grants", of: [String].self, [.text("role") { $0[0] }, .text("privilege") { $0[1] }]

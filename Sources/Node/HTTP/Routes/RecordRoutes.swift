@@ -74,10 +74,13 @@ struct RecordRoutes {
         }
         let requests: [AppendRequest] = [AppendRequest(count: ingest.records.count, origin: origin)]
         let receipt: AppendReceipt
-        do throws(CoordinationError) {
-            receipt = try await coordinator.push(
-                ingest.records, to: topic, requests: requests, idempotency: key)
-        } catch {
+        let push: @Sendable () async throws -> AppendReceipt = { [coordinator, records = ingest.records] in
+            try await coordinator.push(records, to: topic, requests: requests, idempotency: key)
+        }
+        do {
+            // A client with a key repeats a push that it has given up on.
+            receipt = try await key == nil ? push() : context.whileConnected(push)
+        } catch let error as CoordinationError {
             throw Failure(error)
         }
         var verdict = Verdict(

@@ -49,18 +49,17 @@ struct StatusRoutes {
     }
 
     private func ready(_ rights: Rights?, namesConnectors: Bool) async throws -> Response {
-        let status = await coordinator.status(isBrief: true).shown(to: rights)
-        guard status.isReady else {
-            var failure = Failure(await coordinator.catchingUp)
+        // The answer must not wait for another node.
+        let status = await coordinator.briefNodeStatus().shown(to: rights)
+        if let unreadiness: CoordinationError = await coordinator.unreadiness {
+            var failure = Failure(unreadiness)
             if let trouble = status.logTrouble { failure.message += "; \(trouble.kind.text)" }
             throw failure
         }
         guard await !coordinator.awaitsPipeline else { throw Failure(.notReady, "the pipeline is being deployed") }
-        guard await coordinator.findsRows else {
-            throw Failure(.notReady, "rows on another node cannot be reached, because the cluster is recovering")
-        }
         var answer: JSON = ["status": "ready", "epoch": JSON(status.committedEpoch)]
         if let trouble = status.logTrouble { answer = answer + ["trouble": JSON(trouble.kind.text)] }
+        if coordinator.ageOfRows != nil { answer = answer + ["recovering": JSON(true)] }
         if let postgres { answer = answer + ["postgres": JSON(postgres)] }
         let failing = status.connectors.filter { $0.value.isFailing }.sorted { $0.key < $1.key }
         if namesConnectors, !failing.isEmpty {
@@ -85,6 +84,18 @@ struct StatusRoutes {
                 "snapshot_time_seconds", "When the newest snapshot was made, in seconds since 1970.",
                 Double(newest.time) / 1e6)
         }
+        if let epoch = await coordinator.snapshotAhead {
+            metrics.gauge(
+                "snapshot_ahead_epoch",
+                "The snapshot whose parts this node has fetched for the failure of another node.",
+                "\(epoch)")
+        }
+        let troubled: [(labels: String, value: String)] = await coordinator.clusterStatus().members.compactMap {
+            member in
+            member.trouble.map { (MetricsText.label("node", member.name) + "," + MetricsText.label("reason", $0), "1") }
+        }
+        metrics.family(
+            "node_trouble", "gauge", "1 for each node that gets no work, or that cannot do its work.", troubled)
         metrics.gauge(
             "snapshot_failing", "1 if this node could not write a snapshot, and none was made since.",
             await coordinator.snapshotsFail ? 1 : 0)

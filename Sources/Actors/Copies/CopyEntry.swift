@@ -1,0 +1,93 @@
+package import Dataflow
+package import Log
+internal import Synchronization
+
+/// One step by which another node's copy follows the shards of a relation. See docs/decisions/0140-copies-of-shards.md.
+package struct CopyEntry: Sendable, Codable {
+    package enum Action: Sendable, Codable {
+        /// The copy drops all relations.
+        case reset
+        /// A shard begins. Its `rows` are those of this epoch, and its `changes` those of later ones.
+        case begin(types: [DataType], key: [Int], epoch: Epoch)
+        case rows
+        /// All shards of the relation have all their rows.
+        case complete
+        case changes(epoch: Epoch, forgetBefore: Epoch)
+        case drop
+    }
+
+    package var action: Action
+    package var relation: RelationID = ""
+    package var worker: Int = 0
+    package var kind: ShardSet.Kind = .views
+    /// They are sent behind the entries, in their own encoding.
+    package var deltas: [Delta] = []
+
+    private enum CodingKeys: CodingKey { case action, relation, worker, kind }
+
+    /// Whether a copy that lacks it would give wrong rows.
+    var changesAnswers: Bool {
+        switch action {
+        case .reset, .changes, .drop: true
+        case .begin, .rows, .complete: false
+        }
+    }
+}
+
+/// The entries that a node's workers have made for its copy, until they are sent. They are numbered from 1.
+package final class CopyOutbox: Sendable {
+    private struct State {
+        var entries: [CopyEntry] = []
+        var bytes: Int = 0
+        var count: Int64 = 0
+        var needed: Int64 = 0
+        var round: Int = 0
+    }
+
+    private let state = Mutex(State())
+    /// Rings when there are entries.
+    package let news = Doorbell()
+
+    /// If more bytes wait, the copy cannot keep up and begins anew.
+    private static let bytesMax: Int = 64 << 20
+
+    package init() { reset() }
+
+    /// The number of the last entry that a copy must have before it answers.
+    package var needed: Int64 { state.withLock { $0.needed } }
+
+    /// It grows with each reset. Entries of an earlier round are dropped.
+    var round: Int { state.withLock { $0.round } }
+
+    package func reset() {
+        state.withLock { state in
+            state = State(
+                entries: [CopyEntry(action: .reset)], count: state.count + 1, needed: state.count + 1,
+                round: state.round + 1)
+        }
+        news.ring()
+    }
+
+    func add(_ entries: [CopyEntry], round: Int) {
+        guard !entries.isEmpty else { return }
+        let isOverfull: Bool = state.withLock { state in
+            guard round == state.round else { return false }
+            for entry in entries {
+                state.entries.append(entry)
+                state.bytes += entry.deltas.reduce(0) { $0 + $1.byteCount }
+                state.count += 1
+                if entry.changesAnswers { state.needed = state.count }
+            }
+            return state.bytes > Self.bytesMax
+        }
+        if isOverfull { reset() } else { news.ring() }
+    }
+
+    /// The waiting entries, and the number of the last.
+    package func take() -> (entries: [CopyEntry], last: Int64) {
+        state.withLock { state in
+            state.bytes = 0
+            return (exchange(&state.entries, with: []), state.count)
+        }
+    }
+}

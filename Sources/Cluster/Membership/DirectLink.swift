@@ -1,0 +1,53 @@
+/// What a node's own probes show of its way to one member. Others may vouch for a member that this node cannot reach,
+/// but workers need the direct way.
+struct DirectLink: Sendable {
+    /// How many probes in a row got no direct answer, and since when.
+    private var misses: (count: Int, since: Instant)?
+    /// Of the last probes, in microseconds.
+    private var roundTrips: [Int64] = []
+
+    /// A link is broken after so many misses within at least so many microseconds. Fewer happen by chance.
+    private static let broken: (misses: Int, time: Int64) = (8, 2_000_000)
+    private static let roundTripCount: Int = 8
+
+    /// Whether more probes would soon show if it is broken.
+    var isInDoubt: Bool { misses.map { $0.count < Self.broken.misses } == true }
+
+    func isBroken(now: Instant) -> Bool {
+        misses.map { $0.count >= Self.broken.misses && now - $0.since >= Self.broken.time } == true
+    }
+
+    /// The shortest of the last round trips, which a busy moment does not change. nil before there are enough.
+    var distance: Int64? { roundTrips.count < Self.roundTripCount ? nil : roundTrips.min() }
+
+    mutating func noteMiss(now: Instant) { misses = ((misses?.count ?? 0) + 1, misses?.since ?? now) }
+
+    mutating func noteAnswer(after time: Int64? = nil) {
+        misses = nil
+        guard let time else { return }
+        if roundTrips.count == Self.roundTripCount { roundTrips.removeFirst() }
+        roundTrips.append(time)
+    }
+}
+
+extension Membership {
+    /// A member is distant if a round trip takes so many microseconds, and so many times as long as one to the others.
+    private static let distant: (time: Int64, factor: Int64) = (25_000, 10)
+
+    /// See ``SelfReport/unreachable``.
+    package func unreachable(now: Instant) -> [NodeName] {
+        members.indices.filter { members[$0].status == .alive && members[$0].link.isBroken(now: now) }
+            .map { members[$0].node.name }
+    }
+
+    /// See ``SelfReport/distant``.
+    package var distant: [NodeName] {
+        let far: [Int] = members.indices.filter { members[$0].link.distance ?? 0 >= Self.distant.time }
+        guard !far.isEmpty else { return [] }
+        let all: [Int64] = members.compactMap(\.link.distance).sorted()
+        let usual: Int64 = all[(all.count - 1) / 2]
+        return far.filter { members[$0].link.distance ?? 0 >= Self.distant.factor * usual }.map {
+            members[$0].node.name
+        }
+    }
+}

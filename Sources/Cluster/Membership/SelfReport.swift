@@ -1,0 +1,95 @@
+internal import Binary
+
+/// What a node cannot do, although it answers. Each of its membership messages carries this.
+/// See docs/decisions/0139-sick-nodes.md.
+package struct SelfReport: Hashable, Sendable {
+    /// What every node must be able to do. The raw values are sent to other nodes.
+    package struct Duties: OptionSet, Hashable, Sendable {
+        package let rawValue: UInt8
+
+        package init(rawValue: UInt8) { self.rawValue = rawValue }
+
+        package static let controlLog = Duties(rawValue: 1)
+        /// Append to the log, and reach the partitions of all tables.
+        package static let records = Duties(rawValue: 2)
+        package static let snapshots = Duties(rawValue: 4)
+        package static let disk = Duties(rawValue: 8)
+        package static let log: Duties = [.controlLog, .records]
+
+        /// What is wrong with a node that fails at these. A hung disk also keeps a node from the others, so it comes first.
+        package var trouble: String? {
+            if contains(.disk) { return "its disk does not answer" }
+            if !isDisjoint(with: .log) { return "it cannot reach the log" }
+            return contains(.snapshots) ? "it cannot reach the snapshots" : nil
+        }
+    }
+
+    /// A node that the coordinator gives no work.
+    package struct Benched: Hashable, Sendable {
+        package let name: NodeName
+        /// false if the node is well again, and only waits for the end of its probation.
+        package let isSick: Bool
+        package let reason: String
+
+        package init(name: NodeName, isSick: Bool, reason: String) {
+            self.name = name
+            self.isSick = isSick
+            self.reason = reason
+        }
+    }
+
+    package var failing: Duties = []
+    /// The duties that it has just shown to be possible. Without such a witness, a failure may be that of all nodes.
+    package var passing: Duties = []
+    /// The members that answer others, but not this node.
+    package var unreachable: [NodeName] = []
+    /// The members that answer this node far later than the others do.
+    package var distant: [NodeName] = []
+    /// Only from the coordinator.
+    package var benched: [Benched] = []
+
+    /// A message has no more entries of each list.
+    package static let entriesMax: Int = 32
+
+    package init() {}
+
+    /// Whether the coordinator may have to act on it.
+    package var hasTrouble: Bool { !failing.isEmpty || !unreachable.isEmpty || !distant.isEmpty }
+}
+
+extension SelfReport {
+    /// The tag of its field in a membership message.
+    static let tag: UInt8 = 2
+
+    /// Two bytes of duties, and the three lists, each behind its count.
+    var bytes: [UInt8] {
+        var writer = ByteWriter()
+        writer.put(failing.rawValue)
+        writer.put(passing.rawValue)
+        for names in [unreachable, distant].map({ $0.prefix(Self.entriesMax) }) {
+            writer.put(UInt8(names.count))
+            for name in names { writer.put(name: name.text) }
+        }
+        writer.put(UInt8(min(benched.count, Self.entriesMax)))
+        for entry in benched.prefix(Self.entriesMax) {
+            writer.put(name: entry.name.text)
+            writer.put(entry.isSick ? 1 : 0 as UInt8)
+            writer.put(name: String(decoding: entry.reason.utf8.prefix(250), as: UTF8.self))
+        }
+        return writer.bytes
+    }
+
+    /// It ignores what a later version has added at the end.
+    init(_ bytes: [UInt8]) throws(MembershipCodecError) {
+        var reader = ByteReader(bytes)
+        failing = Duties(rawValue: try reader.byte())
+        passing = Duties(rawValue: try reader.byte())
+        for _ in 0..<(try reader.byte()) { unreachable.append(try MembershipCodec.name(&reader)) }
+        for _ in 0..<(try reader.byte()) { distant.append(try MembershipCodec.name(&reader)) }
+        for _ in 0..<(try reader.byte()) {
+            let name: NodeName = try MembershipCodec.name(&reader)
+            let isSick: Bool = try reader.byte() != 0
+            benched.append(Benched(name: name, isSick: isSick, reason: try reader.text(Int(try reader.byte()))))
+        }
+    }
+}

@@ -1,0 +1,106 @@
+internal import Cluster
+
+/// The nodes that get no work: those that are sick, and those that have failed and must earn their work back.
+///
+/// Only the coordinator has one, in its memory. The next coordinator hears the same reports, and forgives earlier failures.
+struct Bench: Sendable {
+    /// What is known of a name. It outlasts the name's lives.
+    private struct Standing: Sendable {
+        /// How often it has failed while it had work, and when it did last.
+        var failures: Int = 0
+        var failedAt: Instant
+        /// What is wrong with it. nil if it is well.
+        var sickness: String?
+        var probationEnd: Instant?
+    }
+
+    private var standings: [NodeName: Standing] = [:]
+    /// Since when the reports have named a node that has work.
+    private var suspects: [NodeID: Instant] = [:]
+    /// The lives of the assignment whose ends were counted.
+    private var counted: [NodeID] = []
+
+    /// For so many microseconds, reports must name a node before it loses its work. Meanwhile those of the others arrive.
+    private static let patience: Int64 = 1_500_000
+    /// The longest probation is so many times the first. A node's failures are forgotten after twice that time.
+    private static let growthMax: Int64 = 32
+
+    /// Returns when to look again.
+    ///
+    /// - Parameter probation: see ``CoordinatorDecisions/Settings/probation``.
+    mutating func review(_ facts: CoordinatorDecisions.Facts, probation: Int64, now: Instant) -> Instant {
+        let ended: [NodeID] =
+            facts.cluster.assignment?.nodes.filter { !facts.cluster.isCurrent($0) || facts.status($0) == .dead } ?? []
+        for node in ended where !counted.contains(node) && standings[node.name]?.sickness == nil {
+            let failures: Int = noteFailure(of: node.name, now: now)
+            // A node that fails once has most likely been restarted.
+            if failures > 1 { standings[node.name]?.probationEnd = now + Self.length(probation, after: failures) }
+        }
+        counted = ended
+        let sick: [NodeID: String] = facts.sickNodes
+        guard !sick.isEmpty || !standings.isEmpty || !suspects.isEmpty else { return .never }
+        suspects = suspects.filter { sick[$0.key] != nil }
+        var due: Instant = .never
+        for (node, sickness) in sick {
+            if facts.isWorking(node), standings[node.name]?.sickness == nil {
+                let since: Instant = suspects[node] ?? now
+                suspects[node] = since
+                guard now - since >= Self.patience else {
+                    due = min(due, since + Self.patience)
+                    continue
+                }
+                noteFailure(of: node.name, now: now)
+            }
+            standings[node.name, default: Standing(failedAt: now)].sickness = sickness
+        }
+        for (name, standing) in standings {
+            if standing.sickness != nil, !sick.keys.contains(where: { $0.name == name }) {
+                standings[name]?.sickness = nil
+                standings[name]?.probationEnd = now + Self.length(probation, after: standing.failures)
+            }
+            if let end: Instant = standings[name]?.probationEnd {
+                if end <= now || facts.cluster.wantsRebalance {
+                    standings[name]?.probationEnd = nil
+                } else {
+                    due = min(due, end)
+                }
+            } else if standing.sickness == nil, now - standing.failedAt > 2 * Self.growthMax * probation {
+                standings[name] = nil
+            }
+        }
+        return due
+    }
+
+    @discardableResult
+    private mutating func noteFailure(of name: NodeName, now: Instant) -> Int {
+        var standing: Standing = standings[name] ?? Standing(failedAt: now)
+        standing.failures += 1
+        standing.failedAt = now
+        standings[name] = standing
+        return standing.failures
+    }
+
+    private static func length(_ probation: Int64, after failures: Int) -> Int64 {
+        failures <= 1 ? probation / 2 : probation * min(1 << Int64(min(failures - 2, 16)), growthMax)
+    }
+
+    func sickness(of node: NodeID) -> String? { standings[node.name]?.sickness }
+
+    /// Whether a node may have work. A probation takes none away.
+    func admits(_ node: NodeID, _ facts: CoordinatorDecisions.Facts) -> Bool {
+        guard let standing: Standing = standings[node.name] else { return true }
+        return standing.sickness == nil && (standing.probationEnd == nil || facts.isWorking(node))
+    }
+
+    /// For the status of all nodes, in the order of their names.
+    var entries: [SelfReport.Benched] {
+        standings.sorted { $0.key < $1.key }.compactMap { name, standing in
+            if let sickness: String = standing.sickness {
+                return SelfReport.Benched(name: name, isSick: true, reason: sickness)
+            }
+            guard standing.probationEnd != nil else { return nil }
+            let count: String = standing.failures > 1 ? "\(standing.failures) failures" : "a failure"
+            return SelfReport.Benched(name: name, isSick: false, reason: "it is on probation after \(count)")
+        }
+    }
+}

@@ -1,0 +1,52 @@
+internal import Cluster
+
+/// Finds the fewest nodes whose troubles explain the reports of all members. See docs/decisions/0139-sick-nodes.md.
+extension CoordinatorDecisions.Facts {
+    private typealias Link = (from: NodeID, to: NodeID)
+
+    func isWorking(_ node: NodeID) -> Bool { cluster.assignment?.contains(node) == true }
+
+    /// The sick nodes, with what is wrong with each. The coordinator may be among them.
+    var sickNodes: [NodeID: String] {
+        guard members.contains(where: \.report.hasTrouble) else { return [:] }
+        let living: [Member] = members.filter { $0.status < .dead }
+        var sick: [NodeID: String] = [:]
+        let possible: SelfReport.Duties = living.reduce([]) { $0.union($1.report.passing) }
+        for member in living {
+            // A trouble that all nodes may have costs nobody work. But it gives none to a node that has none.
+            let failing: SelfReport.Duties = member.report.failing
+            sick[member.node] = (isWorking(member.node) ? failing.intersection(possible) : failing).trouble
+        }
+        let others: [Member] = living.filter { $0.status == .alive && sick[$0.node] == nil }
+        sick.merge(ends(ofBrokenLinks: others)) { first, _ in first }
+        for member in others where sick[member.node] == nil {
+            let count: Int = others.count { $0.report.distant.contains(member.node.name) }
+            if count >= 2, 2 * count > others.count { sick[member.node] = "it answers far later than the other nodes" }
+        }
+        return sick
+    }
+
+    /// One end of each broken link. A node that has no work goes first, then the one with the most broken links. Of two equal
+    /// ends, the coordinator or else the older one stays.
+    private func ends(ofBrokenLinks among: [Member]) -> [NodeID: String] {
+        var links: [Link] = []
+        for member in among {
+            for other in among where member.report.unreachable.contains(other.node.name) {
+                let link: Link = (min(member.node, other.node), max(member.node, other.node))
+                if !links.contains(where: { $0 == link }) { links.append(link) }
+            }
+        }
+        func peers(of node: NodeID) -> [NodeID] {
+            links.compactMap { $0.from == node ? $0.to : $0.to == node ? $0.from : nil }
+        }
+        func blame(_ node: NodeID) -> (Int, Int, Int, Incarnation) {
+            (isWorking(node) ? 0 : 1, peers(of: node).count, node == own ? 0 : 1, node.incarnation)
+        }
+        var sick: [NodeID: String] = [:]
+        while let node: NodeID = links.flatMap({ [$0.from, $0.to] }).max(by: { blame($0) < blame($1) }) {
+            sick[node] = "its link with \(peers(of: node).map(\.name.text).joined(separator: ", ")) is broken"
+            links.removeAll { $0.from == node || $0.to == node }
+        }
+        return sick
+    }
+}

@@ -1,0 +1,96 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Synchronization
+
+/// Keeps the copies of this node's shards current on one other node, for one generation.
+package final class CopySender: Sendable {
+    private let origin: CopyMessage.Origin
+    private let holder: NodeID
+    private let seat: ClusterSeat
+    private let outbox = CopyOutbox()
+    /// The number of the last entry that the holder has, and how many more bytes it takes.
+    private let delivered = Atomic<Int64>(0)
+    private let room = Atomic<Int>(0)
+    /// Set from a failed or late delivery until the next one that works.
+    private let isBehind = Atomic<Bool>(false)
+    /// Each rings after a delivery.
+    private let stepBell = Doorbell()
+    private let rowsBell = Doorbell()
+
+    /// How long a step waits for the delivery of its changes.
+    private static let stepPatience: Duration = .milliseconds(100)
+    /// How often it looks for relations without a copy, and asks the holder for its room.
+    private static let lookInterval: Duration = .milliseconds(500)
+    private static let roomInterval: Duration = .seconds(10)
+
+    init(_ origin: CopyMessage.Origin, to holder: NodeID, _ seat: ClusterSeat) {
+        self.origin = origin
+        self.holder = holder
+        self.seat = seat
+    }
+
+    /// Returns when the holder has a step's changes, so that it has each epoch before any query asks for that. A holder that is
+    /// late holds up one step, and no further ones.
+    func awaitDelivery(of reports: [StepReport]) async {
+        let needed: Int64 = reports.compactMap(\.copied).max() ?? 0
+        let deadline: ContinuousClock.Instant = .now + Self.stepPatience
+        while delivered.load(ordering: .acquiring) < needed, !isBehind.load(ordering: .relaxed), !Task.isCancelled {
+            guard .now < deadline else { return isBehind.store(true, ordering: .relaxed) }
+            await stepBell.wait(atMost: deadline - .now)
+        }
+    }
+
+    /// Runs until the task is cancelled. Call it once the generation serves queries.
+    ///
+    /// - Parameter store: this node's own copies of other nodes, which may have to give way meanwhile.
+    @concurrent func run(_ pool: WorkerPool, beside store: CopyStore) async {
+        await withDiscardingTaskGroup { group in
+            group.addTask { await self.deliver() }
+            let pause = Doorbell()
+            while !Task.isCancelled {
+                await store.giveWay()
+                let began: ContinuousClock.Instant = .now
+                guard !isBehind.load(ordering: .relaxed),
+                    await pool.copyMore(to: outbox, room: room.load(ordering: .relaxed))
+                else {
+                    await pause.wait(atMost: Self.lookInterval)
+                    continue
+                }
+                await rowsBell.wait(atMost: Self.lookInterval)
+                // The first rows of a copy take a third of the time at most.
+                await pause.wait(atMost: min((.now - began) * 2, Self.lookInterval))
+            }
+        }
+    }
+
+    private func deliver() async {
+        var backoff = Backoff(first: .milliseconds(200), most: .seconds(30))
+        var sentAt: ContinuousClock.Instant = .now
+        while !Task.isCancelled {
+            let (entries, last): ([CopyEntry], Int64) = outbox.take()
+            guard !entries.isEmpty || .now - sentAt >= Self.roomInterval else {
+                await outbox.news.wait(atMost: Self.roomInterval)
+                continue
+            }
+            sentAt = .now
+            let spare: Int? = await send(.entries(origin, entries, last: last)).room
+            room.store(spare ?? 0, ordering: .relaxed)
+            if spare != nil { delivered.store(last, ordering: .releasing) } else { outbox.reset() }
+            isBehind.store(spare == nil, ordering: .relaxed)
+            stepBell.ring()
+            rowsBell.ring()
+            if spare == nil { await Doorbell().wait(atMost: backoff.next()) }
+        }
+    }
+
+    private func send(_ message: CopyMessage) async -> CopyMessage.Receipt {
+        do throws(CoordinationError) {
+            return CopyMessage.Receipt(try await seat.fetchRows(try message.encoded(), holder, .seconds(10)))
+        } catch {
+            // Whatever is wrong with the holder shows elsewhere. Its copy begins anew.
+            return CopyMessage.Receipt(room: nil)
+        }
+    }
+}

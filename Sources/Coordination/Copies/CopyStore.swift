@@ -1,0 +1,81 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Synchronization
+
+/// The copies that this node keeps of other nodes' shards. They take only spare memory.
+final class CopyStore: Sendable {
+    private struct Key: Hashable {
+        let generation: Generation
+        let place: Int
+    }
+
+    private struct State {
+        var copies: [Key: ShardCopies] = [:]
+        /// Queries no longer see earlier generations.
+        var oldest: Generation = 0
+        /// The last result of ``CopyStore/room``, and when it was found, in nanoseconds.
+        var room: (bytes: Int, time: Int64) = (0, 0)
+    }
+
+    private let state = Mutex(State())
+    private let memory: MemoryBudget
+
+    /// Asking the kernel for each epoch would cost too much. In nanoseconds.
+    private static let roomTime: Int64 = 100_000_000
+
+    init(memory: MemoryBudget) { self.memory = memory }
+
+    func forget(before generation: Generation) {
+        let gone: [ShardCopies] = state.withLock { state in
+            state.oldest = generation
+            defer { state.copies = state.copies.filter { $0.key.generation >= generation } }
+            return state.copies.filter { $0.key.generation < generation }.map(\.value)
+        }
+        // Large copies take a while to free, which the caller must not wait for.
+        for copies in gone { Task { await copies.removeAll() } }
+    }
+
+    /// How many more bytes copies may take: the process stays within half of what its views may keep.
+    private var room: Int {
+        let now: Int64 = MonotonicClock.nanoseconds
+        return state.withLock { state in
+            if now - state.room.time > Self.roomTime {
+                state.room = (ProcessMemory.isShort ? .min : memory.views / 2 - ProcessMemory.ownBytes, now)
+            }
+            return state.room.bytes
+        }
+    }
+
+    /// Drops all copies if the process has grown well beyond their room.
+    func giveWay() async {
+        guard room < -memory.views / 8 else { return }
+        for copies in state.withLock({ Array($0.copies.values) }) { await copies.removeAll() }
+    }
+
+    func answer(_ message: CopyMessage) async throws(CoordinationError) -> [UInt8] {
+        switch message {
+        case .ping: return []
+        case .entries(let origin, let entries, let last):
+            await giveWay()
+            let isApplied: Bool = await copies(of: origin)?.apply(entries, upTo: last) == true
+            return CopyMessage.Receipt(room: isApplied ? max(room, 0) : nil).bytes
+        case .read(let place, let needed, let bytes):
+            let request = try ShardRequest(bytes)
+            let (generation, relation): (Generation, RelationID) = request.subject
+            guard let copies: ShardCopies = state.withLock({ $0.copies[Key(generation: generation, place: place)] }),
+                let shards: [ShardSet] = await copies.shards(having: relation, upTo: needed)
+            else { throw CoordinationError(.superseded, "this node has no copy of \"\(relation.label)\"") }
+            return try await request.answer(by: ShardReader(workers: copies.workers, shards: shards, memory: memory))
+        }
+    }
+
+    private func copies(of origin: CopyMessage.Origin) -> ShardCopies? {
+        state.withLock { state in
+            let key = Key(generation: origin.generation, place: origin.place)
+            guard key.generation >= state.oldest, origin.workers.count <= VNode.countMax else { return nil }
+            if state.copies[key] == nil { state.copies[key] = ShardCopies(of: origin.workers) }
+            return state.copies[key]
+        }
+    }
+}

@@ -1,0 +1,180 @@
+internal import Actors
+internal import Cluster
+internal import Glibc
+internal import Log
+internal import Logging
+
+/// Tries this node's duties when its work fails or stalls, and when another node reports that it fails at one of them.
+///
+/// So a node reports only what it has tried, and the coordinator learns whether the others have the same trouble. A cluster that
+/// works tries nothing. See docs/decisions/0139-sick-nodes.md.
+@NodeActor final class SelfCheck {
+    private let context: NodeContext
+    private let control: ControlLog
+    private let seat: NodeSeat
+    private let generations: Generations
+    private let trials: [Trial]
+    /// The failures that were looked into.
+    private var seen: (commands: Int, generation: Generation?, snapshot: Epoch?) = (0, nil, nil)
+    private var told = SelfReport()
+    private var sickness: String?
+
+    private static let interval: Duration = .milliseconds(250)
+    /// A command of the driver that takes longer is a reason to try everything.
+    private static let stallTime: Duration = .seconds(2)
+
+    /// The tries of one duty. A try that hangs is never repeated, because it may hold a thread.
+    @NodeActor private final class Trial {
+        let duty: SelfReport.Duties
+        private let attempt: @Sendable () async throws -> Void
+        private var runningSince: ContinuousClock.Instant?
+        private var endedAt: ContinuousClock.Instant?
+        private var failuresInRow: Int = 0
+        private var failedAt: ContinuousClock.Instant?
+        private(set) var lastError: String = "it takes too long"
+
+        private static let pause: Duration = .seconds(1)
+        private static let timeLimit: Duration = .seconds(4)
+
+        nonisolated init(_ duty: SelfReport.Duties, _ attempt: @escaping @Sendable () async throws -> Void) {
+            self.duty = duty
+            self.attempt = attempt
+        }
+
+        /// It must have failed twice, or hang.
+        var isFailing: Bool { failuresInRow >= 2 || runningSince.map { .now - $0 > Self.timeLimit } == true }
+
+        /// Whether it has just worked, and has not failed for longer than other nodes need to recover from an outage.
+        var isPassing: Bool {
+            failuresInRow == 0 && !isFailing && endedAt.map { $0.duration(to: .now) < Self.pause * 2 } == true
+                && failedAt.map { .now - $0 > .microseconds(ClusterNode.outageTail) } != false
+        }
+
+        func advance(isWanted: Bool) {
+            if isFailing { failedAt = .now }
+            guard isWanted || failuresInRow > 0, runningSince == nil, endedAt.map({ .now - $0 >= Self.pause }) != false
+            else { return }
+            runningSince = .now
+            Task {
+                do {
+                    try await attempt()
+                    failuresInRow = 0
+                } catch {
+                    failuresInRow += 1
+                    lastError = "\(error)"
+                }
+                runningSince = nil
+                endedAt = .now
+            }
+        }
+    }
+
+    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, generations: Generations) {
+        self.context = context
+        self.control = control
+        self.seat = seat
+        self.generations = generations
+        var trials: [Trial] = [Trial(.records) { try await Self.tryLog(context, control) }]
+        if let folder: String = context.configuration.dataFolder {
+            trials.append(Trial(.disk) { try await Self.tryDisk(in: folder) })
+        }
+        if let settings: SnapshotSettings = context.configuration.snapshots, let name = context.cluster?.directory {
+            trials.append(
+                Trial(.snapshots) {
+                    // The node's own store may be busy with a large file.
+                    let store = SnapshotStore(folder: settings.folder, bucket: settings.bucket)
+                    if settings.isReadOnly { _ = try await store.names() } else { try await store.tryAccess(as: name) }
+                })
+        }
+        self.trials = trials
+    }
+
+    /// Runs until the task is cancelled.
+    func run() async {
+        let pause = Doorbell()
+        while !Task.isCancelled {
+            let hasSymptom: Bool = await hasSymptom()
+            let doubted: SelfReport.Duties = failuresOfWorkingNodes
+            var report = SelfReport()
+            for trial in trials {
+                trial.advance(isWanted: hasSymptom || doubted.contains(trial.duty))
+                if trial.isFailing { report.failing.insert(trial.duty) }
+                if trial.isPassing, doubted.contains(trial.duty) { report.passing.insert(trial.duty) }
+            }
+            report.unreachable = generations.unreachedPeers
+            if exchange(&told, with: report) != report { seat.feed(.checked(report)) }
+            logSickness()
+            await pause.wait(atMost: Self.interval)
+        }
+    }
+
+    private var failuresOfWorkingNodes: SelfReport.Duties {
+        (seat.membership?.members ?? []).reduce([]) { duties, member in
+            let failing: SelfReport.Duties = member.vitals.report.failing
+            let counts: Bool =
+                !failing.isEmpty && member.node != seat.own && seat.adopted?.contains(member.node) == true
+            return counts ? duties.union(failing) : duties
+        }
+    }
+
+    private func hasSymptom() async -> Bool {
+        let commands: LocalMember.Commands? = await generations.current.part?.member.commands
+        let now = (commands?.failureCount ?? 0, generations.lastEnd?.generation, generations.snapshots.unwritten?.epoch)
+        let before = exchange(&seen, with: now)
+        return now.0 > before.commands || now.1 != before.generation || now.2 != nil && now.2 != before.snapshot
+            || context.health.trouble != nil || commands?.running.values.contains { .now - $0 > Self.stallTime } == true
+    }
+
+    private func logSickness() {
+        let now: String? = seat.sickness
+        guard exchange(&sickness, with: now) != now else { return }
+        guard let now else { return context.logger.notice("this node is well again") }
+        var metadata: Logger.Metadata = ["reason": "\(now)"]
+        if let trial: Trial = trials.first(where: \.isFailing) { metadata["error"] = "\(trial.lastError)" }
+        context.logger.warning("this node is sick, and gets no work", metadata: metadata)
+    }
+
+    // MARK: The tries
+
+    /// Readers of the signs skip a record that is neither a sign nor a question.
+    private static func tryLog(_ context: NodeContext, _ control: ControlLog) async throws(CoordinationError) {
+        _ = try await control.append(Array("check".utf8), to: PlatformTopic.signs, neededFrom: 0)
+        let partitions: [TopicPartition] = control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(
+            \.partitions)
+        _ = try await context.once { () async throws(LogError) in try await context.log.bounds(partitions) }
+    }
+
+    private nonisolated static func tryDisk(in folder: String) async throws(ConnectorError) {
+        try await OwnThread().run { () throws(ConnectorError) in
+            let path: String = folder + "/check"
+            let file: Int32 = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
+            defer {
+                close(file)
+                unlink(path)
+            }
+            guard file >= 0, write(file, "\n", 1) == 1, fdatasync(file) == 0 else {
+                throw ConnectorError("\(path) cannot be written: \(String(cString: strerror(errno)))")
+            }
+        }
+    }
+}
+
+extension NodeSeat {
+    /// The nodes that get no work, with the reasons.
+    var benched: [SelfReport.Benched] { seat?.node.benched(in: control.state.cluster) ?? [] }
+
+    /// What is wrong with this node alone. nil if it is well, or if all nodes may have its trouble.
+    var sickness: String? { benched.first { $0.isSick && $0.name == own?.name }?.reason }
+
+    /// Why a node has no work, or else what it reports that it cannot do. nil if all is well.
+    func trouble(of node: NodeID) -> String? {
+        let report: SelfReport? = node == own ? seat?.node.report : membership?[node.name]?.vitals.report
+        return benched.first { $0.name == node.name }?.reason ?? report?.failing.trouble
+    }
+
+    /// The members that report that they cannot reach the log.
+    var membersWithoutLog: Set<NodeID> {
+        Set((membership?.members ?? []).filter { !$0.vitals.report.failing.isDisjoint(with: .log) }.map(\.node))
+            .filter { $0 != own && adopted?.contains($0) != true }
+    }
+}
