@@ -28,6 +28,7 @@ package struct Coverage: Sendable {
     package var virtualSeconds = 0
     package var faults = [Int](repeating: 0, count: Fault.Kind.allCases.count)
     package var remnants = [Int](repeating: 0, count: Remnant.allCases.count)
+    package var sicknesses = [Int](repeating: 0, count: Sickness.Kind.allCases.count)
     package var rare = [Int](repeating: 0, count: RareState.allCases.count)
     /// Accepted and refused records, by kind.
     package var accepted = [Int](repeating: 0, count: RecordKind.allCases.count)
@@ -53,6 +54,7 @@ package struct Coverage: Sendable {
         virtualSeconds += other.virtualSeconds
         for index in faults.indices { faults[index] += other.faults[index] }
         for index in remnants.indices { remnants[index] += other.remnants[index] }
+        for index in sicknesses.indices { sicknesses[index] += other.sicknesses[index] }
         for index in rare.indices { rare[index] += other.rare[index] }
         for index in accepted.indices {
             accepted[index] += other.accepted[index]
@@ -71,6 +73,7 @@ package struct Coverage: Sendable {
         var missing: [String] = []
         for kind in Fault.Kind.allCases where faults[kind.rawValue] == 0 { missing.append("fault \(kind)") }
         for kind in Remnant.allCases where remnants[kind.rawValue] == 0 { missing.append("remnant \(kind)") }
+        for kind in Sickness.Kind.allCases where sicknesses[kind.rawValue] == 0 { missing.append("sickness \(kind)") }
         for state in RareState.allCases where rare[state.rawValue] == 0 { missing.append("state \(state)") }
         for kind in RecordKind.allCases where kind != .unknown && accepted[kind.rawValue] == 0 {
             missing.append("decision \(kind)")
@@ -85,6 +88,7 @@ package struct Coverage: Sendable {
         var lines = ["\(seeds) seeds, \(virtualSeconds) virtual seconds, \(events) events"]
         lines.append(line("faults", Fault.Kind.allCases.map { ("\($0)", faults[$0.rawValue]) }))
         lines.append(line("stayed", Remnant.allCases.map { ("\($0)", remnants[$0.rawValue]) }))
+        lines.append(line("sick", Sickness.Kind.allCases.map { ("\($0)", sicknesses[$0.rawValue]) }))
         lines.append(line("accepted", RecordKind.allCases.map { ("\($0)", accepted[$0.rawValue]) }))
         lines.append(line("refused", RecordKind.allCases.map { ("\($0)", refused[$0.rawValue]) }))
         lines.append(line("rare", RareState.allCases.map { ("\($0)", rare[$0.rawValue]) }))

@@ -87,6 +87,14 @@ struct DriverCall {
         case work(EpochDriver.Command, LaneID, order: Int)
         case notice(CommitNotice)
         case write(epoch: Epoch, run: String)
+
+        var needsSnapshots: Bool {
+            switch self {
+            case .write: true
+            case .work(.restore(let source), _, _): source.isInMemory != true
+            default: false
+            }
+        }
     }
 
     var number: Int

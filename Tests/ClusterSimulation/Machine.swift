@@ -119,6 +119,10 @@ final class Machine {
     var boot = 0
     var pauses = 0
     var logCuts = 0
+    /// The other duties that it cannot do, since when anything is broken, and what its process has found of that.
+    var broken: SelfReport.Duties = []
+    var brokenSince: Int64?
+    var checked = SelfReport()
     /// Whatever arrives while the process is paused.
     var waiting: [SimulationEvent] = []
     var timerAt = Int64.max

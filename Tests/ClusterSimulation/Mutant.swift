@@ -74,4 +74,6 @@ package enum Mutant: String, Sendable, CaseIterable {
     case noticeForgetsSplit
     /// A sink goes on from a checkpoint as if it had written nothing.
     case checkpointForgetsCuts
+    /// No node says what it cannot do, so gossip alone decides who is healthy.
+    case keepSicknessSecret
 }

@@ -54,7 +54,7 @@ package struct Fault: Sendable, Equatable, CustomStringConvertible {
 
 /// What stays broken in the second phase.
 package enum Remnant: Int, Sendable, CaseIterable {
-    case dead, paused, isolated, mute, deaf, cutFromLog
+    case dead, paused, isolated, mute, deaf, cutFromLog, withoutLog, hungDisk, withoutSnapshots
 }
 
 /// All that happens to a cluster from outside: a function of the seed.
@@ -78,8 +78,12 @@ package struct Plan: Sendable {
     package var remnants: [Int: Remnant] = [:]
     /// A pair of healthy nodes that never reach each other again.
     package var cutPair: (Int, Int)?
+    /// If it is set, there is no other fault. It ends with the first phase.
+    package var sickness: Sickness?
     /// Not a single fault: no node may be removed.
     package var isCalm = false
+    /// Whether nodes are also killed in the middle of moves and releases.
+    var hasCrashes: Bool { !isCalm && sickness == nil }
     /// The workers of each node, and the cluster's vnodes. nil for some, and for the standard number.
     package var workers: Int?
     package var vnodes: Int?
@@ -96,6 +100,17 @@ package struct Plan: Sendable {
         if random.below(3) > 0 { delayMost = [5_000, 30_000, 100_000][random.below(3)] }
         if random.below(3) > 0 { skew = [100, 5_000, 20_000][random.below(3)] }
         if random.below(3) > 0 { logDelayMost = [20_000, 100_000, 300_000][random.below(3)] }
+        if seed % 13 == 11 {
+            sickness = Sickness(
+                kind: Sickness.Kind.allCases[random.below(Sickness.Kind.allCases.count)],
+                hitsCoordinator: random.chance(500))
+            isCalm = false
+            lossPerMille = min(lossPerMille, 10)
+            logDelayMost = min(logDelayMost, 100_000)
+            nodes = min(nodes, 15)
+            safety = 80_000_000
+            return
+        }
         if isCalm {
             // With more loss, chance alone may lose every answer of a healthy node until it counts as dead.
             lossPerMille = min(lossPerMille, 30)

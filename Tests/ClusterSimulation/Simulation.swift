@@ -81,6 +81,7 @@ package enum Simulation {
         )
         lines += small.faults.prefix(8).map { "  \($0)" }
         if !small.remnants.isEmpty { lines.append("  stay: \(small.remnants.sorted { $0.key < $1.key })") }
+        if let sickness = small.sickness { lines.append("  \(sickness)") }
         if let pair = small.cutPair { lines.append("  stays: link \(pair) cut") }
         lines += outcome.trace.filter { !$0.contains(" tells ") }.suffix(40 - lines.count)
         return lines.joined(separator: "\n")

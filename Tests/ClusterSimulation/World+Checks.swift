@@ -242,6 +242,12 @@ extension World {
             }
             // One that cannot reach the coordinator is no member, and need not be.
             if isCutOff(index, from: lead) { continue }
+            // Of the two ends of a broken link, only one can have work.
+            if let (first, second) = plan.cutPair, index == first || index == second, !assignment.contains(own),
+                machines[first + second - index].core?.own.map(assignment.contains) == true
+            {
+                continue
+            }
             guard assignment.contains(own) || core.state.cluster.life(own.incarnation)?.isDraining == true else {
                 return fail("C5", "\(own) owns nothing in generation \(assignment.generation)")
             }

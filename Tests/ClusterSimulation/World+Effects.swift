@@ -6,6 +6,8 @@ extension World {
         var settings = ClusterNode.Settings()
         // A run is short. One that measures a ``Scale`` folds as rarely as a real cluster.
         if plan.workers == nil { settings.decisions.foldInterval = 40 }
+        // Even the longest probation must end within the second phase.
+        if plan.sickness == nil { settings.decisions.probation = 500_000 }
         switch mutant {
         case .hastySuspicion:
             settings.membership.suspicionMin = 1_000
@@ -58,6 +60,7 @@ extension World {
         switch mutant {
         case .forgetIndirectProbe:
             if case .pingRequest = message.kind { return }
+        case .keepSicknessSecret: message.vitals.report = SelfReport()
         case .loseRefutation:
             message.claims = message.claims.map { claim in
                 var claim = claim

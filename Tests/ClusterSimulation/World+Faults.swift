@@ -13,6 +13,8 @@ extension World {
         }
         if isLiveness, now > plan.safety + plan.liveness - 10_000_000 { lookAtViews() }
         countRareStates()
+        checkDuties()
+        checkProgress()
         queue.push(.traffic, at: now + (plan.nodes > 15 ? 2_000_000 : 700_000))
     }
 
@@ -199,6 +201,7 @@ extension World {
         plan.lossPerMille = min(plan.lossPerMille, 20)
         for index in machines.indices {
             machines[index].logCuts = 0
+            machines[index].broken = []
             if machines[index].pauses > 0 {
                 machines[index].pauses = 1
                 resume(index)
@@ -241,6 +244,9 @@ extension World {
                 if remnant != .deaf { cut(index, other, true) }
                 if remnant != .mute { cut(other, index, true) }
             }
+        case .withoutLog: machines[index].logCuts += 1
+        case .hungDisk: machines[index].broken = .disk
+        case .withoutSnapshots: machines[index].broken = .snapshots
         case .cutFromLog:
             machines[index].logCuts += 1
             for other in machines.indices where other != index {

@@ -99,6 +99,12 @@ extension World {
         guard machines[index].part.generation == call.generation, let own = machines[index].core?.own else {
             return answer(call, at: index, isDone: false)
         }
+        if case .work(.run, _, _) = call.command, isStalled(index, in: call.generation) {
+            return queue.push(.processed(index, boot: machines[index].boot, call), at: now + 300_000)
+        }
+        if !machines[index].broken.isEmpty, call.command.needsSnapshots {
+            return answer(call, at: index, isDone: false)
+        }
         if case .write(let epoch, let run) = call.command {
             return answer(call, at: index, isDone: writeFiles(own, call.generation, epoch, run))
         }

@@ -33,7 +33,7 @@ extension World {
     }
 
     private mutating func mayCrash(_ state: RareState, _ drive: Drive, chance: Int, after delay: Int64) {
-        guard !plan.isCalm, plan.workers == nil, now < plan.safety - 5_000_000, changeRandom.chance(chance),
+        guard plan.hasCrashes, plan.workers == nil, now < plan.safety - 5_000_000, changeRandom.chance(chance),
             let victim = machine(named: drive.nodes[changeRandom.below(drive.nodes.count)].name),
             let driver = machine(named: drive.own.name)
         else { return }

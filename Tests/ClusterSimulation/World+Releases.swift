@@ -28,7 +28,7 @@ extension World {
         {
             send(stage(state, source: "second"))
         }
-        if !plan.isCalm, now < plan.safety - 10_000_000, sinks.releases.chance(100) {
+        if plan.hasCrashes, now < plan.safety - 10_000_000, sinks.releases.chance(100) {
             step(index, .crash, in: sinks.releases.below(2 * plan.logDelayMost + 50_000))
         }
     }

@@ -108,6 +108,10 @@ package struct World {
     /// When the coordinator was asked for a sign: the newest.
     var questions: [Int64] = []
     var killedAt: [Int: Int64] = [:]
+    /// The nodes of the plan's sickness, when it began, and when all others last began to serve a newer epoch.
+    var sick: [Int] = []
+    var sickSince: Int64 = 0
+    var freshAt: (epoch: Int, time: Int64) = (0, 0)
     var isLiveness = false
     var servedBeforeEnd: [Epoch] = []
 
@@ -260,6 +264,7 @@ package struct World {
         machines[index].lastAppends = []
         machines[index].isLeaving = false
         machines[index].ignoresLog = false
+        machines[index].checked = SelfReport()
         impair(index, until: now)
         note("\(machines[index].name) starts")
         feed(index, .tasks(tasks))

@@ -29,6 +29,12 @@ import Testing
         #expect(try #require(Simulation.firstCatch(of: mutant, seeds: 0..<40)).violation.invariant == "M1")
     }
 
+    /// Every thirteenth seed has one sick node.
+    @Test func aSickNodeStopsAllUnlessItReports() {
+        #expect(Simulation.run(seed: 11).violation == nil)
+        #expect(Simulation.run(seed: 11, mutant: .keepSicknessSecret).violation?.invariant == "P1")
+    }
+
     /// The target notices each of them.
     @Test(.enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"), arguments: [Mutant.batchTwice, .gapAtExchange])
     func mutantOfSinksIsCaught(_ mutant: Mutant) throws {

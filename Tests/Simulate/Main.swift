@@ -32,8 +32,8 @@ import Foundation
         let (coverage, failures) = SimulationRun.all(seeds)
         print(coverage.text)
         print("took \(String(format: "%.1f", Date().timeIntervalSince(began))) s")
+        if !failures.isEmpty { print("\(failures.count) seeds failed: \(failures.prefix(50))") }
         for seed in failures.prefix(5) { print(Simulation.report(seed: seed)) }
-        if failures.count > 5 { print("\(failures.count) seeds failed: \(failures.prefix(50))") }
         let missing = coverage.missing
         if !missing.isEmpty, seeds.count >= 2_000 { print("never occurred: \(missing.joined(separator: ", "))") }
         return failures.isEmpty && (missing.isEmpty || seeds.count < 2_000)

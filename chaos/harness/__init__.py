@@ -9,6 +9,8 @@ The faults of --nemesis:
 - `kill-in-move`: a node dies while its vnodes move, and sometimes a node that takes them dies first.
 - `partition`, `partial-partition`, `one-way-partition`: cuts a node off from all others, from one, or in one
   direction.
+- `cut-log`, `cut-snapshots`: one node cannot reach the broker, or its calls for snapshots hang or fail. As with
+  `partial-partition`, the fault lasts until the healthy nodes show new rows, and none of these may lose its work.
 - `delay`, `loss`: a node's packets take 100 to 300 ms, or 5 % or 30 % of them are lost.
 - `slow-disk`, `full-disk`: each sync takes 200 ms, or no space is left.
 - `dead-target`: the target of the HTTP sinks refuses all requests.

@@ -99,6 +99,23 @@ class Fault:
         token = self.clients.token
         return token if happens("new rows without", lambda: model.covers(self.clients.shown[witness], token)) else None
 
+    def goes_on_without(self, *suspects):
+        """While a sickness lasts, one of these nodes must lose its work, and new rows must come. No other node may lose its work."""
+        system = self.system
+        healthy = [member for member in system.members if member not in suspects]
+        witness, names = healthy[0], {member.name for member in system.members}
+
+        def is_settled():
+            idle = names - self.owners(witness)
+            if lost := idle & {member.name for member in healthy}:
+                raise Violation(f"{', '.join(lost)} is healthy, and has lost its work")
+            return len(idle) == 1
+
+        system.require(f"work without {' or '.join(member.name for member in suspects)}", is_settled)
+        token = system.require("an append", lambda before=self.clients.token: self.clients.token != before and self.clients.token)
+        system.require("new rows beside a sick node", lambda: is_settled() and model.covers(self.clients.shown[witness], token))
+        self.hold(0.3)
+
 
 # Processes
 
@@ -249,7 +266,15 @@ def partition(fault):
 
 @nemesis("cluster", "network")
 def partial_partition(fault):
-    return disturb(fault, links(fault, [fault.random.choice(fault.others)]))
+    peer = fault.random.choice(fault.others)
+    pairs = links(fault, [peer])[fault.random.choice([slice(2), slice(1), slice(1, 2)])]
+    return disturb(fault, pairs, meanwhile=(lambda: fault.goes_on_without(fault.victim, peer)) if len(fault.others) > 1 else None)
+
+
+@nemesis("cluster", "network", "kafka")
+def cut_log(fault):
+    pairs = links(fault, [], with_broker=True)[fault.random.choice([slice(2), slice(1), slice(1, 2)])]
+    return disturb(fault, pairs, meanwhile=lambda: fault.goes_on_without(fault.victim))
 
 
 @nemesis("cluster", "network")
@@ -274,6 +299,15 @@ def loss(fault):
 @nemesis()
 def slow_disk(fault):
     return fault.lasting(fault.random.choice([[fault.victim], fault.system.members]), "*.sync.before=slow@200")
+
+
+@nemesis("cluster")
+def cut_snapshots(fault):
+    calls, action = fault.random.choice(["*", "write", "sync"]), fault.random.choice(["hang", "fail"])
+    with fault.armed([fault.victim], f"snapshot.{calls}.before={action}@1") as was_hit:
+        if found := fault.system.wait(was_hit):
+            fault.goes_on_without(fault.victim)
+    return found
 
 
 @nemesis("disk")
