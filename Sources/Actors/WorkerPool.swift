@@ -178,6 +178,14 @@ package final class WorkerPool: Sendable {
         for processor in processors { try await processor.takeOver(source) }
     }
 
+    package func sizesOfBuilds() async -> [RelationID: ViewShard.Size] {
+        var sizes: [RelationID: ViewShard.Size] = [:]
+        for processor in processors {
+            for (id, size) in await processor.sizesOfBuilds() { sizes[id, default: ViewShard.Size()] += size }
+        }
+        return sizes
+    }
+
     /// Has each worker send a piece of the rows that the node's copy lacks. Returns false if no piece is due.
     ///
     /// - Parameter room: how many more bytes the copy takes.

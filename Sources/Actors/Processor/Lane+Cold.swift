@@ -14,13 +14,21 @@ struct LaneDisk {
     var outbound: BacklogArea?
     /// Whether a snapshot's cold state stays on disk.
     var keepsFiles: Bool = false
+    /// The last step in which some state has gone to disk.
+    var spilledInStep: Int64?
 }
 
 /// Decides which of a lane's operators and views go to disk.
 extension Lane {
+    private static let longSpillBytes: Int = 128 << 20
+
     /// The largest go first, and those with indexes last.
-    func spillSurplus() {
+    ///
+    /// - Parameter pause: called between the parts of a view's rows.
+    func spillSurplus(pause: () -> Void = {}) {
         guard cold.surplus > 0, step > 0, let disk: ColdDisk = cold.disk else { return }
+        // All views would wait while so much is written. A view that has also taken long over this step rather does that aside.
+        if id == .main, isRunning, bytes >= Self.longSpillBytes, giveUpSlowSoon() { return cold.surplus = 0 }
         var found: [(bytes: Int, shard: ViewShard?, node: OperatorID?)] = worker.hotOperators.map {
             ($0.bytes, shards.tables[$0.owner], $0.id)
         }
@@ -46,7 +54,7 @@ extension Lane {
                 cold.surplus += bytes
                 continue
             }
-            if let node { worker.spill(node, to: disk) } else { shard?.assumeIsolated { $0.spill(to: disk) } }
+            if let node { worker.spill(node, to: disk) } else { shard?.spillOnOwnThread(to: disk, pause: pause) }
             hasSpilled = true
         }
         guard hasSpilled else { return }
@@ -57,6 +65,7 @@ extension Lane {
     /// The ways back to snapshots would keep the memory of what has gone.
     func noteSpill() {
         undos = []
+        cold.spilledInStep = step
         for (_, shard) in [shards.views, shards.tables].joined() { shard.assumeIsolated { $0.rebuildIndexes() } }
     }
 
@@ -143,4 +152,8 @@ extension Lane {
 extension ViewShard {
     /// On the shard's thread.
     nonisolated var isCold: Bool { assumeIsolated { $0.source.isCold } }
+
+    fileprivate nonisolated func spillOnOwnThread(to disk: ColdDisk, pause: () -> Void) {
+        withoutActuallyEscaping(pause) { pause in onOwnThread(with: pause) { $0.spill(to: disk, pause: $1) } }
+    }
 }

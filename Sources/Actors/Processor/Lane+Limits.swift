@@ -8,10 +8,20 @@ struct LaneLimits {
     /// Of a backfill: the roles whose processor time it takes, and until when it rests for them.
     var payers: [RoleShare] = []
     var restsUntil: Int64 = 0
-    /// Nanoseconds of the thread that others have had within its work.
-    var lentTime: Int64 = 0
+    /// The thread's processor time when the work began that is not charged yet. nil while none is under way, or nobody pays.
+    var workBegan: Int64?
     /// So many bytes for other workers have not drained when it waited for them in this step.
     var stuckBytes: Int = 0
+
+    mutating func beginWork() { workBegan = payers.isEmpty ? nil : ThreadClock.nanoseconds }
+
+    /// Charges the payers for the work since ``beginWork()``. Returns whether there was any.
+    @discardableResult
+    mutating func chargeWork() -> Bool {
+        guard let began: Int64 = workBegan.take() else { return false }
+        restsUntil = payers.charge(ThreadClock.nanoseconds - began)
+        return true
+    }
 
     var countsBytes: Bool { !memory.isEmpty || shares.contains { $0.memory != nil || $0.disk != nil } }
 
@@ -35,6 +45,7 @@ extension Lane {
         guard isBesideMain, !limits.shares.isEmpty else { return }
         let own: Set<RelationID> = Set(shards.views.keys).union(shards.sinks.keys)
         limits.payers = limits.shares.filter { $0.cpu != nil && !$0.views.isDisjoint(with: own) }
+        limits.beginWork()
     }
 
     /// At the end of a step of the main lane, which never rests.

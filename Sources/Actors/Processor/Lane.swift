@@ -402,6 +402,15 @@ final class Lane {
         looksForSlowAt = .min
     }
 
+    /// Gives up the views that have taken more than half a second of this step. Returns whether any was given up in it.
+    func giveUpSlowSoon() -> Bool {
+        let usual: Int64? = viewTime
+        hurry()
+        giveUpSlow()
+        viewTime = usual
+        return !slow.isEmpty
+    }
+
     /// Gives up views that work on the step for longer than they may: it goes on without them, and its report names them. Also from within the
     /// work of an operator.
     ///
@@ -418,8 +427,8 @@ final class Lane {
         // A node that others keep from working is not slow.
         guard ThreadClock.nanoseconds + outsideTime - processorTime.start >= limit * 10 * limits.cpu() else { return }
         let before = worker.dependents(of: slow.union(overgrown.keys))
-        // The pace of epochs soon adapts to the disk, so a view with state there may take three times as long.
-        let onDisk: [RelationID: Int] = diskBytesByView
+        // The pace of epochs soon adapts to the disk, so a view whose state was there already may take three times as long.
+        let onDisk: [RelationID: Int] = cold.spilledInStep == step ? [:] : diskBytesByView
         let times = limits.stretched(worker.timeByRelation).filter {
             $0.value >= limit * (onDisk[$0.key] == nil ? 1_000 : 3_000) && shards.views[$0.key] != nil
                 && !before.contains($0.key)

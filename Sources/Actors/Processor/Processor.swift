@@ -33,6 +33,8 @@ package actor Processor {
     private nonisolated let turn = Turn()
     /// The main lane is at work further down on this thread's stack.
     private var isMainWorking = false
+    /// The lanes whose work is interrupted further down on this thread's stack.
+    private var interrupted: [LaneID] = []
     /// The lanes that read a snapshot. Nothing may look at their state meanwhile.
     private var restoring: Set<LaneID> = []
     private var readable: [Lane] { restoring.isEmpty ? lanes : lanes.filter { !restoring.contains($0.id) } }
@@ -100,13 +102,8 @@ package actor Processor {
 
     /// Runs work of a lane, so that its views answer for the memory, the time and the traps of it.
     private func work<Value>(_ lane: Lane, _ body: () -> Value) -> Value {
-        let began: Int64? = lane.limits.payers.isEmpty ? nil : ThreadClock.nanoseconds
-        defer {
-            if let began {
-                let own: Int64 = ThreadClock.nanoseconds - began - exchange(&lane.limits.lentTime, with: 0)
-                lane.limits.restsUntil = lane.limits.payers.charge(max(own, 0))
-            }
-        }
+        lane.limits.beginWork()
+        defer { lane.limits.chargeWork() }
         return TrapFile.blaming(lane) { lane.worker.countingBatches(body) }
     }
 
@@ -130,10 +127,10 @@ package actor Processor {
         return false
     }
 
-    /// Gives others a turn during a lane's long slice: queries, control calls, and the main lane if another lane is
-    /// working.
+    /// Gives others a turn during a lane's long slice: queries, control calls, and all other lanes unless it is the main one.
     ///
-    /// So a view that is slow to build holds up nobody, even if one batch of its rows takes minutes.
+    /// So a view that is slow to build holds up nobody, even if one batch of its rows takes minutes. It also rests here for its
+    /// roles' share of the processor.
     private func interrupt(_ id: LaneID) {
         shared.releaseWorkers()
         // Its work goes to its end, or nearly, after the lane was closed.
@@ -142,12 +139,12 @@ package actor Processor {
         }
         let wasMainWorking = isMainWorking
         if id == .main { isMainWorking = true }
+        interrupted.append(id)
+        let isCharged: Bool = lane.limits.chargeWork()
         var drained: (to: Int, at: Int64) = (.max, 0)
         var waits: Bool = false
         repeat {
             lane.worker.interrupted {
-                let began: Int64? = lane.limits.payers.isEmpty ? nil : ThreadClock.nanoseconds
-                defer { if let began { lane.limits.lentTime += ThreadClock.nanoseconds - began } }
                 if waits { poll(nil, 0, 1) }
                 // Other workers may be waiting for a barrier that came before this work.
                 lane.flush(isWhole: true)
@@ -155,12 +152,16 @@ package actor Processor {
                 TrapFile.blaming(nil, executor.runWaitingJobs)
                 takeMail(isWithinStep: true)
                 letMainWork()
+                if lane.isBesideMain { letOtherBuildsWork() }
                 countMemory()
             }
             turn.begin()
             receiveWithinWork(lane)
-            waits = waitsForReceivers(lane, &drained)
+            waits =
+                waitsForReceivers(lane, &drained) || lane.limits.restsUntil > MonotonicClock.nanoseconds && !isClosed
         } while waits
+        if isCharged { lane.limits.beginWork() }
+        interrupted.removeLast()
         isMainWorking = wasMainWorking
         turn.begin()
     }
@@ -222,6 +223,28 @@ package actor Processor {
         }
     }
 
+    /// Each interrupted lane keeps its frames on the stack.
+    private static let interruptedMax: Int = 4
+
+    /// Gives a short turn to each lane beside the main one that is not interrupted, and to the writing of snapshots.
+    private func letOtherBuildsWork() {
+        guard !isMainWorking, interrupted.count < Self.interruptedMax else { return }
+        for lane in readable where !interrupted.contains(lane.id) {
+            turn.begin()
+            let end: Int64 = MonotonicClock.nanoseconds + Turn.length / 8
+            while lane.isBesideMain, isOpen(lane), MonotonicClock.nanoseconds < end {
+                if let place: Int = mail.aside.lastIndex(where: { $0.lane == lane.id }) {
+                    handle(mail.aside.remove(at: place))
+                } else if rests(lane) || !advance(lane) {
+                    break
+                }
+            }
+            if isOpen(lane) { _ = lane.writeOn(besideWork: true) }
+        }
+    }
+
+    private func isOpen(_ lane: Lane) -> Bool { !isClosed && readable.contains { $0 === lane } }
+
     /// Sorts new messages. If a lane is busy and cannot take a message yet, it must not hold up its sender's main lane.
     private func takeMail(isWithinStep: Bool) {
         fabric.mailbox(of: index).drain(into: &arrived)
@@ -268,12 +291,26 @@ package actor Processor {
         }
         for lane in readable where isLarge && memory.disk != nil {
             lane.cold.surplus = memory.surplus(of: lane.bytes, at: ViewMemory.Place(worker: index, lane: lane.id))
-            lane.spillSurplus()
+            lane.spillSurplus { pauseSpill(of: lane) }
         }
         let began: Int64 = ThreadClock.nanoseconds
         for lane in readable where isLarge || lane.isRunning && lane.limits.countsBytes { countMemory(of: lane) }
         let took: Int64 = ThreadClock.nanoseconds - began
         countsAgainAt = MonotonicClock.nanoseconds + max(Self.countInterval, Self.countShare * took)
+    }
+
+    /// Nothing but the spill reads the rows of a view that is being built. So queries and the main lane can go on meanwhile.
+    private func pauseSpill(of lane: Lane) {
+        guard lane.isBesideMain, lane.isRunning, turn.isOver(after: Turn.length) else { return }
+        let before: Int64 = exchange(&countsAgainAt, with: .max)
+        interrupted.append(lane.id)
+        defer {
+            countsAgainAt = before
+            interrupted.removeLast()
+        }
+        shared.releaseWorkers()
+        TrapFile.blaming(nil, executor.runWaitingJobs)
+        giveTurn()
     }
 
     /// Asking the kernel costs a tenth of a small epoch. So it waits until the process could have grown that much, at a
@@ -615,6 +652,19 @@ package actor Processor {
         if !main.isRunning, main.move.load == nil { main.measureLoad() }
         main.move.wantsLoad = main.move.load == nil
         return main.move.load.take()
+    }
+
+    /// The memory and the disk that each view takes while it is being built. It has no rows yet.
+    func sizesOfBuilds() -> [RelationID: ViewShard.Size] {
+        var sizes: [RelationID: ViewShard.Size] = [:]
+        for lane in readable where lane.isBesideMain && lane.copies == nil {
+            let onDisk: [RelationID: Int] = lane.diskBytesByView
+            for (id, bytes) in lane.bytesByView {
+                sizes[id, default: ViewShard.Size()].bytes += bytes
+                sizes[id]?.diskBytes = onDisk[id]
+            }
+        }
+        return sizes
     }
 
     /// What all lanes keep.

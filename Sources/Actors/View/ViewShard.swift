@@ -170,7 +170,9 @@ package actor ViewShard {
     }
 
     /// Moves the rows of a view to disk.
-    func spill(to disk: ColdDisk) { if left == nil, lender == nil { table.spill(to: disk) } }
+    func spill(to disk: ColdDisk, pause: () -> Void = {}) {
+        if left == nil, lender == nil { table.spill(to: disk, pause: pause) }
+    }
 
     // MARK: Copies on another node
 

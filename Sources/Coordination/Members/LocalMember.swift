@@ -27,6 +27,9 @@ package actor LocalMember: Member {
     /// nil if no other node keeps copies of the shards.
     nonisolated let copySender: CopySender?
 
+    /// Whether it could not get at the files of a recovery.
+    var hasFailedToRestore: Bool = false
+
     /// What has become of the driver's commands. A ``SelfCheck`` looks at that.
     struct Commands {
         var begun: Int = 0
@@ -126,6 +129,9 @@ package actor LocalMember: Member {
             for (name, size) in await shard.sizes(of: set.views) {
                 facts.views[name, default: ViewShard.Size()] += size
             }
+        }
+        if !aside.isEmpty {
+            for (name, size) in await pool.sizesOfBuilds() { facts.views[name, default: ViewShard.Size()] += size }
         }
         facts.sinks = await pool.sinkTotals()
         facts.workers = pool.load

@@ -23,13 +23,19 @@ package final class ColdRows {
     }
 
     /// `past` has the changes that have led to the store's rows and are not forgotten, the oldest first.
-    init(_ store: ColdStore, types: [DataType], past: [(epoch: Int64, rows: [Delta])] = []) {
+    init(_ store: ColdStore, types: [DataType], past: [(epoch: Int64, rows: [Delta])] = [], pause: () -> Void = {}) {
         (self.store, self.types) = (store, types)
         let earlier: ColdStore = store.fork(store.version)
         for (epoch, rows) in past.reversed() {
-            for delta in rows { earlier.add(delta.negated()) }
+            for delta in rows {
+                earlier.add(delta.negated())
+                pause()
+            }
             history.append(Change(epoch: epoch, before: earlier.version))
-            rows.forEach(note)
+            for delta in rows {
+                note(delta)
+                pause()
+            }
         }
         history.reverse()
     }

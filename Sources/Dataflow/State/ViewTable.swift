@@ -58,12 +58,17 @@ package final class ViewTable: ShardRows {
     package var diskBytes: Int? { cold?.store.diskBytes }
 
     /// Moves the rows of a view to disk, also within an epoch. A sink's changes must not go there.
-    package func spill(to disk: ColdDisk) {
+    ///
+    /// - Parameter pause: called between parts of the work. Nothing may read or change the rows meanwhile.
+    package func spill(to disk: ColdDisk, pause: () -> Void = {}) {
         guard cold == nil else { return }
         rows.willChangeAll()
         indexes.clear()
         let store: ColdStore = ColdStore(key: key.isEmpty ? Array(types.indices) : key, on: disk)
-        store.add(all: stateTable(name: "", place: .unmovable))
+        stateTable(name: "", place: .unmovable).forEachList { list, rows in
+            store.add(rows, list: list)
+            pause()
+        }
         var past: [(epoch: Int64, rows: [Delta])] = []
         for change in history.changes(after: nil) {
             if past.last?.epoch != change.epoch { past.append((change.epoch, [])) }
@@ -74,7 +79,7 @@ package final class ViewTable: ShardRows {
         rowTotal = 0
         negativeCount = 0
         weights = StateArray(in: home)
-        cold = ColdRows(store, types: types, past: past)
+        cold = ColdRows(store, types: types, past: past, pause: pause)
     }
 
     /// Applies changes of an epoch, which must not be older than those before.

@@ -52,3 +52,15 @@ def test_each_role_shows_what_its_views_use(bare: Bare) -> None:
     assert memory > 10_000
     assert bare.sql("SELECT name, views, view_memory FROM dataprism.role_use WHERE name IN ('growth', 'idle', 'team') ORDER BY 1") == [
         {"name": name, "views": count, "view_memory": count * memory} for name, count in (("growth", 1), ("idle", 0), ("team", 1))]
+
+
+@pytest.mark.seconds(5)
+def test_a_build_whose_one_batch_takes_hours_lets_other_builds_end(bare: Bare) -> None:
+    bare.start().sql(TABLES)
+    bare.sql("SELECT 1", after=sell(bare, 100_000))
+    bare.sql("CREATE MATERIALIZED VIEW pairs WITH (background = true) AS SELECT count(*) FROM lines a JOIN lines b ON md5(a.id::text || b.id) = ''")
+    until("its memory", lambda: bare.sql("SELECT memory FROM dataprism.views WHERE name = 'pairs'")[0]["memory"])
+    for name in ("sales", "lines"):
+        bare.sql(f"CREATE MATERIALIZED VIEW of_{name} AS SELECT shop, count(*) FROM {name} GROUP BY shop")
+        assert bare.sql(f"TABLE of_{name}") == [{"shop": 1, "count": 100_000}]
+    bare.sql("DROP MATERIALIZED VIEW pairs")
