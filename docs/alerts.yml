@@ -17,7 +17,7 @@ groups:
           summary: "The node {{ $labels.instance }} has not been ready for 10 minutes."
 
       - alert: DataprismNodeSick
-        expr: max by (job, node, reason) (dataprism_node_trouble) == 1
+        expr: max by (job, node, reason) (max_over_time(dataprism_node_trouble[30s])) == 1
         for: 1m
         labels: {severity: ticket}
         annotations:

@@ -267,7 +267,7 @@ package import Logging
     package var findsRows: Bool { served.findsRows }
 
     /// The epoch of the snapshot from which this node can take over for another one without asking the bucket for state.
-    package var snapshotAhead: Epoch? { get async { await snapshots.store?.epochAhead } }
+    package var snapshotAhead: Epoch? { snapshots.store?.epochAhead }
 
     /// Why clients should ask another node. nil if this one takes their requests, as it does while others recover.
     package var unreadiness: CoordinationError? { served.unreadiness }

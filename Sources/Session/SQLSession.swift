@@ -56,6 +56,8 @@ package struct Sessions: Sendable {
 /// Runs one client's statements, one after the other. It knows no protocol.
 package actor SQLSession {
     package let platform: Platform
+    /// See ``Coordinator/ageOfRows``.
+    package nonisolated var ageOfRows: Duration? { platform.coordinator.ageOfRows }
     package let queries: QueryRoom
     package let use: RoleUse
     /// All sessions of the node that have a connection.

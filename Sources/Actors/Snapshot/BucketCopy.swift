@@ -153,7 +153,7 @@ extension SnapshotStore {
     package func keepAhead(_ files: [String], of epoch: Epoch, vnodes: [Bool]) async throws(SnapshotError) {
         guard let bucket else { return }
         keepsCopies = true
-        epochAhead = nil
+        ahead.withLock { $0 = nil }
         keptCopies = keptCopies.filter {
             files.contains($0.key) || SnapshotFile.Owner(file: $0.key)?.epoch ?? .min > epoch
         }
@@ -167,7 +167,7 @@ extension SnapshotStore {
             try makeFolder(for: wanted.reduce(0) { $0 + $1.count })
             try await copy.fetch(wanted)
         }
-        epochAhead = epoch
+        ahead.withLock { $0 = epoch }
     }
 
     /// Call it before the local file of a worker is deleted.
@@ -186,5 +186,8 @@ extension SnapshotStore {
     }
 
     /// The disk is short, or a copy may be damaged.
-    package func dropCopies() { (keptCopies, epochAhead) = ([:], nil) }
+    package func dropCopies() {
+        keptCopies = [:]
+        ahead.withLock { $0 = nil }
+    }
 }

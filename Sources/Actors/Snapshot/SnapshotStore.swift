@@ -1,6 +1,7 @@
 internal import Dataflow
 internal import Glibc
 package import Log
+internal import Synchronization
 
 /// The files of snapshots, in a folder or a bucket. All work on them is done on one thread of its own.
 ///
@@ -15,8 +16,9 @@ package actor SnapshotStore {
     /// The files that a recovery may need, by name, and whether this node keeps any.
     var keptCopies: [String: BucketCopy] = [:]
     var keepsCopies: Bool = false
-    /// The epoch of the snapshot whose parts it has all fetched ahead. nil for none.
-    package internal(set) var epochAhead: Epoch?
+    /// The epoch of the snapshot whose parts it has all fetched ahead. nil for none. Asking does not wait for a file.
+    package nonisolated var epochAhead: Epoch? { ahead.withLock { $0 } }
+    nonisolated let ahead = Mutex<Epoch?>(nil)
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 

@@ -14,13 +14,16 @@ package struct SelfReport: Hashable, Sendable {
         package static let records = Duties(rawValue: 2)
         package static let snapshots = Duties(rawValue: 4)
         package static let disk = Duties(rawValue: 8)
+        /// Restore a snapshot in a recovery.
+        package static let restore = Duties(rawValue: 16)
         package static let log: Duties = [.controlLog, .records]
 
         /// What is wrong with a node that fails at these. A hung disk also keeps a node from the others, so it comes first.
         package var trouble: String? {
             if contains(.disk) { return "its disk does not answer" }
             if !isDisjoint(with: .log) { return "it cannot reach the log" }
-            return contains(.snapshots) ? "it cannot reach the snapshots" : nil
+            if contains(.snapshots) { return "it cannot reach the snapshots" }
+            return contains(.restore) ? "it cannot restore a snapshot" : nil
         }
     }
 

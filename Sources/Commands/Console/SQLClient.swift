@@ -126,6 +126,11 @@ package final class SQLClient {
             let notice = "notice: stale: \(names.joined(separator: ", ")) \(cause)"
             complain("dataprism: \(TableText.printable(notice))")
         }
+        if let age: String = answer.headers["dataprism-age"] {
+            complain(
+                "dataprism: notice: the cluster is recovering, so these rows may be up to \(TableText.printable(age)) s old"
+            )
+        }
         if let notice: String = answer.headers["dataprism-notice"] {
             complain("dataprism: notice: \(TableText.printable(notice.removingPercentEncoding ?? notice))")
         }

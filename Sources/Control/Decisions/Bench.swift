@@ -17,7 +17,7 @@ struct Bench: Sendable {
     private var standings: [NodeName: Standing] = [:]
     /// Since when the reports have named a node that has work.
     private var suspects: [NodeID: Instant] = [:]
-    /// The lives of the assignment whose ends were counted.
+    /// The lives whose ends were counted.
     private var counted: [NodeID] = []
 
     /// For so many microseconds, reports must name a node before it loses its work. Meanwhile those of the others arrive.
@@ -29,14 +29,7 @@ struct Bench: Sendable {
     ///
     /// - Parameter probation: see ``CoordinatorDecisions/Settings/probation``.
     mutating func review(_ facts: CoordinatorDecisions.Facts, probation: Int64, now: Instant) -> Instant {
-        let ended: [NodeID] =
-            facts.cluster.assignment?.nodes.filter { !facts.cluster.isCurrent($0) || facts.status($0) == .dead } ?? []
-        for node in ended where !counted.contains(node) && standings[node.name]?.sickness == nil {
-            let failures: Int = noteFailure(of: node.name, now: now)
-            // A node that fails once has most likely been restarted.
-            if failures > 1 { standings[node.name]?.probationEnd = now + Self.length(probation, after: failures) }
-        }
-        counted = ended
+        noteDeaths(facts, probation: probation, now: now)
         let sick: [NodeID: String] = facts.sickNodes
         guard !sick.isEmpty || !standings.isEmpty || !suspects.isEmpty else { return .never }
         suspects = suspects.filter { sick[$0.key] != nil }
@@ -69,6 +62,22 @@ struct Bench: Sendable {
             }
         }
         return due
+    }
+
+    private mutating func noteDeaths(_ facts: CoordinatorDecisions.Facts, probation: Int64, now: Instant) {
+        let ended: [NodeID] =
+            (facts.cluster.assignment?.nodes.filter { !facts.cluster.isCurrent($0) } ?? [])
+            + facts.members.filter { $0.status == .dead && facts.cluster.isCurrent($0.node) }.map(\.node)
+        for node in ended where !counted.contains(node) {
+            if facts.isWorking(node) {
+                // A node that fails once has most likely been restarted.
+                guard standings[node.name]?.sickness == nil, noteFailure(of: node.name, now: now) > 1 else { continue }
+            }
+            // A death without work has harmed nobody, so it counts as no failure. But the probation begins anew.
+            guard let failures: Int = standings[node.name]?.failures else { continue }
+            standings[node.name]?.probationEnd = now + Self.length(probation, after: max(failures, 2))
+        }
+        counted = ended
     }
 
     @discardableResult

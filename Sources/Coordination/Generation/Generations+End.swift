@@ -13,12 +13,19 @@ extension Generations {
 
     /// The nodes that the streams of two recent generations have not reached. Gossip may still get through to them.
     var unreachedPeers: [NodeName] {
-        failedStreams.removeAll { context.now - $0.time > Self.failedStreamTime }
+        failedStreams.removeAll { context.now - $0.time > Self.failureTime }
         let peers: [NodeName] = failedStreams.map(\.peer)
         return Set(peers.filter { peer in peers.count { $0 == peer } >= 2 }).sorted()
     }
 
-    private static let failedStreamTime: Int64 = 20_000_000
+    /// How often this node has lately failed to restore a snapshot.
+    var failedRestoreCount: Int {
+        failedRestores.removeAll { context.now - $0 > Self.failureTime }
+        return failedRestores.count
+    }
+
+    /// Nothing but another generation could try these again. So a node counts as well after this time.
+    private static let failureTime: Int64 = 20_000_000
 
     /// If a connection ended no longer ago than this, it may be the reason for a present failure.
     private static let closingTime: Int64 = 2_000_000

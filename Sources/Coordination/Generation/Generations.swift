@@ -45,6 +45,8 @@ internal import Synchronization
     var closings: [NodeName: Instant] = [:]
     /// When recent generations have ended because their streams could not reach a node.
     var failedStreams: [(peer: NodeName, time: Instant)] = []
+    /// When the last generations have ended, if this node could not restore their snapshots.
+    var failedRestores: [Instant] = []
 
     nonisolated init(
         _ context: NodeContext, control: ControlLog, seat: NodeSeat, current: CurrentGeneration, served: Served,
@@ -383,6 +385,7 @@ internal import Synchronization
 
     private func end(_ part: Part) async {
         current.endWork()
+        if await part.member.hasFailedToRestore { failedRestores.append(context.now) }
         await part.member.close("generation \(part.generation) is over")
         kept = await part.member.handover.map { Kept(handover: $0, threads: part.member.pool.threads) }
         part.exchange?.close()

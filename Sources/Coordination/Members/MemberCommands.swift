@@ -363,6 +363,7 @@ struct RestoreLane: MemberCommand {
                     source.epoch,
                     CoordinationError(.refused, "this node cannot read the cluster's snapshots: \(error). \(remedy)"))
             }
+            member.hasFailedToRestore = !Task.isCancelled
             throw await CoordinationError.postponed(error)
         }
     }

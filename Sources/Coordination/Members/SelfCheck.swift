@@ -16,6 +16,7 @@ internal import Logging
     private let trials: [Trial]
     /// The failures that were looked into.
     private var seen: (commands: Int, generation: Generation?, snapshot: Epoch?) = (0, nil, nil)
+    private var storeCall: (began: ContinuousClock.Instant, hasEnded: Bool) = (.now, true)
     private var told = SelfReport()
     private var sickness: String?
 
@@ -94,13 +95,17 @@ internal import Logging
         let pause = Doorbell()
         while !Task.isCancelled {
             let hasSymptom: Bool = await hasSymptom()
-            let doubted: SelfReport.Duties = failuresOfWorkingNodes
+            var doubted: SelfReport.Duties = failuresOfWorkingNodes
+            if doubted.contains(.restore) { doubted.insert(.snapshots) }
             var report = SelfReport()
             for trial in trials {
                 trial.advance(isWanted: hasSymptom || doubted.contains(trial.duty))
                 if trial.isFailing { report.failing.insert(trial.duty) }
                 if trial.isPassing, doubted.contains(trial.duty) { report.passing.insert(trial.duty) }
             }
+            let failedRestores: Int = generations.failedRestoreCount
+            if failedRestores >= 2 { report.failing.insert(.restore) }
+            if failedRestores == 0, report.passing.contains(.snapshots) { report.passing.insert(.restore) }
             report.unreachable = generations.unreachedPeers
             if exchange(&told, with: report) != report { seat.feed(.checked(report)) }
             logSickness()
@@ -121,8 +126,23 @@ internal import Logging
         let commands: LocalMember.Commands? = await generations.current.part?.member.commands
         let now = (commands?.failureCount ?? 0, generations.lastEnd?.generation, generations.snapshots.unwritten?.epoch)
         let before = exchange(&seen, with: now)
-        return now.0 > before.commands || now.1 != before.generation || now.2 != nil && now.2 != before.snapshot
+        return isStoreStuck() || now.0 > before.commands || now.1 != before.generation
+            || now.2 != nil && now.2 != before.snapshot
             || context.health.trouble != nil || commands?.running.values.contains { .now - $0 > Self.stallTime } == true
+    }
+
+    /// The driver also writes and deletes files of snapshots outside its commands. A call that hangs there holds the store's thread.
+    private func isStoreStuck() -> Bool {
+        guard let store: SnapshotStore = generations.snapshots.store, .now - storeCall.began > Self.stallTime else {
+            return false
+        }
+        guard storeCall.hasEnded else { return true }
+        storeCall = (.now, false)
+        Task {
+            _ = await store.hasWorked
+            storeCall.hasEnded = true
+        }
+        return false
     }
 
     private func logSickness() {
@@ -164,10 +184,24 @@ extension NodeSeat {
     var benched: [SelfReport.Benched] { seat?.node.benched(in: control.state.cluster) ?? [] }
 
     /// What is wrong with this node alone. nil if it is well, or if all nodes may have its trouble.
-    var sickness: String? { benched.first { $0.isSick && $0.name == own?.name }?.reason }
+    var sickness: String? {
+        if let entry: SelfReport.Benched = benched.first(where: { $0.isSick && $0.name == own?.name }) {
+            return entry.reason
+        }
+        // The coordinator's word does not reach a node that is cut off from it.
+        guard let own, let assignment: Assignment = adopted, !assignment.contains(own) else { return nil }
+        let isAdmitted: Bool = control.state.cluster.life(own.incarnation)?.isAdmitted == true
+        let lost: [String] = assignment.nodes.filter { node in
+            seat?.node.report.unreachable.contains(node.name) == true
+                || !isAdmitted && membership?[node.name]?.status == .dead
+        }.map(\.name.text)
+        return lost.isEmpty ? nil : "it cannot reach \(lost.joined(separator: ", "))"
+    }
 
     /// Why a node has no work, or else what it reports that it cannot do. nil if all is well.
     func trouble(of node: NodeID) -> String? {
+        if node == own, let sickness { return sickness }
+        if node != own, membership?[node.name]?.status == .dead { return "it does not answer in time" }
         let report: SelfReport? = node == own ? seat?.node.report : membership?[node.name]?.vitals.report
         return benched.first { $0.name == node.name }?.reason ?? report?.failing.trouble
     }

@@ -204,6 +204,9 @@ final class Conversation {
     /// Tells what a statement has to tell besides its rows and its tag.
     func note(_ result: StatementResult) {
         if let notice: String = result.notice { tell(notice) }
+        if result.epoch != nil, let age: Duration = session.ageOfRows {
+            tell("the cluster is recovering, so these rows may be up to \(age.components.seconds + 1) s old")
+        }
         for table in result.stoppedTables {
             let cause: String =
                 result.loadingTables.contains(table) ? "is still loading" : "has stopped or awaits a correction"

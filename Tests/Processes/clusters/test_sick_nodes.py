@@ -9,8 +9,10 @@ import pytest
 from testbed import admin
 from testbed.cluster import PIPELINE, Member, Pusher, check
 from testbed.events import Events
-from testbed.stand_ins import Bucket
-from testbed.support import Cluster, until
+from testbed.node import binary
+from testbed.postgres_client import connect
+from testbed.stand_ins import Bucket, refusal
+from testbed.support import Cluster, succeed, until
 
 NOTES = """CREATE TABLE notes (id int PRIMARY KEY, note text);
            CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM notes"""
@@ -75,6 +77,21 @@ def test_a_node_that_the_bucket_refuses_loses_its_work_until_that_ends(cluster: 
     until("a ready node", lambda: sick.request("GET", "/readyz")[0] == 200 and not troubles(b))
 
 
+@pytest.mark.seconds(25)
+def test_a_recovery_goes_on_without_a_node_that_cannot_read_its_files(cluster: Cluster, bucket: Bucket) -> None:
+    """That node passes its own check, which reads a small file."""
+    bucket.answer = lambda request: (
+        refusal(403, "AccessDenied") if request.method == "GET" and ".state" in request.path and "=b/" in request.headers["Authorization"]
+        else bucket.serve(request))
+    a, _, c = start(cluster, bucket)
+    a.sql(NOTES)
+    total(a, push(a, range(1000)))
+    admin.order(a, "snapshots/create")
+    c.kill()
+    until("the cause", lambda: troubles(a) == {"b": "it cannot restore a snapshot"})
+    assert total(a, push(a, range(2000))) == 2000
+
+
 @pytest.mark.seconds(15)
 def test_a_trouble_of_all_nodes_costs_none_its_work(cluster: Cluster, bucket: Bucket) -> None:
     a, b, _ = start(cluster, bucket)
@@ -134,6 +151,12 @@ def test_copies_answer_while_a_recovery_cannot_end(cluster: Cluster, bucket: Buc
     status, headers, body = door.request("GET", "/views/seen?key=10000000")
     assert (status, json.loads(body)) == (200, {"id": 10_000_000, "times": 1})
     assert float(headers["dataprism-age"]) > 0
+    assert "the cluster is recovering" in succeed(binary(), "sql", "--url", door.url, "-c", "TABLE totals")
+    with connect(door) as session:
+        notices: list[str] = []
+        session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        assert session.execute("SELECT times FROM seen WHERE id = %s", [10_000_000], prepare=True).fetchall() == [(1,)]
+    assert "the cluster is recovering" in notices[0]
     bucket.keys = keys
     cluster.settle()
     check(others, pusher.acknowledged, "after the recovery")
