@@ -244,7 +244,7 @@ import Testing
         bench.held.removeAll(where: isMainStep)
         bench.handle(.done(.main, slow(["v"])))
         #expect(bench.log.contains(.heldUp(by: ["reader", "v"], pause: 0)))
-        #expect(bench.plans.last { $0.lane == .main }?.viewTime == 10_000_000)
+        #expect(bench.plans.last { $0.lane == .main }?.viewTime == 3_000_000)
         #expect(bench.fold.suspended.isEmpty)
         let notice = try #require(bench.notices.first { $0.epoch == 3 })
         #expect(notice.activeSince.keys.sorted() == ["good", "t"])
@@ -323,7 +323,7 @@ import Testing
         var bench = Bench(recordsMax: 1_000_000)
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])
         bench.open()
-        for (count, time) in [(999, 10_000_000), (1_000, 1_000_000), (30_000, 3_000_000), (65_000, 6_500_000)] {
+        for (count, time) in [(999, 3_000_000), (1_000, 1_000_000), (30_000, 3_000_000), (65_000, 6_500_000)] {
             bench.append(Int64(count))
             #expect(bench.plans.last?.viewTime == Int64(time))
         }
