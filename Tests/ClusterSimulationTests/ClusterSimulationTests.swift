@@ -35,6 +35,10 @@ import Testing
         #expect(Simulation.run(seed: 11, mutant: .keepSicknessSecret).violation?.invariant == "P1")
     }
 
+    /// An operator hands the lead to the coordinator itself, whose disk hangs later.
+    @Test(.enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"))
+    func aSickCoordinatorOverridesAnEarlierHandover() { #expect(Simulation.run(seed: 1_079).violation == nil) }
+
     /// The target notices each of them.
     @Test(.enabled(if: TestTier.isSecond, "it needs TEST_TIER=2"), arguments: [Mutant.batchTwice, .gapAtExchange])
     func mutantOfSinksIsCaught(_ mutant: Mutant) throws {

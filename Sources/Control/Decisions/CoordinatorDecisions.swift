@@ -428,7 +428,8 @@ package struct CoordinatorDecisions: Sendable {
             })
         guard !others.contains(where: { $0.node == facts.own }) else { return false }
         guard let oldest = others.min(by: { $0.node.incarnation < $1.node.incarnation }) else { return false }
-        if facts.cluster.leadTarget == nil {
+        // An earlier request may name this node itself, or one that has fallen sick since.
+        if !others.contains(where: { $0.node == facts.cluster.leadTarget }) {
             let record = ClusterRecord.moveLead(
                 ClusterRecord.MoveLead(
                     to: oldest.node.incarnation, author: facts.own.incarnation,
