@@ -119,6 +119,8 @@ def run(bucket, a, b):
     b.kill()
     until("a node that waits for the bucket", 120, lambda: count(a.log_path, "new rows wait for a snapshot"))
     bucket.refuses = False
+    # Copies answer for the old records. A new one shows only after the recovery.
+    load.push(a, 1)
     load.check(a, "after a node died while the bucket refused")
     check("the snapshot is taken when the bucket is back", count(a.log_path, "begins from a snapshot") > starts)
 
@@ -160,7 +162,7 @@ def run(bucket, a, b):
     bucket.objects().pop(next(name for name in bucket.objects() if name.endswith(f"-{newest}-0.state")))
     start([a])
     load.check(a, "without a file")
-    check("a missing file is named, and an older snapshot taken", count(a.log_path, "NoSuchKey") > 0)
+    check("a missing file is named, and an older snapshot taken", count(a.log_path, "is missing") > 0)
 
     for number, place in enumerate([os.path.join(a.folder, "moved"), "s3://state/moved"]):
         file = os.path.join(a.folder, f"{number}.snapshot")
