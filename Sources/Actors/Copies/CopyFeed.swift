@@ -5,7 +5,8 @@ internal import Log
 ///
 /// A relation's changes follow from the epoch on at which its copy begins. Its rows of that epoch come piece by piece meanwhile.
 /// The two add up in any order.
-// SAFETY: a lane, its shards and its feed share one thread, and nobody else has them.
+// SAFETY: only a lane and its shards refer to the feed, and all of them run on their worker's thread. It is `Sendable` because
+// the shards are actors of their own. Other threads see only the outbox, which has a lock.
 final class CopyFeed: @unchecked Sendable {
     private typealias Shards = [(kind: ShardSet.Kind, shard: ViewShard)]
 
@@ -101,7 +102,7 @@ final class CopyFeed: @unchecked Sendable {
         }.keys.map(drop)
     }
 
-    /// Rows have changed without an epoch.
+    /// Drops the copies of all relations. Call it when rows change outside an epoch.
     func dropAll() { outbox.add(followed.keys.map(drop), round: round) }
 
     private func drop(_ id: RelationID) -> CopyEntry {

@@ -27,7 +27,7 @@ extension Lane {
     /// - Parameter pause: called between the parts of a view's rows.
     func spillSurplus(pause: () -> Void = {}) {
         guard cold.surplus > 0, step > 0, let disk: ColdDisk = cold.disk else { return }
-        // All views would wait while so much is written. A view that has also taken long over this step rather does that aside.
+        // All views would wait while so much is written. So a view that is already slow in this step is rebuilt beside them instead.
         if id == .main, isRunning, bytes >= Self.longSpillBytes, giveUpSlowSoon() { return cold.surplus = 0 }
         var found: [(bytes: Int, shard: ViewShard?, node: OperatorID?)] = worker.hotOperators.map {
             ($0.bytes, shards.tables[$0.owner], $0.id)

@@ -185,7 +185,7 @@ extension SnapshotStore {
         }
     }
 
-    /// The disk is short, or a copy may be damaged.
+    /// Drops all kept files. Call it when the disk is short, or when one of them may be damaged.
     package func dropCopies() {
         keptCopies = [:]
         ahead.withLock { $0 = nil }

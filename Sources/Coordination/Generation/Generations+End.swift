@@ -24,7 +24,7 @@ extension Generations {
         return failedRestores.count
     }
 
-    /// Nothing but another generation could try these again. So a node counts as well after this time.
+    /// Failed streams and restores are forgotten after so many microseconds, because a node without work cannot try them again.
     private static let failureTime: Int64 = 20_000_000
 
     /// If a connection ended no longer ago than this, it may be the reason for a present failure.

@@ -261,7 +261,7 @@ internal import Synchronization
         exchange.open()
     }
 
-    /// The rows of a recovery are no epoch's, so copies begin after it.
+    /// Copies begin once the generation serves queries, because the rows during its recovery belong to no committed epoch.
     private func keepCopies(of part: Part, _ sender: CopySender) async -> Outcome {
         let serves: Bool = await News(.epochs, context).wait {
             served.serving?.group.placement.generation == part.generation
