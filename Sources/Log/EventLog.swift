@@ -13,6 +13,9 @@ package protocol EventLog: Sendable {
     var topicBytesMax: Int { get }
     /// The most bytes of a record. nil if every record that a table reads fits.
     var recordBytesMax: Int? { get }
+
+    /// Whether it keeps the order of a writer's appends across partitions only for those with a ``PartitionAppend/orderedAt``.
+    var needsOrderTimes: Bool { get }
     /// All topics, by name.
     func topics() async throws(LogError) -> [TopicDescription]
 
@@ -91,6 +94,8 @@ extension EventLog {
 
     package var recordBytesMax: Int? { nil }
 
+    package var needsOrderTimes: Bool { false }
+
     package var recentBatches: RecentBatches? { nil }
 
     package func note(ends: [TopicPartition: Int64]) {}
@@ -166,6 +171,10 @@ package struct PartitionAppend: Sendable {
     package private(set) var packed: PackedRecords?
     /// It is not stored. Only ``RecentBatches`` passes it on.
     package var parsed: (any ParsedForm)?
+    /// Set by a writer whose readers rely on the order of its records across topics. It must grow with each append, and counts
+    /// microseconds since 1970. A log in Kafka then gives the records this append time, keeps their places, and shows
+    /// them only together with the writer's earlier such appends. The embedded log keeps that order by itself.
+    package var orderedAt: Int64?
 
     /// How many records it has.
     package var count: Int { packed?.count ?? records.count }

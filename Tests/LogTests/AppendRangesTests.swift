@@ -33,6 +33,21 @@ struct AppendRangesTests {
         #expect(ranges.openPartitions.isEmpty)
     }
 
+    @Test("an ordered append waits for the earlier ones of its writer, and for no others")
+    func orderedAppends() {
+        var ranges = AppendRanges()
+        let (prices, sales, other) = (Self.partitions[0], Self.partitions[1], Self.partitions[2])
+        ranges.add([(prices, 0, 1)], inOrderOf: "a")
+        ranges.add([(sales, 0, 1)], inOrderOf: "a")
+        ranges.add([(other, 0, 1)], inOrderOf: "b")
+        ranges.add([(sales, 1, 2)], inOrderOf: "a")
+        // This look does not ask for the prices, so the next one must still know the order.
+        #expect(ranges.closed([sales: 2]) == [sales: 2])
+        #expect(ranges.closed([prices: 0, sales: 2, other: 1]) == [prices: 0, sales: 0, other: 1])
+        #expect(ranges.closed([prices: 1, sales: 2, other: 1]) == [prices: 1, sales: 2, other: 1])
+        #expect(ranges.openPartitions.isEmpty)
+    }
+
     /// Appends whose records lie between each other's, in the order in which they tell their ranges.
     private static func appends(_ numbers: inout Numbers) -> (appends: [Append], ends: [Int64]) {
         var ends: [Int64] = [0, 0, 0]

@@ -40,6 +40,22 @@ import Testing
         #expect(Array(driver.news.ends.values) == [5, 5])
     }
 
+    @Test func anOrderedAppendMovesNoEndBeforeTheLastOneIsReached() {
+        var driver = Driver()
+        let (prices, sales) = (TopicPartition("t", 0), TopicPartition("t", 1))
+        func commit(_ partition: TopicPartition, at offset: Int64) {
+            let run = OffsetRun(offset: offset, count: 1)
+            _ = driver.news.commit([(partition, run)], by: "a", isOrdered: true, now: driver.now)
+        }
+        commit(prices, at: 7)
+        commit(sales, at: 0)
+        #expect(driver.news.ends == [prices: 0, sales: 0])
+        driver.news.learn(8, of: prices)
+        driver.news.learn(1, of: sales)
+        commit(sales, at: 2)
+        #expect(driver.news.ends == [prices: 8, sales: 3])
+    }
+
     @Test func anEndThatSomebodyElseHasAskedForMakesTheDriverAsk() {
         var driver = Driver()
         driver.news.learn(3, of: TopicPartition("t", 0))

@@ -216,6 +216,7 @@ package final class ArchivedLog: EventLog {
 
     package var topicBytesMax: Int { recent.topicBytesMax }
     package var recordBytesMax: Int? { recent.recordBytesMax }
+    package var needsOrderTimes: Bool { recent.needsOrderTimes }
     package func createTopic(_ name: String, _ configuration: TopicConfiguration) async throws(LogError) {
         try await recent.createTopic(name, configuration)
     }

@@ -120,6 +120,7 @@ struct WatchedLog: EventLog {
 
     var topicBytesMax: Int { log.topicBytesMax }
     var recordBytesMax: Int? { log.recordBytesMax }
+    var needsOrderTimes: Bool { log.needsOrderTimes }
 
     func createTopic(_ name: String, _ configuration: TopicConfiguration) async throws(LogError) {
         try await watching(.writing) { () async throws(LogError) in try await log.createTopic(name, configuration) }

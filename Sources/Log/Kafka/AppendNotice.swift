@@ -4,8 +4,12 @@
 /// until the transaction is decided. If the append is given up, the notice does no harm, because its offsets have no
 /// records. Each line has a topic, a partition, the first offset and the offset after the last record. The first line
 /// is `1` for an atomic append, or `0` if the notice only says that there is something new.
+///
+/// The notice of an [ordered](``PartitionAppend/orderedAt``) append has the id of its writer as its key.
 package struct AppendNotice {
     var isAtomic: Bool
+    /// nil unless the append is ordered.
+    var writer: String?
     package var ranges: [(partition: TopicPartition, start: Int64, end: Int64)]
 
     init(isAtomic: Bool, ranges: [(partition: TopicPartition, start: Int64, end: Int64)]) {
@@ -20,7 +24,7 @@ package struct AppendNotice {
 
     var records: RecordSet {
         var records = RecordSet()
-        records.append(value: bytes)
+        records.append(key: writer.map { Array($0.utf8) }, value: bytes)
         return records
     }
 

@@ -2,12 +2,15 @@
 ///
 /// Kafka writes the end of a transaction into each partition at a different time, and the partitions' ends are read one
 /// after the other. So the ends may be after an append in one partition and before it in another. ``closed(_:)`` moves
-/// them back to where no append is cut.
+/// them back to where no append is cut, and where no [ordered](``PartitionAppend/orderedAt``) append comes without the earlier
+/// ones of its writer.
 package struct AppendRanges: Sendable {
     /// One append: for each partition, the offsets from its first record to its last. Records of others may be between
     /// them.
     private struct Entry {
         var ranges: [(partition: Int, start: Int64, end: Int64)]
+        /// The writer of an ordered append. Merged entries may have several.
+        var writers: [String] = []
     }
 
     /// The oldest first.
@@ -24,13 +27,17 @@ package struct AppendRanges: Sendable {
 
     package var count: Int { entries.count }
 
-    package mutating func add(_ ranges: [(partition: TopicPartition, start: Int64, end: Int64)]) {
-        let entry = Entry(ranges: ranges.map { (number(of: $0.partition), $0.start, $0.end) })
+    /// - Parameter writer: nil unless the append is ordered.
+    package mutating func add(
+        _ ranges: [(partition: TopicPartition, start: Int64, end: Int64)], inOrderOf writer: String? = nil
+    ) {
+        var entry = Entry(ranges: ranges.map { (number(of: $0.partition), $0.start, $0.end) })
+        if let writer { entry.writers = [writer] }
         entries.append(entry)
         if entries.count > entriesMax { Self.mergeOlderHalf(&entries) }
-        // Only appends to several partitions matter, and those with room for a transaction that begins inside them and
-        // stays open longer.
-        guard ranges.count > 1 || ranges.contains(where: { $0.end - $0.start > 1 }) else { return }
+        // Only ordered appends matter, those to several partitions, and those with room for a transaction that begins inside
+        // them and stays open longer.
+        guard writer != nil || ranges.count > 1 || ranges.contains(where: { $0.end - $0.start > 1 }) else { return }
         open.append(entry)
         if open.count > entriesMax { Self.mergeOlderHalf(&open) }
     }
@@ -47,7 +54,7 @@ package struct AppendRanges: Sendable {
                 let ranges: [(partition: Int, start: Int64, end: Int64)] = entry.ranges.compactMap { range in
                     renumbered[range.partition].map { ($0, range.start, range.end) }
                 }
-                return ranges.isEmpty ? nil : Entry(ranges: ranges)
+                return ranges.isEmpty ? nil : Entry(ranges: ranges, writers: entry.writers)
             }
         }
         (entries, open) = (remaining(entries), remaining(open))
@@ -73,7 +80,8 @@ package struct AppendRanges: Sendable {
                     ranges.append(range)
                 }
             }
-            merged.append(Entry(ranges: ranges))
+            merged.append(
+                Entry(ranges: ranges, writers: Array(Set(entries[index].writers + entries[index + 1].writers))))
         }
         entries.replaceSubrange(0..<half, with: merged)
     }
@@ -95,11 +103,15 @@ package struct AppendRanges: Sendable {
     package mutating func closed(_ ends: [TopicPartition: Int64]) -> [TopicPartition: Int64] {
         guard !open.isEmpty else { return ends }
         var offsets = table(ends)
-        lower(&offsets, open)
+        repeat { lower(&offsets, open) } while lowerOvertakers(&offsets)
         // Only appends that the result covers are done. Moving back for one append may cut another one that the ends
         // covered.
-        open.removeAll { entry in
-            entry.ranges.allSatisfy { range in offsets[range.partition].map { $0 >= range.end } ?? false }
+        var waiting: Set<String> = []
+        open = open.filter { entry in
+            let isCovered: Bool = entry.ranges.allSatisfy { range in offsets[range.partition] ?? -1 >= range.end }
+            guard !isCovered || entry.writers.contains(where: waiting.contains) else { return false }
+            waiting.formUnion(entry.writers)
+            return true
         }
         return ends.mapValuesWithKeys { partition, end in numbers[partition].flatMap { offsets[$0] } ?? end }
     }
@@ -141,14 +153,32 @@ package struct AppendRanges: Sendable {
         while !isStable {
             isStable = true
             for entry in entries.reversed() where isCut(entry, offsets) {
-                for range in entry.ranges {
-                    if let offset = offsets[range.partition], offset > range.start {
-                        offsets[range.partition] = range.start
-                    }
-                }
+                _ = uncover(entry, &offsets)
                 isStable = false
             }
         }
+    }
+
+    /// Moves the offsets before each ordered append whose writer has an earlier one that they do not cover. Returns whether
+    /// any has moved.
+    private func lowerOvertakers(_ offsets: inout [Int64?]) -> Bool {
+        var waiting: Set<String> = []
+        var hasMoved: Bool = false
+        for entry in open where !entry.writers.isEmpty {
+            if entry.writers.contains(where: waiting.contains), uncover(entry, &offsets) { hasMoved = true }
+            if entry.ranges.contains(where: { isAbove($0, offsets) }) { waiting.formUnion(entry.writers) }
+        }
+        return hasMoved
+    }
+
+    /// Returns whether an offset has moved.
+    private func uncover(_ entry: Entry, _ offsets: inout [Int64?]) -> Bool {
+        var hasMoved: Bool = false
+        for range in entry.ranges where offsets[range.partition] ?? .min > range.start {
+            offsets[range.partition] = range.start
+            hasMoved = true
+        }
+        return hasMoved
     }
 
     private func cover(_ entry: Entry, _ offsets: inout [Int64?]) {

@@ -8,6 +8,8 @@ final class BatchReader {
     private var time: Int64 = 0
     private var bytes: [UInt8] = []
     private var lengths: [RecordSet.Lengths] = []
+    /// Empty unless all records of the batch have one.
+    private var places: [Int32] = []
     /// Whether it leaves out each void ``QuickRecord``.
     private let hasVoid: Bool
 
@@ -24,13 +26,15 @@ final class BatchReader {
         {
             return
         }
+        let order = OrderHeader(of: message)
         // A stored record that has no time has always had this one.
-        let time: Int64 = KafkaTime.microseconds(of: message) ?? -1000
-        if offset != next || time != self.time || lengths.isEmpty {
+        let time: Int64 = order?.time ?? KafkaTime.microseconds(of: message) ?? -1000
+        if offset != next || time != self.time || lengths.isEmpty || (order?.place == nil) != places.isEmpty {
             endBatch()
             (first, self.time) = (offset, time)
         }
         next = offset + 1
+        if let place: Int32 = order?.place { places.append(place) }
         let (key, value) = (message.pointee.key, message.pointee.payload)
         if let key { bytes.append(contentsOf: UnsafeRawBufferPointer(start: key, count: message.pointee.key_len)) }
         if let value { bytes.append(contentsOf: UnsafeRawBufferPointer(start: value, count: message.pointee.len)) }
@@ -43,9 +47,9 @@ final class BatchReader {
 
     private func endBatch() {
         guard !lengths.isEmpty else { return }
-        batches.append(
-            RecordBatch(firstOffset: first, appendTime: time, records: RecordSet(bytes: bytes, lengths: lengths)))
-        (bytes, lengths) = ([], [])
+        let records = RecordSet(bytes: bytes, lengths: lengths, places: places)
+        batches.append(RecordBatch(firstOffset: first, appendTime: time, records: records))
+        (bytes, lengths, places) = ([], [], [])
     }
 
     /// All batches. `position` is how far the partition was read.

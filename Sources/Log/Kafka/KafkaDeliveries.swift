@@ -12,6 +12,8 @@ package struct KafkaAppend: Sendable {
     var packed: PackedRecords?
     /// See ``PartitionAppend/parsed``.
     var parsed: (any ParsedForm)?
+    /// See ``PartitionAppend/orderedAt``.
+    var orderedAt: Int64?
 
     var count: Int { packed?.count ?? records.count }
 
@@ -19,6 +21,14 @@ package struct KafkaAppend: Sendable {
         self.topic = topic
         self.partition = partition
         self.records = records
+    }
+
+    /// nil if the record has only a key and a value.
+    ///
+    /// - Parameter unpacked: all its records.
+    func envelope(ofRecord index: Int, in unpacked: RecordSet) -> KafkaEnvelope? {
+        guard let orderedAt else { return envelopes.isEmpty ? nil : envelopes[index] }
+        return OrderHeader(time: orderedAt, place: unpacked.places.isEmpty ? nil : unpacked.places[index]).envelope
     }
 }
 

@@ -55,20 +55,22 @@ extension KafkaLog {
             handOver(append, of: partition, at: place)
         }
         guard !runs.isEmpty else { return }
+        let isOrdered: Bool = all.contains { $0.0.orderedAt != nil }
         news.withLock { news in
-            for (partition, offset) in news.commit(runs, by: producer, now: .now) {
+            for (partition, offset) in news.commit(runs, by: producer, isOrdered: isOrdered, now: .now) {
                 recent.add(gapAt: offset, of: partition)
             }
         }
         tail.watchers.yield()
     }
 
-    /// Makes the batches that a read would give. Kafka does not keep the places of records in their request.
+    /// Makes the batches that a read would give. Only the records of an ordered append keep their places.
     private func handOver(_ append: KafkaAppend, of partition: TopicPartition, at place: KafkaPlaces) {
         guard place.runs.count == 1 else { return }
-        let records = RecordSet(bytes: append.records.bytes, lengths: append.records.lengths)
+        let records: RecordSet = append.orderedAt == nil ? append.records.with(places: []) : append.records
         let whole = RecordBatch(firstOffset: place.first, appendTime: 0, records: records)
-        let times: [(key: Int64, value: Int64)] = place.times.sorted(by: <)
+        let times: [(key: Int64, value: Int64)] =
+            append.orderedAt.map { [(place.first, $0)] } ?? place.times.sorted(by: <)
         for (start, end) in zip(times, times.dropFirst().map(\.key) + [place.end]) {
             guard let part: RecordSet = whole.slice(start.key..<end)?.records else { continue }
             var own = PartitionAppend(partition: partition, records: part)

@@ -222,6 +222,8 @@ package final class KafkaLog: EventLog {
 
     package var topicBytesMax: Int { TopicConfiguration.nameBytesMax - prefix.utf8.count }
 
+    package var needsOrderTimes: Bool { true }
+
     package var recordBytesMax: Int? {
         let ofProducer: Int = settings.properties["message.max.bytes"].flatMap { Int($0) } ?? .max
         let limit: Int = min(ofProducer, Self.messageBytesMax)
@@ -622,7 +624,9 @@ package final class KafkaLog: EventLog {
             // Only a backup needs a source's position together with its records.
             guard ranges.contains(where: { !$0.partition.topic.hasPrefix(Self.ownPrefix) }) else { return }
             tail.seen.withLock { [ranges] seen in for range in ranges { seen.ownEnds[range.partition] = range.end } }
-            let records = AppendNotice(isAtomic: true, ranges: ranges).records
+            var notice = AppendNotice(isAtomic: true, ranges: ranges)
+            if places.contains(where: { $0.0.orderedAt != nil }) { notice.writer = name.id }
+            let records: RecordSet = notice.records
             let end: Int64 = try plain.appendWaiting([KafkaAppend(topic: notices, partition: 0, records: records)])[0]
                 .end
             tail.seen.withLock { $0.ownNoticesEnd = max($0.ownNoticesEnd, end) }

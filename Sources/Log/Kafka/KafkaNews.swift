@@ -19,6 +19,8 @@ package struct KafkaNews {
     private var firstEnds: [TopicPartition: Int64] = [:]
     /// The ends that have moved since the last mark. nil until a mark is given out.
     private var moved: [TopicPartition: Int64]?
+    /// The ends of ordered appends that ``ends`` has not reached. No later ordered append may overtake them.
+    private var unreached: [TopicPartition: Int64] = [:]
     /// It grows with each doubt and each mark.
     private var version: Int = 1
 
@@ -38,6 +40,7 @@ package struct KafkaNews {
         ends = ends.filter { $0.key.topic != topic }
         commits = commits.filter { $0.key.topic != topic }
         firstEnds = firstEnds.filter { $0.key.topic != topic }
+        unreached = unreached.filter { $0.key.topic != topic }
         doubt()
     }
 
@@ -65,14 +68,18 @@ package struct KafkaNews {
     }
 
     /// Takes all records of an atomic append, in order. Returns the offsets before them that are known to be markers.
+    ///
+    /// - Parameter isOrdered: whether the append has a ``PartitionAppend/orderedAt``.
     package mutating func commit(
-        _ runs: [(partition: TopicPartition, run: OffsetRun)], by producer: String, now: ContinuousClock.Instant
+        _ runs: [(partition: TopicPartition, run: OffsetRun)], by producer: String, isOrdered: Bool = false,
+        now: ContinuousClock.Instant
     )
         -> [(partition: TopicPartition, offset: Int64)]
     {
         var markers: [(partition: TopicPartition, offset: Int64)] = []
         var reached: [TopicPartition: Int64] = [:]
-        var follows: Bool = moved != nil
+        if isOrdered { unreached = unreached.filter { ends[$0.key] ?? 0 < $0.value } }
+        var follows: Bool = moved != nil && (!isOrdered || unreached.isEmpty)
         for (partition, run) in runs {
             // A producer's marker comes before its next transaction.
             let last: Commit? = hasMarkers && reached[partition] == nil ? commits[partition] : nil
@@ -87,6 +94,7 @@ package struct KafkaNews {
         if !hasMarkers { firstEnds.merge(reached) { first, _ in first } }
         for (partition, end) in reached { commits[partition] = Commit(producer: producer, end: end, expiry: expiry) }
         guard follows else {
+            if isOrdered { unreached.merge(reached) { $1 } }
             doubt()
             return markers
         }

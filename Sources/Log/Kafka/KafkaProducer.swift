@@ -410,10 +410,11 @@ final class KafkaTransactions: @unchecked Sendable {
                 message.payload = take(length.value)
                 message.len = Int(max(0, length.value))
                 message._private = UnsafeMutableRawPointer(bitPattern: number + 1)
-                guard append.envelopes.isEmpty else {
+                if let envelope: KafkaEnvelope = append.envelope(ofRecord: rest.record - 1, in: records) {
                     message.partition = partition
                     message.rkt = topic
-                    send(message, in: append.envelopes[rest.record - 1], number)
+                    room -= append.orderedAt == nil ? 0 : OrderHeader.bytesMax
+                    send(message, in: envelope, number)
                     continue
                 }
                 messages.append(message)

@@ -155,7 +155,8 @@ final class KafkaTail: @unchecked Sendable {
                 seen.created.insert(created)
                 return
             }
-            if notice.isAtomic { seen.ranges.add(notice.ranges) }
+            let writer: String? = key.isEmpty ? nil : String(decoding: key, as: UTF8.self)
+            if notice.isAtomic { seen.ranges.add(notice.ranges, inOrderOf: writer) }
             for range in notice.ranges { appended[range.partition] = max(appended[range.partition] ?? 0, range.end) }
         } else if topic == keys {
             seen.keys.note(key, value, at: offset)

@@ -145,6 +145,7 @@ final class KafkaWriter: LogWriter {
             var records = KafkaAppend(topic: partition.topic, partition: partition.partition, records: append.records)
             records.packed = append.packed
             records.parsed = append.parsed
+            records.orderedAt = append.orderedAt
             return records
         }
         let claim = idempotency.map { log.claim($0, count: appends.count) }

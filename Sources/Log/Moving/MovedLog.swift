@@ -227,6 +227,7 @@ final class MovedLog: StoredLog {
     var controlStamp: Int64 { kafka.controlStamp }
     var topicBytesMax: Int { kafka.topicBytesMax }
     var recordBytesMax: Int? { kafka.recordBytesMax }
+    var needsOrderTimes: Bool { kafka.needsOrderTimes }
     func identity() -> String { head.identity }
     func outsideName(of topic: String) -> String? { kafka.outsideName(of: topic) }
     func reclaimSpace() -> Bool { true }

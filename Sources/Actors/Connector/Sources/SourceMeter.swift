@@ -90,6 +90,11 @@ final class SourceMeter: Sendable {
         }
     }
 
+    func endDeclarations() {
+        state.withLock { $0.declared = nil }
+        phasesChanged?.ring()
+    }
+
     func confirm(declaration: Int) {
         if state.withLock({ exchange(&$0.confirmed, with: declaration) }) != declaration { phasesConfirmed.ring() }
     }

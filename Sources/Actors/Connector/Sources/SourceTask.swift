@@ -19,6 +19,8 @@ package final class SourceTask: Sendable {
     let stored: PositionLog
     let host: SourceHost
     private let schemas: LiveSchemas
+    /// The topics in Kafka whose records must keep the order of a database's commits.
+    private let orderedTopics: Set<String>
     private let state: Mutex<State> = Mutex(State())
     private let placements: Mutex<[String: KeyPlacement]> = Mutex([:])
     /// Rings when something was submitted.
@@ -55,7 +57,14 @@ package final class SourceTask: Sendable {
         /// Whether an append is under way, and what readers are told after it.
         var isWriting: Bool = false
         var reportAfterWrite: SourceProgress.Report?
+        /// The last ``PartitionAppend/orderedAt``. nil until it was read from the positions.
+        var orderedAt: Int64?
     }
+
+    /// The name of the position with the last ``PartitionAppend/orderedAt``. The next task may run where the clock is behind.
+    private static let orderName: String = "ordered at"
+    /// The least distance between two such times, in microseconds. A look-up dates the rows of a copy into that gap.
+    private static let orderStep: Int64 = 1000
 
     /// A larger append costs more for its bytes than for its sync.
     private static let gatheredBytesMax: Int = 256 << 10
@@ -68,6 +77,7 @@ package final class SourceTask: Sendable {
     ) {
         (self.index, self.count, self.token, self.tables) = (index, count, token, tables)
         (self.writer, self.stored, self.host, self.schemas) = (writer, stored, host, schemas)
+        orderedTopics = host.log.needsOrderTimes ? Set(tables.filter(\.schema.hasCommitOrder).map(\.schema.topic)) : []
     }
 
     /// For a connector that copies tables: their newest columns, by topic. Empty if nothing has changed after this
@@ -193,6 +203,13 @@ package final class SourceTask: Sendable {
     package func declare(_ phases: [String: SourcePhase]) async throws(ConnectorError) {
         try await flush()
         try await host.meter.declare(phases)
+    }
+
+    /// Takes the declared phases back once the log has all batches that were submitted. The lag then tells the phases again.
+    package func endDeclarations() async throws(ConnectorError) {
+        guard host.meter.figures.declared != nil else { return }
+        try await flush()
+        host.meter.endDeclarations()
     }
 
     /// Adds a note for the user to the status.
@@ -417,7 +434,11 @@ package final class SourceTask: Sendable {
     /// Returns what its positions count as.
     private func write(_ pending: Pending) async throws(ConnectorError) -> Int {
         var appends: [PartitionAppend] = Self.joined(pending.appends)
-        let positions: RecordSet = PositionLog.records(pending.positions)
+        var changed: [String: [UInt8]?] = pending.positions
+        if let time: Int64 = try await order(&appends) {
+            changed[PositionLog.ownPrefix + Self.orderName] = Array(String(time).utf8)
+        }
+        let positions: RecordSet = PositionLog.records(changed)
         if positions.count > 0 { appends.append(PartitionAppend(partition: stored.partition, records: positions)) }
         guard !appends.isEmpty else { return 0 }
         do throws(LogError) {
@@ -430,6 +451,22 @@ package final class SourceTask: Sendable {
         }
         host.meter.count(pending.counts)
         return positions.bytes.count + positions.count * PositionLog.recordCost
+    }
+
+    /// Lets a log in Kafka keep the order of the commits of captured tables. Returns the time of the appends, if any needs one.
+    private func order(_ appends: inout [PartitionAppend]) async throws(ConnectorError) -> Int64? {
+        guard appends.contains(where: { orderedTopics.contains($0.partition.topic) }) else { return nil }
+        var last: Int64? = state.withLock { $0.orderedAt }
+        if last == nil {
+            try await stored.read()
+            last = await stored.own(Self.orderName).flatMap { Int64(String(decoding: $0, as: UTF8.self)) }
+        }
+        let time: Int64 = max(WallClock.microseconds, (last ?? 0) + Self.orderStep)
+        state.withLock { $0.orderedAt = time }
+        for index in appends.indices where orderedTopics.contains(appends[index].partition.topic) {
+            appends[index].orderedAt = time
+        }
+        return time
     }
 
     /// Joins the small sets of each partition, because the log stores each as a batch.

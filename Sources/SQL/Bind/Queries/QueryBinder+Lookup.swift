@@ -25,7 +25,7 @@ extension QueryBinder {
         guard events.topic != table.topic else {
             throw .unsupported("a join by append time within one topic", at: moment.location, hint: "Use ASOF JOIN.")
         }
-        guard distance > 0 || !catalog.isLogInKafka else {
+        guard distance > 0 || !catalog.isLogInKafka || followsCommits(at: time, of: rows, in: table) else {
             throw Failure(
                 .featureNotSupported, "with the log in Kafka, a join by append time needs a distance",
                 at: moment.location,

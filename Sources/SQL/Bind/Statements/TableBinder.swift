@@ -470,8 +470,7 @@ extension TableSchema {
             hasLoadPhase = former.map(\.hasLoadPhase) ?? (catalog.hasFormerNodes ? nil : true)
         }
         if source.copiesTables, options["cursor"] == nil {
-            // Kafka does not keep the places of records.
-            hasPlaces = former.map(\.hasPlaces) ?? (catalog.hasFormerNodes || catalog.isLogInKafka ? nil : true)
+            hasPlaces = former.map(\.hasPlaces) ?? (catalog.hasFormerNodes ? nil : true)
         }
     }
 }

@@ -1,0 +1,46 @@
+internal import CRdkafka
+
+/// The header by which a record in Kafka keeps its position in the order of its writer's appends.
+///
+/// Brokers give each partition of an append a time of its own, and know nothing of places. So the records of an append with a
+/// ``PartitionAppend/orderedAt`` carry that time, and their places. Readers take them for the append time and the place.
+///
+/// The value has the time in eight bytes, and then the place in four if the record has one. Both are little-endian. This is a
+/// stored format.
+struct OrderHeader {
+    static let name: String = "dp"
+    /// What it adds to a record, with the lengths of its name and its value.
+    static let bytesMax: Int = 16
+
+    /// In microseconds since 1970.
+    let time: Int64
+    let place: Int32?
+
+    init(time: Int64, place: Int32?) {
+        self.time = time
+        self.place = place
+    }
+
+    /// nil if the record has no such header.
+    init?(of message: UnsafePointer<rd_kafka_message_t>) {
+        var headers: OpaquePointer?
+        var start: UnsafeRawPointer?
+        var size: Int = 0
+        guard rd_kafka_message_headers(message, &headers) == RD_KAFKA_RESP_ERR_NO_ERROR,
+            rd_kafka_header_get_last(headers, Self.name, &start, &size) == RD_KAFKA_RESP_ERR_NO_ERROR,
+            size == 8 || size == 12, let start,
+            case let time = Int64(littleEndian: start.loadUnaligned(as: Int64.self)),
+            KafkaTime.microseconds(time / 1000) != nil
+        else { return nil }
+        self.time = time
+        place = size == 8 ? nil : Int32(littleEndian: start.loadUnaligned(fromByteOffset: 8, as: Int32.self))
+    }
+
+    var envelope: KafkaEnvelope {
+        var value: [UInt8] = withUnsafeBytes(of: time.littleEndian, Array.init)
+        if let place { withUnsafeBytes(of: place.littleEndian) { value += $0 } }
+        var envelope = KafkaEnvelope()
+        envelope.headers = [KafkaHeader(name: Self.name, value: value)]
+        return envelope
+    }
+}
