@@ -51,7 +51,8 @@ struct FinishedTables {
         return found.filter { !$0.value.tables.isEmpty }
     }
 
-    private static func watchedTables(of gate: GraphNode, _ state: ControlState) -> [RelationID] {
+    /// The tables for whose watermarks a gate waits.
+    static func watchedTables(of gate: GraphNode, _ state: ControlState) -> [RelationID] {
         var next: GraphNode? = gate
         while let input = next?.inputs.last.flatMap({ state.catalog.node($0) }) {
             if case .watermark(let tables) = input.kind { return tables }
@@ -67,11 +68,10 @@ struct FinishedTables {
     ///
     /// - Parameter now: in microseconds since 1970.
     mutating func floor(
-        for table: TableSchema, in topic: ControlState.Topic, _ partners: Partners, _ reports: SourceReports,
+        for table: TableSchema, _ partners: Partners, _ reports: SourceReports,
         _ state: ControlState, now: Int64
     ) -> Int64? {
-        let partitions: [Origins] = topic.partitions.map { reports[table.id, $0]?.times ?? Origins() }
-        guard partitions.allSatisfy(\.hasEnded) else {
+        guard Self.hasEnded(table.id, reports, state) else {
             known[table.id] = nil
             return nil
         }
@@ -86,14 +86,26 @@ struct FinishedTables {
             time = max(time, min(now, own.followsClockUntil))
         }
         known[table.id] = own
-        let reached: Int64 = partitions.map { $0.watermark ?? .min }.min() ?? .min
+        let reached: Int64 =
+            Self.partitionReports(of: table.id, reports, state).map { $0?.times.watermark ?? .min }.min() ?? .min
         return time > max(reached, own.appended) ? time : nil
     }
 
     mutating func noteAppended(_ time: Int64, to table: RelationID) { known[table]?.appended = time }
 
+    /// Whether all origins of a table have ended.
+    static func hasEnded(_ id: RelationID, _ reports: SourceReports, _ state: ControlState) -> Bool {
+        partitionReports(of: id, reports, state).allSatisfy { $0?.times.hasEnded == true }
+    }
+
+    /// For each partition of a table, its report if there is one.
+    static func partitionReports(of id: RelationID, _ reports: SourceReports, _ state: ControlState) -> [SourceReport?]
+    {
+        guard let table = state.catalog[id]?.schema, let topic = state.topics[table.topic] else { return [] }
+        return topic.partitions.map { reports[id, $0] }
+    }
+
     private static func recordCount(of id: RelationID, _ reports: SourceReports, _ state: ControlState) -> Int64 {
-        guard let table = state.catalog[id]?.schema, let topic = state.topics[table.topic] else { return 0 }
-        return topic.partitions.reduce(0) { $0 + (reports[id, $1]?.counters.read ?? 0) }
+        partitionReports(of: id, reports, state).reduce(0) { $0 + ($1?.counters.read ?? 0) }
     }
 }

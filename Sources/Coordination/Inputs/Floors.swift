@@ -80,9 +80,11 @@ private struct QuietPartitions {
     private var known: [RelationID: (clock: IdleClock, appended: Floor?)] = [:]
     private var quiet: [RelationID: QuietPartitions] = [:]
     private var finished = FinishedTables()
+    private var lastWindows = LastWindows()
 
     private var timed = ByCatalog<(Set<RelationID>, [ControlState.Topic])>()
     private var partnersOfTables = ByCatalog<[RelationID: FinishedTables.Partners]>()
+    private var gatesOverFiles = ByCatalog<[LastWindows.Gate]>()
 
     private static let interval: Duration = .seconds(1)
 
@@ -108,6 +110,7 @@ private struct QuietPartitions {
         let partners = partnersOfTables(control.state, FinishedTables.partners)
         finished.keep(only: partners)
         for (id, own) in partners { await follow(own, withTable: id) }
+        await closeLastWindows()
         return .after(Self.interval)
     }
 
@@ -164,15 +167,34 @@ private struct QuietPartitions {
     /// Lets a table that has finished follow the tables that it is combined with.
     private func follow(_ partners: FinishedTables.Partners, withTable id: RelationID) async {
         let progress: EpochProgress = generation.progress
-        guard progress.isCaughtUp, let table = control.state.catalog[id]?.schema, table.eventTime != nil,
-            let topic = control.state.topics[table.topic], isJudgedByOwnTimes(table, topic),
+        guard progress.isCaughtUp, let table = control.state.catalog[id]?.schema,
             let time = finished.floor(
-                for: table, in: topic, partners, progress.reports, control.state, now: WallClock.microseconds)
+                for: table, partners, progress.reports, control.state, now: WallClock.microseconds)
         else { return }
+        if await moveOn(table, to: time) { finished.noteAppended(time, to: id) }
+    }
+
+    private func closeLastWindows() async {
+        let gates: [LastWindows.Gate] = gatesOverFiles(control.state, LastWindows.gates)
+        let reports: SourceReports = generation.progress.reports
+        let open: [LastWindows.Gate] = lastWindows.open(among: gates, reports, control.state)
+        guard !open.isEmpty, generation.progress.isCaughtUp, let group = generation.part?.group else { return }
+        let facts: MemberFacts = await group.facts()
+        guard facts.members == group.members.count else { return }
+        for (id, time) in lastWindows.floors(for: open, facts.operators, reports, control.state) {
+            if let table: TableSchema = control.state.catalog[id]?.schema { _ = await moveOn(table, to: time) }
+        }
+    }
+
+    /// Moves the watermark of a table that has finished. Returns whether the mark was appended.
+    private func moveOn(_ table: TableSchema, to time: Int64) async -> Bool {
+        guard table.eventTime != nil, let topic = control.state.topics[table.topic], topic.plan.origin.isStored,
+            isJudgedByOwnTimes(table, topic)
+        else { return false }
         let column: UInt64 = RecordMark.column(of: table)
         let mark: RecordMark =
             table.primaryKey.isEmpty ? .floor(column: column, time: time) : .reach(column: column, time: time)
-        if await append(mark, to: Array(0..<topic.partitionCount), of: topic) { finished.noteAppended(time, to: id) }
+        return await append(mark, to: Array(0..<topic.partitionCount), of: topic)
     }
 
     /// Returns whether it was appended.

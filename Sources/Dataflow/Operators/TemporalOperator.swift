@@ -148,6 +148,17 @@ final class TemporalOperator: Operator {
         for delta in isMixed ? Consolidation.consolidate(due, types: types) : due { emit(delta) }
     }
 
+    /// See ``OperatorStatistics/lastClosing``.
+    var lastClosing: Int64? {
+        guard gate == .closes, let slot else { return nil }
+        var time: Int64?
+        agenda.lists.forEach(slot, agenda.count(of: slot) - 1..<agenda.count(of: slot)) { change in
+            time = change.place
+            return false
+        }
+        return time
+    }
+
     private func passDue(_ emit: (Delta) -> Void) {
         while let slot, case let count = agenda.lists.search(slot, passing: { $0.place <= now }), count > 0 {
             var bytes: Int = 0

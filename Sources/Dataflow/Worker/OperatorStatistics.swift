@@ -21,6 +21,8 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var diskBytes: Int?
     /// Of a join in memory: for how many pairs it has computed its condition.
     package var comparedPairs: Int64?
+    /// Of a gate that holds the rows of open windows: the watermark at which the last of these windows closes.
+    package var lastClosing: Int64?
 
     /// Adds what the same operator did on another worker.
     package static func += (first: inout OperatorStatistics, second: OperatorStatistics) {
@@ -35,5 +37,6 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
         if let more: Int64 = second.bytesIn { first.bytesIn = (first.bytesIn ?? 0) + more }
         if let more: Int = second.diskBytes { first.diskBytes = (first.diskBytes ?? 0) + more }
         if let more: Int64 = second.comparedPairs { first.comparedPairs = (first.comparedPairs ?? 0) + more }
+        if let more: Int64 = second.lastClosing { first.lastClosing = max(first.lastClosing ?? more, more) }
     }
 }

@@ -396,7 +396,8 @@ package final class Worker {
                 stateEntries: node.operation.stateEntries, stateBytes: node.operation.stateBytes,
                 nanoseconds: node.nanoseconds, parts: (node.operation as? ProjectOperator)?.times,
                 hot: node.meter?.keys?.hottest, nulls: node.meter?.nulls, bytesIn: node.meter?.bytesIn,
-                diskBytes: node.operation.diskBytes, comparedPairs: (node.operation as? JoinOperator)?.comparedPairs)
+                diskBytes: node.operation.diskBytes, comparedPairs: (node.operation as? JoinOperator)?.comparedPairs,
+                lastClosing: (node.operation as? TemporalOperator)?.lastClosing)
         }
     }
 

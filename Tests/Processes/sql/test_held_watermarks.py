@@ -54,6 +54,22 @@ def test_finished_files_hold_no_window_of_a_union(days: list[int], options: str,
     assert closed(bare, "replayed") == closed(bare)
 
 
+def test_the_last_windows_of_finished_files_close(bare: Bare, folder: Path) -> None:
+    write(folder / "a.json", [1, 2])
+    write(folder / "b.json", [3, 30])
+    file_source(bare.start(), "old", folder / "*.json")
+    close_days(bare, "old")
+    until("all days", lambda: closed(bare) == [1, 2, 3, 30])
+    bare.sql("""CREATE MATERIALIZED VIEW monthly AS SELECT date_trunc('month', window_start) AS month, sum(n)::int AS n
+                FROM daily GROUP BY 1 EMIT ON WINDOW CLOSE""")
+    until("the month", lambda: bare.sql("SELECT n FROM monthly") == [{"n": 4}])
+    # The watermark goes no further than these windows need.
+    assert bare.sql("SELECT watermark FROM dataprism.sources")[0]["watermark"][:10] in ("2026-03-31", "2026-04-01")
+    bare.kill()
+    close_days(bare.start(), "old", "replayed")
+    assert closed(bare, "replayed") == closed(bare) == [1, 2, 3, 30]
+
+
 def test_finished_files_hold_no_window_of_a_join(bare: Bare, folder: Path) -> None:
     write(folder / "old.json", [1, 2, 3])
     file_source(bare.start(), "old", folder / "old.json")
