@@ -84,6 +84,9 @@ package protocol EndlessRows: Sendable {
     /// Whether ``next()`` need not wait for an epoch.
     var hasNews: Bool { get }
 
+    /// Whether a table under the rows that ``next()`` gave last was loading or had stopped.
+    var isStale: Bool { get }
+
     func next() async throws(SessionError) -> Delta
 
     /// From now on, `listener` is called on any thread when there may be news. It must return at once.

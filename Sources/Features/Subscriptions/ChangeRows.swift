@@ -17,6 +17,7 @@ final class ChangeRows: EndlessRows {
     private let showsPosition: Bool
     /// What is left of the last event. Its changes count against the node's memory meanwhile.
     private let rest: Mutex<(batches: ArraySlice<Delta>, of: LiveChanges?)> = Mutex(([], nil))
+    private let staleMark = Atomic<Bool>(false)
 
     init(_ subscription: Subscription, showsPosition: Bool) {
         self.subscription = subscription
@@ -24,6 +25,8 @@ final class ChangeRows: EndlessRows {
     }
 
     var hasNews: Bool { rest.withLock { !$0.batches.isEmpty } || subscription.hasNews }
+
+    var isStale: Bool { staleMark.load(ordering: .relaxed) }
 
     func listen(_ listener: @escaping @Sendable () -> Void) { subscription.listen(listener) }
 
@@ -36,6 +39,7 @@ final class ChangeRows: EndlessRows {
             if let batch { return batch }
             let event: Subscription.LiveEvent = try await subscription.next()
             let batches: [Delta] = batches(of: event)
+            staleMark.store(event.update.isStale, ordering: .relaxed)
             rest.withLock { $0 = (batches[...], event.update.changes) }
         }
     }

@@ -84,6 +84,7 @@ extension Conversation {
                 await link.drain()
             }
             guard var slice: Cursor.Slice = try await answer.next(limit - count) else { return (count, false) }
+            if let isStale: Bool = answer.cursor?.takeStaleChange() { tellSubscriber(isStale: isStale) }
             count += slice.rows.count
             while !slice.rows.isEmpty {
                 style.apply { write(slice.batch, &slice.rows, &link.out) }

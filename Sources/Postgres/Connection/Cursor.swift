@@ -20,6 +20,7 @@ final class Cursor {
     private var known: Int = 0
     /// The row that it is on, counted from 1. It is 0 before the first, and `known + 1` behind the last.
     private var position: Int = 0
+    private var wasStale: Bool = false
 
     init(_ rows: Rows, scrollingWithin memory: MemoryBudget.Share? = nil) {
         (columns, self.rows, self.memory) = (rows.columns, rows, memory)
@@ -30,6 +31,12 @@ final class Cursor {
 
     /// See ``EndlessRows/listen(_:)``.
     func listen(_ listener: @escaping @Sendable () -> Void) { rows?.endless?.listen(listener) }
+
+    /// Whether a subscription's newest rows are stale. nil if that has not changed since the last call.
+    func takeStaleChange() -> Bool? {
+        let isStale: Bool = rows?.endless?.isStale == true
+        return exchange(&wasStale, with: isStale) == isStale ? nil : isStale
+    }
 
     /// Drops the rows that it has passed. It must not scroll.
     func tidy() { if position >= known { kept = [] } }

@@ -23,6 +23,15 @@ extension Conversation {
         cursor.listen(wake)
     }
 
+    /// Says that the subscription's rows have become stale, or are complete again. It comes before the rows of that epoch.
+    func tellSubscriber(isStale: Bool) {
+        let text: String =
+            isStale
+            ? "these rows are stale, because a table under them is loading or has stopped"
+            : "these rows are no longer stale"
+        tell(text, isWarning: isStale)
+    }
+
     /// Sends the rows that are there, and returns when it would have to wait for an epoch.
     func sendNews(of answer: SubscriptionAnswer) async throws(SessionError) {
         repeat {
