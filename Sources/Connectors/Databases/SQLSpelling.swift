@@ -73,6 +73,11 @@ struct SQLRowFormat: RecordFormat {
 
         private func append(_ column: Column, row: Int, isVector: Bool, to bytes: inout [UInt8]) {
             guard !column.isNull(row) else { return bytes += "NULL".utf8 }
+            if spelling == .mySQL, isVector, column.type != .bytea {
+                bytes += "string_to_vector(".utf8
+                append(column, row: row, isVector: false, to: &bytes)
+                return bytes.append(UInt8(ascii: ")"))
+            }
             text.removeAll(keepingCapacity: true)
             if spelling == .mySQL, column.type.element != nil {
                 JSONFormat.append(column, row: row, to: &text)

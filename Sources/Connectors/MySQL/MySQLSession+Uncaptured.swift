@@ -6,9 +6,10 @@ internal import Reading
 /// The changes of a table that a source would miss.
 extension MySQLSession {
     /// Whether the binary log has the rows that foreign keys change. MySQL logs them since 9.6, unless InnoDB is told to make
-    /// these changes itself.
+    /// these changes itself. A replica makes them as its source has, and nothing says how that was.
     func logsCascades() throws(ConnectorError) -> Bool {
         guard !isMariaDB, mysql_get_server_version(handle) >= 90_600 else { return false }
+        guard try query("SHOW REPLICA STATUS").isEmpty else { return false }
         return try query("SHOW GLOBAL VARIABLES LIKE 'innodb_native_foreign_keys'").first?[1] != "ON"
     }
 
@@ -41,8 +42,8 @@ extension MySQLSession {
         if let key: String = try unloggedCascade(of: table) {
             return
                 "the foreign key \(key) changes rows of \(table.fullName) when the row that they refer to changes, and this "
-                + "server's binary log lacks such changes. Make the foreign key RESTRICT, or use MySQL 9.6 or later without "
-                + "innodb_native_foreign_keys, \(alternative)"
+                + "server's binary log may lack such changes. Make the foreign key RESTRICT, or read from a primary of "
+                + "MySQL 9.6 or later without innodb_native_foreign_keys, \(alternative)"
         }
         guard source.primaryKey.isEmpty else { return nil }
         let remedy: String =

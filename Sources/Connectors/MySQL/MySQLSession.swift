@@ -120,9 +120,9 @@ final class MySQLSession: DatabaseSession {
     ) throws(ConnectorError) -> Bool {
         guard mysql_real_query(handle, statement, UInt(statement.utf8.count)) == 0 else {
             let state: Substring = String(cString: mysql_sqlstate(handle)).prefix(2)
-            // Values that are cut or wrong, and broken checks, have no state of their own.
+            // Values that are cut or wrong, broken checks and wrong vectors have no state of their own.
             hasRefusedRow =
-                ["22", "23", "45"].contains(state) || [1265, 1366, 3819].contains(mysql_errno(handle))
+                ["22", "23", "45"].contains(state) || [1265, 1366, 3819, 6136, 6138].contains(mysql_errno(handle))
                 || hasMetDuplicate
             throw mysql_errno(handle) == Self.severalRows
                 ? access.failure("Duplicate entry: a row with another key has a value that must be unique") : failure

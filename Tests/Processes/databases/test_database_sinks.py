@@ -6,6 +6,7 @@ from decimal import Decimal
 import pytest
 
 from testbed.databases import Database, database, rows, says
+from testbed.real_mariadb import mysqld
 from testbed.support import Bare, Cluster, until
 
 
@@ -84,6 +85,20 @@ def test_refused_rows_become_dead_letters(bare: Bare, target: Database) -> None:
     until("dead letters", lambda: len(rows(bare, 'SELECT * FROM "prices_out.dead"')) == 2)
     bare.sql("UPDATE prices SET amount = 1 WHERE id IN (4, 17)")
     arrives(bare, target, "SELECT id, amount FROM prices ORDER BY id")
+
+
+@pytest.mark.parametrize("connector", ["mysql"])
+def test_arrays_arrive_in_vectors_of_mysql(bare: Bare, connector: str) -> None:
+    with database(connector) as target:
+        if not mysqld() or target("SELECT version()")[0][0].startswith("8."):
+            pytest.skip("only MySQL 9 has this type of vectors")
+        target("CREATE TABLE places (id int PRIMARY KEY, at vector(2))")
+        target.name_in(bare.start())
+        bare.sql("CREATE TABLE places (id int PRIMARY KEY, at real[])")
+        bare.sql("INSERT INTO places VALUES (1, '{1, 2.5}'), (2, NULL), (3, '{1, 2, 3}'), (4, '{NaN, 1}')")
+        sink(bare, "places", ", on_error = 'skip'")
+        until("dead letters", lambda: len(rows(bare, 'SELECT * FROM "places_out.dead"')) == 2)
+        until("the other rows", lambda: target("SELECT id, hex(at) FROM places ORDER BY id") == [(1, "0000803F00002040"), (2, None)])
 
 
 def test_a_table_with_rules_of_its_own(bare: Bare, target: Database) -> None:

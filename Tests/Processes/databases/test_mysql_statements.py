@@ -215,6 +215,16 @@ def test_cascades_are_followed_or_refused(bare: Bare, in_innodb: bool) -> None:
         follows(bare, my, "t")
 
 
+def test_cascades_on_a_replica_are_refused(bare: Bare, my: Database) -> None:
+    """A replica makes cascades as its primary does, which may be of a release that does not log them."""
+    word = "SOURCE" if mysqld() else "MASTER"
+    my("CREATE TABLE parents (id int PRIMARY KEY)",
+       "CREATE TABLE t (id int PRIMARY KEY, parent int, CONSTRAINT owner FOREIGN KEY (parent) REFERENCES parents (id) ON DELETE CASCADE)",
+       f"CHANGE {'REPLICATION ' * bool(mysqld())}{word} TO {word}_HOST = '127.0.0.1', {word}_PORT = {my.port}")
+    with pytest.raises(Refused, match="foreign key owner changes rows"):
+        capture(bare, "t")
+
+
 def test_bytes_without_a_meaning_stop_no_table_and_leave_no_old_row(bare: Bare, my: Database) -> None:
     values = {"ascii": "ff", "utf8mb4": "eda080", "ucs2": "d8000041", "utf32": "0000d80000000041", "cp1250": "81", "sjis": "854041"}
     if mysqld():
