@@ -26,7 +26,7 @@ extension Capture {
             if let rows: Int64 = copy.lentRows {
                 tables.note("other nodes have read \(rows) rows of its copy", of: table)
             }
-            try endCopy(of: table, &batch)
+            endCopy(of: table, &batch)
         }
         if let copy: TableCopy = table.copy { table.state?.copy?.mayRevive = copy.mayRevive ? true : nil }
     }
@@ -40,11 +40,11 @@ extension Capture {
         return chunk
     }
 
-    private func endCopy(of table: CapturedTable, _ batch: inout TaskBatch) throws(ConnectorError) {
+    private func endCopy(of table: CapturedTable, _ batch: inout TaskBatch) {
         let ended: CaptureState.Copy? = table.state?.copy
         table.copy = nil
         table.state?.copy = ended?.repeats == true ? CaptureState.Copy() : nil
-        if table.baseline == nil, let ends: [Int64] = ended?.ends { try setBaseline(of: table, to: ends, &batch) }
+        markComplete(table, in: &batch)
     }
 
     private func addChunks(
@@ -54,10 +54,10 @@ extension Capture {
             second.lastKey = chunk.end
             try second.add(chunk.rows.records, chunk.rows.spooled)
             for changes in chunk.changes { try second.add(changes) }
-            guard chunk.end == nil, let baseline: CaptureBaseline = table.baseline else { continue }
+            guard chunk.end == nil else { continue }
             // What is still in the batch reaches the log later. The copy has these changes too, and would repeat them.
             try await task.flush()
-            return try second.compare(with: table.fed, from: baseline.ends, removes: table.followsDeletions, task)
+            return try second.compare(with: table.fed, removes: table.followsDeletions, task)
         }
         guard let difference: CopyDifference = try second.takeDifference() else { return }
         if table.isHeld { batch.mark(.copy, inAllPartitionsOf: table.fed) }
@@ -65,7 +65,7 @@ extension Capture {
             RecordSet(), difference.records, of: table, to: &batch,
             commit: table.fed.schema.hasCommitOrder ? tables.commitNumber : nil)
         batch.sweep(table.fed, below: difference.sweptBelow ?? [])
-        try endCopy(of: table, &batch)
+        endCopy(of: table, &batch)
     }
 
     /// Without a key, the table is one chunk, which replaces all rows or none.
@@ -73,7 +73,7 @@ extension Capture {
         _ chunk: TableCopy.Ready, of table: CapturedTable, _ copy: CaptureState.Copy, _ tables: CapturedTables,
         to batch: inout TaskBatch
     ) throws(ConnectorError) {
-        try endCopy(of: table, &batch)
+        endCopy(of: table, &batch)
         guard chunk.rows.misfit == nil else {
             table.numbers = nil
             table.state?.numbering = nil
@@ -91,24 +91,15 @@ extension Capture {
         for changes in chunk.changes { try tables.add(changes, [], of: table, to: &batch) }
     }
 
-    private func setBaseline(of table: CapturedTable, to ends: [Int64], _ batch: inout TaskBatch) throws(ConnectorError)
-    {
-        let baseline = CaptureBaseline(
-            ends: ends, columns: Misfit.signature(of: table.fed.schema), created: table.fed.context.created)
-        table.baseline = baseline
-        batch.set(CapturedTable.baselineName(table.fed), to: try StoredJSON.bytes(baseline))
+    /// Gives the ``FirstCopyMark`` to the tables that are complete without a copy in this release.
+    func markComplete(_ tables: [CapturedTable], in batch: inout TaskBatch) {
+        for table in tables where table.state != nil && table.state?.copy?.keepsRowsRight != false {
+            markComplete(table, in: &batch)
+        }
     }
 
-    /// Gives a baseline to the tables that are complete without one, and a new one to those whose columns have changed.
-    func renewBaselines(of tables: [CapturedTable], _ batch: inout TaskBatch) async throws(ConnectorError) {
-        for table in tables {
-            let isDue: Bool =
-                table.baseline.map { $0.columns != Misfit.signature(of: table.fed.schema) }
-                ?? (table.state != nil && table.state?.copy?.keepsRowsRight != false)
-            guard isDue else { continue }
-            try await task.flush()
-            try setBaseline(of: table, to: try await task.ends(of: table.fed), &batch)
-        }
+    private func markComplete(_ table: CapturedTable, in batch: inout TaskBatch) {
+        if !exchange(&table.wasComplete, with: true) { FirstCopyMark.set(for: table.fed, in: &batch) }
     }
 
     /// Gives work to the readers that have none. Returns whether a table is being copied.

@@ -37,7 +37,7 @@ extension CapturedTable {
 
     /// Whether events of the connection would look up rows that the database has changed since.
     fileprivate var isAwaited: Bool {
-        guard baseline != nil, fed.schema.use?.isLookedUpByCommits == true else { return false }
+        guard wasComplete, fed.schema.use?.isLookedUpByCommits == true else { return false }
         return trouble != nil || state == nil || state?.copy?.keepsRowsRight == false
     }
 

@@ -55,7 +55,7 @@ final class Capture {
             let schemas: [String: TableSchema] = task.schemas(after: &schemaVersion)
             var batch: TaskBatch = TaskBatch()
             if !schemas.isEmpty { try tables.adopt(schemas) }
-            if !schemas.isEmpty || .now >= lookAt { try await renewBaselines(of: tables.all, &batch) }
+            markComplete(tables.all, in: &batch)
             try await watch.vouch(for: tables)
             let isLookDue: Bool = .now >= lookAt
             if isLookDue {
@@ -141,8 +141,7 @@ final class Capture {
         for fed in task.tables {
             let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(fed)])
             all.append(CapturedTable(fed, name: fed.schema.remoteName, state: state, isMySQL: isMySQL))
-            let baseline: CaptureBaseline? = try StoredJSON.value(positions[CapturedTable.baselineName(fed)])
-            if baseline?.created == fed.context.created { all.last?.baseline = baseline }
+            all.last?.wasComplete = FirstCopyMark.isSet(for: fed, in: positions)
             all.last?.isHeld = positions[CapturedTable.holdName(fed)] != nil
             all.last?.toldChanges = try [SchemaChange](of: fed.schema.topic, in: positions)
         }
@@ -168,10 +167,10 @@ final class Capture {
             guard let start: RowNumbers.Start = table.state?.numbering else { continue }
             table.numbers = try await RowNumbers.read(table.fed, from: start, task)
         }
-        // A table of an earlier release needs its baseline before a lost slot orders a new copy.
-        var baselines = TaskBatch()
-        try await renewBaselines(of: all, &baselines)
-        try await task.append(baselines)
+        // A table of an earlier release needs its mark before a lost slot orders a new copy.
+        var marks = TaskBatch()
+        markComplete(all, in: &marks)
+        try await task.append(marks)
         let start: StreamPosition? = known?.server == server ? known : nil
         let loss: String? = try await stream.open(at: start, server: server) { (loss) async throws(ConnectorError) in
             // After a crash, the old position must not seem to fit the new slot.

@@ -62,7 +62,7 @@ struct CaptureSource: SplitSource {
             }
         }
         let names: [String] =
-            CapturedTable.positionNames(table) + [CapturedTable.baselineName(table), CapturedTable.holdName(table)]
+            CapturedTable.positionNames(table) + [FirstCopyMark.name(table), CapturedTable.holdName(table)]
         try await task.removePositions { task.tables.isEmpty || names.contains($0) }
     }
 

@@ -59,14 +59,3 @@ struct CaptureState: Sendable, Equatable, Codable {
     /// Why a table without a key may lack rows, until the user accepts that.
     var lack: String?
 }
-
-/// Says that a captured table was once complete, under the name `baseline/TOPIC`. It outlasts a reset. This is a stored format.
-struct CaptureBaseline: Sendable, Equatable, Codable {
-    /// For each partition, the offset from which all records are the table's own, and were written for ``columns``. A new copy is
-    /// compared with these records.
-    var ends: [Int64]
-    /// See ``Misfit/signature(of:)``.
-    var columns: [String]
-    /// When the source was created, which tells it from an earlier one over the same topic.
-    var created: Int64
-}

@@ -29,8 +29,8 @@ final class CapturedTable {
     let hasOldRows: Bool
     /// nil unless chunks are being read.
     var copy: TableCopy? { willSet { if newValue == nil, copy?.mayRevive == true { state?.copy?.mayRevive = true } } }
-    /// nil until the table was complete for the first time.
-    var baseline: CaptureBaseline?
+    /// See ``FirstCopyMark``.
+    var wasComplete: Bool = false
     /// Whether its partitions have a ``RecordMark/hold`` that has not ended.
     var isHeld: Bool = false
     /// What this run of the task has last told the log.
@@ -55,7 +55,7 @@ final class CapturedTable {
     var canCopyAgain: Bool { !fed.schema.primaryKey.isEmpty }
     /// Whether its copy goes beside the rows that serve: see ``SecondCopy``. Numbered rows come in one append anyway.
     var needsSecondCopy: Bool {
-        baseline != nil && rows.hasKey && !rows.isNumbered && state?.copy?.keepsRowsRight == false
+        wasComplete && rows.hasKey && !rows.isNumbered && state?.copy?.keepsRowsRight == false
     }
     /// Whether the end of its copy removes the rows that the database no longer has.
     var followsDeletions: Bool { state?.misfit == nil && !fed.schema.takesInsertsOnly }
@@ -68,7 +68,6 @@ final class CapturedTable {
 
     static func positionName(_ fed: FedTable) -> String { positionName(fed.schema.topic) }
     static func positionName(_ topic: String) -> String { "table/" + topic }
-    static func baselineName(_ fed: FedTable) -> String { "baseline/" + fed.schema.topic }
     static func positionNames(_ fed: FedTable) -> [String] {
         [positionName(fed), SchemaChange.positionName(fed.schema.topic)]
     }
@@ -102,7 +101,7 @@ final class CapturedTable {
     /// - Returns: nil if nothing is known that the log does not know already.
     func phase(hasCaughtUp: Bool) -> SourcePhase? {
         if trouble != nil { return .stopped }
-        if state?.copy?.keepsRowsRight == false { return isFailing ? .stopped : baseline == nil ? .loading : .copying }
+        if state?.copy?.keepsRowsRight == false { return isFailing ? .stopped : wasComplete ? .copying : .loading }
         if isFailing || state?.lack != nil { return .stopped }
         return hasCaughtUp && state != nil ? .live : nil
     }

@@ -6,33 +6,24 @@ internal import Reading
 
 /// The records that make a table with a key equal to a new copy of it.
 ///
-/// A record of the copy is left out only if it has the very bytes of its key's last record in the log. So whatever is not
-/// certain is appended again, which changes no row. Rows whose records the log no longer has are removed by a sweep, and come
-/// again from the copy.
+/// A record of the copy is left out only if its key's last record in the log has the same bytes, and gives the same values. The
+/// values may differ where the table converts the records of former columns. Whatever is not certain is appended again, which
+/// changes no row. Rows whose records the log no longer has are removed by a sweep, and come again from the copy.
 struct CopyDifference: Sendable {
     /// The deletions, and then the new and the changed rows.
     var records: [PackedRecords]
     /// For each partition, the offset below which the comparison has not looked. nil if no row may be removed.
     var sweptBelow: [Int64]?
 
-    /// A pass compares about so many keys, which take some 100 bytes each.
-    private static let keysPerPass: Int = 1_000_000
-    /// Each pass reads all records. With more passes, appending the whole copy is cheaper.
-    private static let passesMax: Int = 32
-
-    /// - Parameter baseline: see ``CaptureBaseline/ends``.
-    init(of copy: [PackedRecords], from table: FedTable, since baseline: [Int64], removes: Bool, _ task: SourceTask)
-        async throws(ConnectorError)
+    init(of copy: [PackedRecords], from table: FedTable, removes: Bool, _ task: SourceTask) async throws(ConnectorError)
     {
         let ends: [Int64] = try await task.ends(of: table)
-        let starts: [Int64] = zip(baseline, try await task.beginnings(of: table)).map(max)
-        let passes: Int = copy.reduce(0) { $0 + $1.count } / Self.keysPerPass + 1
+        let starts: [Int64] = try await task.beginnings(of: table)
         var comparison = CopyComparison(table, task, offsets: zip(starts, ends).map { min($0, $1)..<$1 }, copy: copy)
-        // With `newest_by`, a key's last record need not be its row.
-        var isComparable: Bool = passes <= Self.passesMax && table.schema.options["newest_by"] == nil
-        for pass in 0..<passes where isComparable {
-            isComparable = try await comparison.run(pass: pass, of: passes, keysMax: 2 * Self.keysPerPass)
-        }
+        // With `newest_by`, a key's last record need not be its row. Until an era has ends, its records have no known values.
+        var isComparable: Bool =
+            table.schema.options["newest_by"] == nil && table.schema.lineage?.eras.contains { $0.ends == nil } != true
+        if isComparable { isComparable = try await comparison.run() }
         let spool = RecordSpool()
         var deletions: [PackedRecords]? = []
         if isComparable, removes { deletions = try await comparison.deletions(in: spool) }
@@ -46,7 +37,7 @@ struct CopyDifference: Sendable {
     }
 }
 
-/// Compares the records of a copy with the rows that a range of the log leaves, for a share of the keys at a time.
+/// Compares the records of a copy with the rows that a range of the log leaves.
 private struct CopyComparison {
     private let table: FedTable
     private let task: SourceTask
@@ -58,22 +49,6 @@ private struct CopyComparison {
     /// For each partition, the offsets of the rows that the copy lacks.
     private var goneRows: [[Int64]]
 
-    /// A key's last record.
-    private struct Row {
-        /// Of the record's bytes. nil if the record does not have the whole row.
-        var hash: UInt64?
-        var offset: Int64
-        var partition: Int32
-        var isInCopy: Bool = false
-    }
-
-    /// What a record does to the table.
-    private enum Step {
-        case put(key: UInt128, hash: UInt64?)
-        case delete(key: UInt128)
-        case sweep(below: Int64)
-    }
-
     init(_ table: FedTable, _ task: SourceTask, offsets: [Range<Int64>], copy: [PackedRecords]) {
         self.table = table
         self.task = task
@@ -83,45 +58,51 @@ private struct CopyComparison {
         goneRows = offsets.map { _ in [] }
     }
 
-    /// Returns false if records were deleted meanwhile, or if the log has too many keys.
-    mutating func run(pass: Int, of passes: Int, keysMax: Int) async throws(ConnectorError) -> Bool {
-        func isOfPass(_ key: UInt128) -> Bool { UInt64(truncatingIfNeeded: key) % UInt64(passes) == UInt64(pass) }
-        var rows: [UInt128: Row] = [:]
+    /// Returns false if records were deleted meanwhile.
+    mutating func run() async throws(ConnectorError) -> Bool {
+        let count: Int = offsets.reduce(0) { $0 + $1.count }
+        let (logged, copied): (KeySteps, KeySteps) = (KeySteps(keysMax: count), KeySteps(keysMax: count))
         for (partition, range) in offsets.enumerated() {
-            let decoder: SourceDecoder = decoder(partition: partition, isAmended: true)
-            let isRead: Bool = try await read(partition, range) { batch in
-                forEachStep(in: batch, decoder) { offset, step in
-                    switch step {
-                    case .put(let key, let hash):
-                        if isOfPass(key) { rows[key] = Row(hash: hash, offset: offset, partition: Int32(partition)) }
-                    case .delete(let key): rows[key] = nil
-                    case .sweep(let end):
-                        rows = rows.filter { $0.value.partition != partition || $0.value.offset >= end }
-                    }
-                }
-                return rows.count <= keysMax
+            let decoder: SourceDecoder = decoder(partition: partition, isOfLog: true)
+            let isRead: Bool = try await read(partition, range) { (batch) throws(ConnectorError) in
+                try logged.add(steps(in: batch, decoder, part: partition))
+                return true
             }
             guard isRead else { return false }
         }
-        let decoder: SourceDecoder = decoder(partition: 0, isAmended: false)
-        let ignoresUpdates: Bool = table.schema.takesInsertsOnly
-        var unchanged: [[Bool]] = exchange(&isUnchanged, with: [])
+        let decoder: SourceDecoder = decoder(partition: 0, isOfLog: false)
         for (index, piece) in copy.enumerated() {
             let batch = RecordBatch(firstOffset: 0, appendTime: WallClock.microseconds, records: try Self.unpack(piece))
-            forEachStep(in: batch, decoder) { number, step in
-                switch step {
-                case .put(let key, let hash):
-                    guard let row: Row = rows[key] else { break }
-                    unchanged[index][Int(number)] = ignoresUpdates || hash != nil && hash == row.hash
-                    rows[key] = Row(hash: hash, offset: row.offset, partition: row.partition, isInCopy: true)
-                case .delete(let key): rows[key] = nil
-                case .sweep: rows = [:]
-                }
+            try copied.add(steps(in: batch, decoder, part: index))
+        }
+        for share in 0..<logged.shareCount { try compare(share: share, of: logged, with: copied) }
+        return true
+    }
+
+    private mutating func compare(share: Int, of logged: KeySteps, with copied: KeySteps) throws(ConnectorError) {
+        var rows: [UInt128: (last: KeySteps.Step, isInCopy: Bool)] = [:]
+        try logged.forEach(inShare: share) { step in
+            switch step.kind {
+            case .put, .putPart: rows[step.key] = (step, false)
+            case .delete: rows[step.key] = nil
+            case .sweep: rows = rows.filter { $0.value.last.part != step.part || $0.value.last.offset >= step.offset }
+            }
+        }
+        let ignoresUpdates: Bool = table.schema.takesInsertsOnly
+        var unchanged: [[Bool]] = exchange(&isUnchanged, with: [])
+        try copied.forEach(inShare: share) { step in
+            switch step.kind {
+            case .put, .putPart:
+                guard let last: KeySteps.Step = rows[step.key]?.last else { break }
+                unchanged[Int(step.part)][Int(step.offset)] =
+                    ignoresUpdates || step.kind == .put && last.kind == .put && step.hash == last.hash
+                rows[step.key] = (step, true)
+            case .delete: rows[step.key] = nil
+            case .sweep: rows = [:]
             }
         }
         isUnchanged = unchanged
-        for row in rows.values where !row.isInCopy { goneRows[Int(row.partition)].append(row.offset) }
-        return true
+        for (last, isInCopy) in rows.values where !isInCopy { goneRows[Int(last.part)].append(last.offset) }
     }
 
     /// A deletion for each row that the copy lacks. nil if records were deleted meanwhile.
@@ -132,7 +113,7 @@ private struct CopyComparison {
         for (partition, gone) in goneRows.enumerated() {
             guard let first: Int64 = gone.min(), let last: Int64 = gone.max() else { continue }
             let wanted = Set(gone)
-            let decoder: SourceDecoder = decoder(partition: partition, isAmended: true)
+            let decoder: SourceDecoder = decoder(partition: partition, isOfLog: true)
             let isRead: Bool = try await read(partition, first..<last + 1) { (batch) throws(ConnectorError) in
                 guard let rows: Delta = decoder.decode(batch)?.rows, rows.count > 0 else { return true }
                 let write: (Int, inout [UInt8]) -> Void = schema.logForm.recordWriter(
@@ -164,12 +145,10 @@ private struct CopyComparison {
 
     // MARK: Reading
 
-    /// It builds only the key, but refuses every record that the table refuses.
-    private func decoder(partition: Int, isAmended: Bool) -> SourceDecoder {
-        let schema: TableSchema = table.schema.present.withoutLateness
-        let decoder = SourceDecoder(schema: schema, partition: partition, isAmended: isAmended)
-        decoder.needs = schema.sourceColumns.indices.map { schema.primaryKey.contains($0) ? .whole : .nothing }
-        return decoder
+    /// - Parameter isOfLog: whether it gets records with their offsets in the log, so that the table's past counts.
+    private func decoder(partition: Int, isOfLog: Bool) -> SourceDecoder {
+        let schema: TableSchema = isOfLog ? table.schema : table.schema.present
+        return SourceDecoder(schema: schema.withoutLateness, partition: partition, isAmended: isOfLog)
     }
 
     private static func unpack(_ piece: PackedRecords) throws(ConnectorError) -> RecordSet {
@@ -199,30 +178,39 @@ private struct CopyComparison {
         rows.columns[table.schema.columns.count + 1].withValues(as: Int64.self) { Array($0.prefix(rows.count)) }
     }
 
-    /// Calls `body` for each record that the table accepts, with the record's offset.
-    private func forEachStep(in batch: RecordBatch, _ decoder: SourceDecoder, _ body: (Int64, Step) -> Void) {
-        guard let decoded: SourceBatch = decoder.decode(batch) else { return }
-        var hashes: [UInt64?] = []
-        batch.records.forEachRecord { _, value in hashes.append(value.map { XXH3_64bits($0.baseAddress, $0.count) }) }
+    /// What each record that the table accepts does to the table.
+    private func steps(in batch: RecordBatch, _ decoder: SourceDecoder, part: Int) -> [KeySteps.Step] {
+        guard let decoded: SourceBatch = decoder.decode(batch) else { return [] }
+        var ofBytes: [UInt64] = []
+        batch.records.forEachRecord { _, value in ofBytes.append(XXH3_64bits(value?.baseAddress, value?.count ?? 0)) }
+        var steps: [KeySteps.Step] = []
         for rows in decoded.parts ?? [decoded.rows] where rows.count > 0 {
-            let offsets: [Int64] = offsets(of: rows)
             if let end: Int64 = UpsertWeight.swept(by: rows.weight(at: 0)) {
-                body(offsets[0], .sweep(below: end))
+                steps.append(KeySteps.Step(key: 0, hash: 0, offset: end, part: Int32(part), kind: .sweep))
                 continue
             }
-            let columns: [Column] = table.schema.primaryKey.map { rows.columns[$0] }
-            let keys: EncodedKeys = KeyEncoder(types: columns.map(\.type), equality: .sql).encode(
-                columns, count: rows.count)
-            for (row, offset) in offsets.enumerated() {
-                let hash: XXH128_hash_t = XXH3_128bits(
-                    keys.bytes + keys.offsets[row], keys.offsets[row + 1] - keys.offsets[row])
-                let key = UInt128(hash.high64) << 64 | UInt128(hash.low64)
+            let keys: [UInt128] = Self.hashes(of: table.schema.primaryKey, in: rows, by: .sql)
+            let values: [UInt128] = Self.hashes(of: Array(table.schema.columns.indices), in: rows, by: .exact)
+            for (row, offset) in offsets(of: rows).enumerated() {
                 let weight: Int64 = rows.weight(at: row)
-                // Any other positive weight keeps values of the former row.
-                let whole: UInt64? = weight == 1 ? hashes[Int(offset - batch.firstOffset)] : nil
-                body(offset, weight < 0 ? .delete(key: key) : .put(key: key, hash: whole))
+                let hash: UInt64 = ofBytes[Int(offset - batch.firstOffset)] ^ UInt64(truncatingIfNeeded: values[row])
+                let kind: KeySteps.Step.Kind = weight < 0 ? .delete : weight == 1 ? .put : .putPart
+                steps.append(KeySteps.Step(key: keys[row], hash: hash, offset: offset, part: Int32(part), kind: kind))
             }
-            withExtendedLifetime(keys) {}
+        }
+        return steps
+    }
+
+    /// For each row, a hash of its values in these columns.
+    private static func hashes(of places: [Int], in rows: Delta, by equality: KeyEncoder.Equality) -> [UInt128] {
+        let columns: [Column] = places.map { rows.columns[$0] }
+        let encoder = KeyEncoder(types: columns.map(\.type), equality: equality)
+        let encoded: EncodedKeys = encoder.encode(columns, count: rows.count)
+        defer { withExtendedLifetime((encoder, encoded)) {} }
+        return (0..<rows.count).map { row in
+            let hash: XXH128_hash_t = XXH3_128bits(
+                encoded.bytes + encoded.offsets[row], encoded.offsets[row + 1] - encoded.offsets[row])
+            return UInt128(hash.high64) << 64 | UInt128(hash.low64)
         }
     }
 }

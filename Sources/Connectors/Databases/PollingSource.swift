@@ -37,6 +37,8 @@ struct PollingSource: SplitSource {
         /// Whether a column has other values than the last pass over all rows has read.
         var isOutdated: Bool?
         var transactions: OpenTransactions?
+        /// Whether the next pass over all rows is a ``SecondCopy``. Such a pass begins anew after a restart.
+        var isSecondCopy: Bool?
     }
 
     /// The hashes of rows that need not be appended again.
@@ -61,9 +63,14 @@ struct PollingSource: SplitSource {
         var fed: FedTable = task.tables[0]
         let session: any DatabaseSession = try await access.connect()
         let server: String = try session.identity()
-        var position: Position = try StoredJSON.value(await task.positions()[Self.name]) ?? Position(server: server)
+        let positions: [String: [UInt8]] = try await task.positions()
+        var position: Position = try StoredJSON.value(positions[Self.name]) ?? Position(server: server)
+        var wasComplete: Bool = FirstCopyMark.isSet(for: fed, in: positions)
         guard position.server == server else { throw ConnectorError(CapturedTables.otherServer(fed.schema.remoteName)) }
-        if position.passed == nil, position.ends == nil { position.ends = try await task.ends(of: fed) }
+        if positions[Self.name] == nil {
+            position.ends = try await task.ends(of: fed)
+            position.isSecondCopy = wasComplete ? true : nil
+        }
         var known = KnownRows()
         var version = 0
         guard let table: RemoteTable = try session.describe(fed.schema.remoteName) else { throw missingTable(fed) }
@@ -72,6 +79,11 @@ struct PollingSource: SplitSource {
         while true {
             fed.schema = task.schemas(after: &version)[fed.schema.topic] ?? fed.schema
             try await pass(fed, session, task, &position, &known, hiddenBecause: hiddenBecause)
+            if position.ends == nil, !exchange(&wasComplete, with: true) {
+                var batch = TaskBatch()
+                FirstCopyMark.set(for: fed, in: &batch)
+                try await task.submit(batch)
+            }
             task.report(SourceLag(records: 0, microseconds: 0))
             // A release that waits for new columns need not wait for the next poll.
             let due: ContinuousClock.Instant = .now + interval
@@ -80,6 +92,10 @@ struct PollingSource: SplitSource {
                 try await ConnectorError.sleep(for: min(due - .now, .milliseconds(200)))
             } while .now < due && task.schemas(after: &seen).isEmpty
         }
+    }
+
+    func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
+        try await task.removePositions { $0 != FirstCopyMark.name(table) }
     }
 
     static func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState {
@@ -180,7 +196,10 @@ struct PollingSource: SplitSource {
         let lacksColumns: Bool = stored.fed.map { !Set($0).isSuperset(of: position.fed ?? []) } ?? false
         let mayFitNow: Bool =
             position.isOutdated.take() ?? stored.misfit.map { $0.columns != Misfit.signature(of: fed.schema) } ?? false
-        if !lacksColumns, hasGoneBack || stored.table ?? table.id != table.id {
+        let isReplaced: Bool = hasGoneBack || stored.table ?? table.id != table.id
+        // A pass that only fills new columns changes no row that serves.
+        if isReplaced || mayFitNow, position.ends == nil { position.isSecondCopy = true }
+        if !lacksColumns, isReplaced {
             // Its owner may delete rows because we have them, as from an outbox. So ours stay.
             (position.passed, position.after) = (nil, nil)
             position.transactions?.forgetFloors()
@@ -239,6 +258,8 @@ struct PollingSource: SplitSource {
         // A pass that goes on after a restart does not read its first rows again.
         let isWhole: Bool = position.after == nil
         if position.ends != nil { report(.copying) }
+        let second: SecondCopy? = position.isSecondCopy == true && rows.hasKey ? SecondCopy() : nil
+        if second != nil { try await task.declare([fed.schema.topic: .copying]) }
         var (seen, count): (Set<Int>, Int) = ([], fed.context.options.text("chunk_rows").flatMap { Int($0) } ?? 1)
         repeat {
             let end: [String]? = try session.bound(
@@ -257,23 +278,35 @@ struct PollingSource: SplitSource {
                 position.misfit = Misfit.first(in: rows, for: fed.schema)
             }
             var batch: TaskBatch = TaskBatch()
-            for piece in Self.fresh(rows.take(), known.last, floor == nil ? [] : known.earlier, &seen).pieces {
-                batch.add(piece, to: fed)
-            }
             position.after = end
+            if let second {
+                try second.add(Self.fresh(rows.take(), [], [], &seen))
+                guard end == nil else { continue }
+                try await task.flush()
+                let removes: Bool = position.ends.take() != nil && position.misfit == nil
+                let difference: CopyDifference = try await second.difference(from: fed, removes: removes, task)
+                try RecordSpool().add(difference.records, of: fed, to: &batch) { $0 }
+                batch.sweep(fed, below: difference.sweptBelow ?? [])
+            } else {
+                for piece in Self.fresh(rows.take(), known.last, floor == nil ? [] : known.earlier, &seen).pieces {
+                    batch.add(piece, to: fed)
+                }
+            }
             if end == nil {
                 if let ends: [Int64] = position.ends.take(), position.misfit == nil { batch.sweep(fed, below: ends) }
+                position.isSecondCopy = nil
                 position.passed = position.highest
                 position.transactions?.rereadFrom = nil
             }
             guard
                 !batch.isEmpty || position.asked != stored.asked || position.ends != stored.ends
-                    || stored.isOutdated != nil
+                    || stored.isOutdated != nil || second != nil
             else { continue }
             stored = position
             batch.set(Self.name, to: try StoredJSON.bytes(position))
             try await task.submit(batch)
         } while position.after != nil
+        try await task.endDeclarations()
         if position.transactions?.isEmpty != false || known.earlier.count >= Self.knownMax {
             known.earlier = []
         } else {

@@ -41,14 +41,13 @@ final class SecondCopy {
     /// Begins the comparison. The log must have all records that were submitted for the table.
     ///
     /// - Parameter removes: whether the rows that the copy lacks are deleted.
-    func compare(with table: FedTable, from baseline: [Int64], removes: Bool, _ task: SourceTask) throws(ConnectorError)
-    {
+    func compare(with table: FedTable, removes: Bool, _ task: SourceTask) throws(ConnectorError) {
         let copy: [PackedRecords] = try takePieces()
         let outcome = Outcome()
         let running: Task<Void, Never> = Task {
             do throws(ConnectorError) {
                 let difference: CopyDifference = try await OwnThread().run { () async throws(ConnectorError) in
-                    try await CopyDifference(of: copy, from: table, since: baseline, removes: removes, task)
+                    try await CopyDifference(of: copy, from: table, removes: removes, task)
                 }
                 outcome.result.withLock { $0 = .success(difference) }
             } catch {
@@ -56,6 +55,13 @@ final class SecondCopy {
             }
         }
         comparison = (running, outcome)
+    }
+
+    /// What the log needs, for a source that gets no changes meanwhile. It compares on the caller's thread.
+    func difference(from table: FedTable, removes: Bool, _ task: SourceTask) async throws(ConnectorError)
+        -> CopyDifference
+    {
+        try await CopyDifference(of: try takePieces(), from: table, removes: removes, task)
     }
 
     /// What the log needs, with the changes that have come during the comparison. nil until the comparison has ended.

@@ -20,6 +20,12 @@ from testbed.support import Bare, Cluster, until
 pytestmark = pytest.mark.seconds(15)
 
 
+@pytest.fixture(params=["embedded", "kafka"])
+def either_log(request: pytest.FixtureRequest) -> None:
+    if request.param == "kafka":
+        request.getfixturevalue("broker")
+
+
 @pytest.fixture(params=["postgres", "mysql"])
 def shop(request: pytest.FixtureRequest, bare: Bare) -> Iterator[Database]:
     with database(request.param) as db:
@@ -127,6 +133,7 @@ def test_a_file_is_loading_and_then_finished(bare: Bare, folder: Path) -> None:
     assert answer(bare, "TABLE priced") == ([("2026-01-03", 2)], None, None)
 
 
+@pytest.mark.usefixtures("either_log")
 def test_a_look_up_follows_the_order_of_commits(bare: Bare, shop: Database) -> None:
     shop("CREATE TABLE prices (id int PRIMARY KEY, cents int)", f"INSERT INTO prices SELECT n, 0 FROM {shop.series(1, 5)}",
          "CREATE TABLE sales (id int PRIMARY KEY, item int)")
@@ -136,9 +143,9 @@ def test_a_look_up_follows_the_order_of_commits(bare: Bare, shop: Database) -> N
     bare.sql(f"CREATE MATERIALIZED VIEW charged AS {query}")
     live(bare, "prices", "sales")
     dice, prices, wanted = random.Random(1), dict.fromkeys(range(1, 6), 0), []
-    # All these transactions come in one append.
-    with behind(bare, "prices"):
-        for step in range(150):
+
+    def trade(steps: range) -> None:
+        for step in steps:
             item, cents = dice.randint(1, 5), dice.choice([None, step, step, step])
             change = [f"DELETE FROM prices WHERE id = {item}"] + [f"INSERT INTO prices VALUES ({item}, {cents})"] * (cents is not None)
             sale = f"INSERT INTO sales VALUES ({step}, {item})"
@@ -146,11 +153,17 @@ def test_a_look_up_follows_the_order_of_commits(bare: Bare, shop: Database) -> N
             wanted.append((step, cents if is_together else prices[item]))
             shop(*(["BEGIN", sale, *change, "COMMIT"] if is_together else [sale, "BEGIN", *change, "COMMIT"]))
             prices[item] = cents
+    # All these transactions come in one append, and the later ones in many.
+    with behind(bare, "prices"):
+        trade(range(150))
+    same(bare, shop, "SELECT count(*) FROM sales")
+    trade(range(150, 400))
     same(bare, shop, "SELECT count(*) FROM sales")
     same(bare, shop, "SELECT * FROM prices ORDER BY 1")
     assert rows(bare, "TABLE charged ORDER BY 1") == wanted
-    bare.sql(f"CREATE MATERIALIZED VIEW replayed AS {query}")
-    assert rows(bare, "TABLE replayed ORDER BY 1") == wanted
+    bare.kill()
+    bare.start().sql(f"CREATE MATERIALIZED VIEW replayed AS {query}")
+    assert rows(bare, "TABLE charged ORDER BY 1") == rows(bare, "TABLE replayed ORDER BY 1") == wanted
 
 
 def test_a_second_copy_is_invisible_and_appends_only_what_differs(bare: Bare, pg: Database) -> None:
@@ -201,6 +214,50 @@ def test_second_copies_under_writes_show_only_real_totals(bare: Bare, shop: Data
             until("the switch", lambda totals=totals: totals.add((found := answer(bare, "SELECT sum(cents)::int FROM accounts"))[0][0]) or not found[1])
             assert totals == {(300000,)}
     same(bare, shop, "SELECT * FROM accounts ORDER BY 1")
+
+
+def test_a_copy_after_a_change_of_type_appends_only_what_differs(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE accounts (id int PRIMARY KEY, cents int)", "INSERT INTO accounts SELECT n, 100 FROM generate_series(1, 5000) n")
+    capture(bare, "accounts")
+    live(bare, "accounts")
+    before = records(bare, "accounts")
+    pg("ALTER TABLE accounts ALTER cents TYPE bigint USING CASE WHEN id <= 3 THEN 1e12 ELSE cents END")
+    same(bare, pg, "SELECT * FROM accounts ORDER BY 1")
+    live(bare, "accounts")
+    assert records(bare, "accounts") - before == 3
+
+
+def test_a_second_pass_over_a_polled_table_is_invisible_and_appends_only_what_differs(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int PRIMARY KEY, cents int)", "INSERT INTO t SELECT n, 100 FROM generate_series(1, 5000) n", "ANALYZE t",
+       "CREATE VIEW gated AS SELECT * FROM t WHERE id <> 2500 OR pg_advisory_xact_lock_shared(1)::text = ''")
+    capture(bare, "gated", "(id int PRIMARY KEY, cents int)", cursor="id", overlap="0", chunk_rows="300", interval="50 milliseconds")
+    totals = "SELECT count(*), sum(cents)::int FROM gated"
+    live(bare, "gated")
+    before, gate = records(bare, "gated"), pg.another()
+    gate("SELECT pg_advisory_lock(1)")
+    pg("UPDATE t SET cents = 0 WHERE id <= 10", "DELETE FROM t WHERE id BETWEEN 11 AND 15")
+    bare.sql("ALTER SOURCE gated RESET")
+    until("a pass that waits in the middle", lambda: pg("SELECT 1 FROM pg_locks WHERE NOT granted"))
+    assert phase(bare, "gated") == "copying"
+    assert answer(bare, totals) == ([(5000, 500000)], "gated", "gated")
+    bare.kill()
+    assert answer(bare.start(), totals)[:2] == ([(5000, 500000)], "gated")
+    gate("SELECT pg_advisory_unlock(1)")
+    until("the switch", lambda: answer(bare, totals) == ([(4995, 498500)], None, None))
+    assert records(bare, "gated") - before == 15
+
+
+def test_a_polled_table_that_was_emptied_keeps_its_rows_after_a_restart(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE outbox (id int PRIMARY KEY)", "INSERT INTO outbox VALUES (1), (2)")
+    capture(bare, "outbox", cursor="id", interval="50 milliseconds")
+    live(bare, "outbox")
+    pg("TRUNCATE outbox")
+    says(bare, "outbox", "was emptied")
+    live(bare, "outbox")
+    bare.kill()
+    pg("INSERT INTO outbox VALUES (3)")
+    bare.start()
+    until("all rows", lambda: answer(bare, "TABLE outbox ORDER BY 1") == ([(1,), (2,), (3,)], None, None))
 
 
 def test_a_second_copy_of_rows_without_a_key_appends_only_what_differs(bare: Bare, pg: Database) -> None:
@@ -312,6 +369,22 @@ def test_a_subscriber_learns_when_its_rows_are_stale(bare: Bare, pg: Database) -
         assert set(early.rows) == {(1,), (2,)}
 
 
+def test_a_subscriber_on_the_port_of_postgres_learns_when_its_rows_are_stale(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE items (id int PRIMARY KEY)", "INSERT INTO items VALUES (1)")
+    capture(bare, "items")
+    live(bare, "items")
+    told = []
+    with connect(bare) as own:
+        own.add_notice_handler(lambda notice: told.append((notice.severity, notice.message_primary)))
+        with behind(bare, "items"):
+            until("the phase stopped", lambda: phase(bare, "items") == "stopped")
+            own.execute("BEGIN; DECLARE changes CURSOR FOR SUBSCRIBE TO items")
+            own.execute("FETCH ALL FROM changes")
+            assert told == [("WARNING", "these rows are stale, because a table under them is loading or has stopped")]
+        until("the end of the mark", lambda: own.execute("FETCH ALL FROM changes") and len(told) > 1)
+    assert told[1:] == [("NOTICE", "these rows are no longer stale")]
+
+
 def test_a_bad_row_does_not_hold_a_second_copy_back(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY, at timestamptz)", "INSERT INTO t VALUES (1, NULL), (2, NULL), (3, '294276-01-01'), (4, NULL)")
     capture(bare, "t")
@@ -336,6 +409,7 @@ def test_no_change_overtakes_a_partition_that_was_attached_before_it(bare: Bare,
         assert found[1] == "t" or found[0] == [(day, day)]
 
 
+@pytest.mark.usefixtures("either_log")
 @pytest.mark.parametrize("cause", ["swap", "type"])
 def test_a_look_up_waits_while_its_table_lacks_changes(bare: Bare, pg: Database, cause: str) -> None:
     pg("CREATE TABLE prices (id int PRIMARY KEY, cents int)", "INSERT INTO prices SELECT n, 100 FROM generate_series(1, 3) n",

@@ -1,0 +1,68 @@
+internal import Actors
+internal import Log
+
+/// What many records do to the keys of a table, divided by key into shares that each fit into memory.
+///
+/// The steps wait in a temporary file. So a table of any size is compared with one pass over its records.
+final class KeySteps {
+    struct Step: BitwiseCopyable {
+        enum Kind: UInt8 {
+            /// The record has the whole row.
+            case put
+            /// The record keeps some values of the key's former row.
+            case putPart
+            case delete
+            /// It deletes the rows whose records lie below ``Step/offset`` in its partition, whatever their keys.
+            case sweep
+        }
+
+        /// A hash of the key.
+        var key: UInt128
+        /// A hash of the record's bytes and values.
+        var hash: UInt64
+        var offset: Int64
+        /// The record's partition, or its piece of a copy.
+        var part: Int32
+        var kind: Kind
+    }
+
+    /// A share has at most about so many keys, which take some 100 bytes each while they are compared.
+    private static let keysPerShare: Int = 1_000_000
+    /// So many steps of a share go to the file together.
+    private static let stepsPerPiece: Int = 2048
+
+    private let spool = RecordSpool()
+    private var shares: [(pieces: [PackedRecords], rest: [Step])]
+
+    init(keysMax: Int) { shares = Array(repeating: ([], []), count: keysMax / Self.keysPerShare + 1) }
+
+    var shareCount: Int { shares.count }
+
+    func add(_ steps: [Step]) throws(ConnectorError) {
+        for step in steps {
+            let own = Int(UInt64(truncatingIfNeeded: step.key) % UInt64(shares.count))
+            for share in step.kind == .sweep ? shares.indices : own..<own + 1 {
+                shares[share].rest.append(step)
+                guard shares[share].rest.count == Self.stepsPerPiece else { continue }
+                var piece = RecordSet()
+                exchange(&shares[share].rest, with: []).withUnsafeBytes { piece.append(key: nil, value: $0) }
+                shares[share].pieces += try spool.keep(piece)
+            }
+        }
+    }
+
+    /// Calls `body` for the steps of one share, in the order in which they were added.
+    func forEach(inShare share: Int, _ body: (Step) -> Void) throws(ConnectorError) {
+        for piece in shares[share].pieces {
+            guard !Task.isCancelled else { throw .cancelled }
+            let records: RecordSet
+            do throws(LogError) { records = try piece.unpacked() } catch { throw ConnectorError(error.message) }
+            records.bytes.withUnsafeBytes { bytes in
+                for start in stride(from: 0, to: bytes.count, by: MemoryLayout<Step>.stride) {
+                    body(bytes.loadUnaligned(fromByteOffset: start, as: Step.self))
+                }
+            }
+        }
+        shares[share].rest.forEach(body)
+    }
+}
