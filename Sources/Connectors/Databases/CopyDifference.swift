@@ -40,6 +40,8 @@ struct CopyDifference: Sendable {
 /// Compares the records of a copy with the rows that a range of the log leaves.
 private struct CopyComparison {
     private let table: FedTable
+    /// The version of the table that serves. The task's table also has the columns that only another version has.
+    private let serving: TableSchema
     private let task: SourceTask
     /// For each partition.
     private let offsets: [Range<Int64>]
@@ -51,6 +53,9 @@ private struct CopyComparison {
 
     init(_ table: FedTable, _ task: SourceTask, offsets: [Range<Int64>], copy: [PackedRecords]) {
         self.table = table
+        var own: TableSchema = table.schema
+        own.columns = Array(own.columns.prefix(own.use?.servingCount ?? .max))
+        serving = own
         self.task = task
         self.offsets = offsets
         self.copy = copy
@@ -83,7 +88,7 @@ private struct CopyComparison {
         var rows: [UInt128: (last: KeySteps.Step, isInCopy: Bool)] = [:]
         try logged.forEach(inShare: share) { step in
             switch step.kind {
-            case .put, .putPart: rows[step.key] = (step, false)
+            case .put, .uncertainPut: rows[step.key] = (step, false)
             case .delete: rows[step.key] = nil
             case .sweep: rows = rows.filter { $0.value.last.part != step.part || $0.value.last.offset >= step.offset }
             }
@@ -92,7 +97,7 @@ private struct CopyComparison {
         var unchanged: [[Bool]] = exchange(&isUnchanged, with: [])
         try copied.forEach(inShare: share) { step in
             switch step.kind {
-            case .put, .putPart:
+            case .put, .uncertainPut:
                 guard let last: KeySteps.Step = rows[step.key]?.last else { break }
                 unchanged[Int(step.part)][Int(step.offset)] =
                     ignoresUpdates || step.kind == .put && last.kind == .put && step.hash == last.hash
@@ -118,7 +123,7 @@ private struct CopyComparison {
                 guard let rows: Delta = decoder.decode(batch)?.rows, rows.count > 0 else { return true }
                 let write: (Int, inout [UInt8]) -> Void = schema.logForm.recordWriter(
                     of: schema, schema.primaryKey, schema.primaryKey.map { rows.columns[$0] })
-                for (row, offset) in offsets(of: rows).enumerated() where wanted.contains(offset) {
+                for (row, offset) in offsets(of: rows, from: decoder).enumerated() where wanted.contains(offset) {
                     var key: [UInt8] = []
                     write(row, &key)
                     records.append(key: key, value: nil)
@@ -147,7 +152,7 @@ private struct CopyComparison {
 
     /// - Parameter isOfLog: whether it gets records with their offsets in the log, so that the table's past counts.
     private func decoder(partition: Int, isOfLog: Bool) -> SourceDecoder {
-        let schema: TableSchema = isOfLog ? table.schema : table.schema.present
+        let schema: TableSchema = isOfLog ? serving : table.schema.present
         return SourceDecoder(schema: schema.withoutLateness, partition: partition, isAmended: isOfLog)
     }
 
@@ -166,16 +171,17 @@ private struct CopyComparison {
             guard let batches: [RecordBatch] = try await task.read(table, partition: partition, from: offset),
                 let end: Int64 = batches.last?.end, end > offset
             else { return false }
-            for case let batch? in batches.map({ $0.slice(offset..<range.upperBound) }) {
+            let next: Int64 = min(end, range.upperBound, serving.endOfEra(at: offset, in: partition))
+            for case let batch? in batches.map({ $0.slice(offset..<next) }) {
                 guard try body(batch) else { return false }
             }
-            offset = end
+            offset = next
         }
         return true
     }
 
-    private func offsets(of rows: Delta) -> [Int64] {
-        rows.columns[table.schema.columns.count + 1].withValues(as: Int64.self) { Array($0.prefix(rows.count)) }
+    private func offsets(of rows: Delta, from decoder: SourceDecoder) -> [Int64] {
+        rows.columns[decoder.schema.columns.count + 1].withValues(as: Int64.self) { Array($0.prefix(rows.count)) }
     }
 
     /// What each record that the table accepts does to the table.
@@ -190,11 +196,16 @@ private struct CopyComparison {
                 continue
             }
             let keys: [UInt128] = Self.hashes(of: table.schema.primaryKey, in: rows, by: .sql)
-            let values: [UInt128] = Self.hashes(of: Array(table.schema.columns.indices), in: rows, by: .exact)
-            for (row, offset) in offsets(of: rows).enumerated() {
+            let values: [UInt128] = Self.hashes(of: Array(serving.columns.indices), in: rows, by: .exact)
+            for (row, offset) in offsets(of: rows, from: decoder).enumerated() {
                 let weight: Int64 = rows.weight(at: row)
                 let hash: UInt64 = ofBytes[Int(offset - batch.firstOffset)] ^ UInt64(truncatingIfNeeded: values[row])
-                let kind: KeySteps.Step.Kind = weight < 0 ? .delete : weight == 1 ? .put : .putPart
+                // What another version reads in the log's records is not known here.
+                let hasOtherValues: Bool = (serving.columns.count..<decoder.schema.columns.count).contains {
+                    !rows.columns[$0].isNull(row)
+                }
+                let kind: KeySteps.Step.Kind =
+                    weight < 0 ? .delete : weight == 1 && !hasOtherValues ? .put : .uncertainPut
                 steps.append(KeySteps.Step(key: keys[row], hash: hash, offset: offset, part: Int32(part), kind: kind))
             }
         }

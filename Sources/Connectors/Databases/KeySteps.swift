@@ -9,8 +9,8 @@ final class KeySteps {
         enum Kind: UInt8 {
             /// The record has the whole row.
             case put
-            /// The record keeps some values of the key's former row.
-            case putPart
+            /// The hash does not tell the whole row, as when the record keeps values of the key's former row.
+            case uncertainPut
             case delete
             /// It deletes the rows whose records lie below ``Step/offset`` in its partition, whatever their keys.
             case sweep
