@@ -130,7 +130,8 @@ extension Capture {
                 try await task.flush()
                 progress = CaptureState.Copy(
                     order: copy.order.map(\.id), ends: try await task.ends(of: table.fed), isShared: progress.isShared,
-                    only: progress.only, isForNewColumns: progress.isForNewColumns)
+                    only: progress.only, isForNewColumns: progress.isForNewColumns,
+                    hasAllChanges: progress.hasAllChanges)
                 table.state?.copy = progress
                 table.state?.misfit = nil
             }

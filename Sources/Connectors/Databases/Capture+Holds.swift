@@ -38,7 +38,8 @@ extension CapturedTable {
     /// Whether events of the connection would look up rows that the database has changed since.
     fileprivate var isAwaited: Bool {
         guard wasComplete, fed.schema.use?.isLookedUpByCommits == true else { return false }
-        return trouble != nil || state == nil || state?.copy?.keepsRowsRight == false
+        guard trouble == nil, let state else { return true }
+        return state.copy?.keepsRowsRight == false && state.copy?.hasAllChanges != true
     }
 
     fileprivate func setHeld(_ isHeld: Bool, in batch: inout TaskBatch) {

@@ -35,7 +35,26 @@ struct CaptureSource: SplitSource {
     }
 
     func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
-        try await task.removePositions { CapturedTable.positionNames(table).contains($0) }
+        guard var state: CaptureState = try await stateToKeep(of: table, task) else {
+            return try await task.removePositions { CapturedTable.positionNames(table).contains($0) }
+        }
+        state.copy = CaptureState.Copy(isShared: true, hasAllChanges: true)
+        state.refused = nil
+        var batch = TaskBatch()
+        batch.set(CapturedTable.positionName(table), to: try StoredJSON.bytes(state))
+        try await task.append(batch)
+    }
+
+    /// A table without a state leaves all earlier changes to its copy, but a look-up needs each of them. So a table that is
+    /// looked up keeps its place in the stream at a reset, unless something is wrong with it.
+    private func stateToKeep(of table: FedTable, _ task: SourceTask) async throws(ConnectorError) -> CaptureState? {
+        let positions: [String: [UInt8]] = try await task.positions()
+        guard table.schema.use?.isLookedUpByCommits == true, table.context.options.isOn("copy"),
+            let state: CaptureState = try StoredJSON.value(positions[CapturedTable.positionName(table)]),
+            !state.hasGap, state.copy == nil || state.copy?.hasAllChanges == true, state.misfit == nil,
+            try [SchemaChange](of: table.schema.topic, in: positions).allSatisfy({ $0.kind == .added })
+        else { return nil }
+        return try await access.connect().identity() == state.server ? state : nil
     }
 
     func drop(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {

@@ -19,6 +19,8 @@ struct CaptureState: Sendable, Equatable, Codable {
         var only: [Int]?
         /// Set if the table has missed no change, and is read again only for columns that do not serve yet.
         var isForNewColumns: Bool?
+        /// Set if the user has ordered it for a table that has missed no change. Look-ups then need not wait for it.
+        var hasAllChanges: Bool?
 
         /// Whether the rows that serve are right all the while.
         var keepsRowsRight: Bool { only != nil || isForNewColumns == true }

@@ -227,6 +227,20 @@ def test_a_copy_after_a_change_of_type_appends_only_what_differs(bare: Bare, pg:
     assert records(bare, "accounts") - before == 3
 
 
+def test_a_second_copy_beside_a_version_that_has_a_dropped_column(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE t (id int PRIMARY KEY, n int, gone int)", "INSERT INTO t SELECT n, n, n FROM generate_series(1, 50) n")
+    capture(bare, "t")
+    bare.sql("CREATE MATERIALIZED VIEW total AS SELECT sum(gone) FROM t")
+    live(bare, "t")
+    with behind(bare, "t"):
+        pg("ALTER TABLE t DROP gone", "ALTER TABLE t ALTER n TYPE float8 USING n + 0.5")
+    says(bare, "t", "ACCEPT")
+    bare.sql("DROP MATERIALIZED VIEW total")
+    until("the new columns", lambda: bare.sql("ALTER SOURCE t ACCEPT 'drop:t.gone,values:t.n'") or True)
+    same(bare, pg, "SELECT * FROM t ORDER BY 1")
+    live(bare, "t")
+
+
 def test_a_second_pass_over_a_polled_table_is_invisible_and_appends_only_what_differs(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY, cents int)", "INSERT INTO t SELECT n, 100 FROM generate_series(1, 5000) n", "ANALYZE t",
        "CREATE VIEW gated AS SELECT * FROM t WHERE id <> 2500 OR pg_advisory_xact_lock_shared(1)::text = ''")
@@ -385,6 +399,23 @@ def test_a_subscriber_on_the_port_of_postgres_learns_when_its_rows_are_stale(bar
     assert told[1:] == [("NOTICE", "these rows are no longer stale")]
 
 
+def test_the_end_of_the_stale_mark_follows_the_rows_that_complete_the_table(bare: Bare, pg: Database) -> None:
+    pg("CREATE TABLE items (id int PRIMARY KEY)", "INSERT INTO items VALUES (1)")
+    capture(bare, "items")
+    live(bare, "items")
+    told, ids = [], []
+    with connect(bare) as own:
+        own.add_notice_handler(lambda notice: told.append(notice.severity))
+        with behind(bare, "items"):
+            until("the phase stopped", lambda: phase(bare, "items") == "stopped")
+            own.execute("BEGIN; DECLARE changes CURSOR FOR SUBSCRIBE TO items")
+            pg("INSERT INTO items VALUES (2)")
+        while "NOTICE" not in told:
+            [(_, diff, _, item)] = own.execute("FETCH 1 FROM changes").fetchall()
+            ids += [item] * (diff == 1)
+    assert (sorted(ids), diff) == ([1, 2], 0)
+
+
 def test_a_bad_row_does_not_hold_a_second_copy_back(bare: Bare, pg: Database) -> None:
     pg("CREATE TABLE t (id int PRIMARY KEY, at timestamptz)", "INSERT INTO t VALUES (1, NULL), (2, NULL), (3, '294276-01-01'), (4, NULL)")
     capture(bare, "t")
@@ -458,6 +489,28 @@ def test_a_look_up_waits_while_its_table_lacks_changes(bare: Bare, pg: Database,
     bare.sql(f"CREATE MATERIALIZED VIEW replayed AS {query}")
     for view in ("charged", "replayed"):
         assert rows(bare, f"SELECT id, cents::int FROM {view} ORDER BY 1") == wanted
+
+
+@pytest.mark.usefixtures("either_log")
+def test_a_look_up_misses_no_change_at_a_reset(bare: Bare, pg: Database) -> None:
+    def trade(steps: range) -> None:
+        for step in steps:
+            pg(f"INSERT INTO sales VALUES ({step}, 1)", f"UPDATE prices SET cents = {step + 1}")
+
+    pg("CREATE TABLE prices (id int PRIMARY KEY, cents int)", "INSERT INTO prices VALUES (1, 0)", "CREATE TABLE sales (id int, item int)")
+    capture(bare, "prices")
+    capture(bare, "sales", inserts_only="true")
+    bare.sql("""CREATE MATERIALIZED VIEW charged AS
+                SELECT s.id, p.cents::int FROM sales s LEFT JOIN prices FOR SYSTEM_TIME AS OF s._append_time p ON p.id = s.item""")
+    live(bare, "prices", "sales")
+    trade(range(10))
+    with behind(bare, "prices"):
+        trade(range(10, 20))
+        bare.sql("ALTER SOURCE prices RESET")
+        trade(range(20, 30))
+    trade(range(30, 60))
+    until("all sales", lambda: len(rows(bare, "TABLE charged")) == 60 and phase(bare, "prices") == "live")
+    assert rows(bare, "TABLE charged ORDER BY 1") == [(step, step) for step in range(60)]
 
 
 def test_rows_without_a_key_are_stale_after_a_gap_until_that_is_accepted(bare: Bare, pg: Database) -> None:
