@@ -16,7 +16,7 @@ final class ChangeRows: EndlessRows {
     private let subscription: Subscription
     private let showsPosition: Bool
     /// What is left of the last event. Its changes count against the node's memory meanwhile.
-    private let rest: Mutex<(batches: ArraySlice<Delta>, of: LiveChanges?)> = Mutex(([], nil))
+    private let rest: Mutex<(batches: ArraySlice<Delta>, of: LiveChanges?, isStale: Bool)> = Mutex(([], nil, false))
     private let staleMark = Atomic<Bool>(false)
 
     init(_ subscription: Subscription, showsPosition: Bool) {
@@ -33,14 +33,16 @@ final class ChangeRows: EndlessRows {
     func next() async throws(SessionError) -> Delta {
         while true {
             let batch: Delta? = rest.withLock { rest in
-                defer { if rest.batches.isEmpty { rest = ([], nil) } }
+                defer { if rest.batches.isEmpty { rest = ([], nil, false) } }
+                // The rows are complete only with the last batch of the event that says so.
+                if rest.batches.count == 1 { staleMark.store(rest.isStale, ordering: .relaxed) }
                 return rest.batches.popFirst()
             }
             if let batch { return batch }
             let event: Subscription.LiveEvent = try await subscription.next()
             let batches: [Delta] = batches(of: event)
-            staleMark.store(event.update.isStale, ordering: .relaxed)
-            rest.withLock { $0 = (batches[...], event.update.changes) }
+            if event.update.isStale { staleMark.store(true, ordering: .relaxed) }
+            rest.withLock { $0 = (batches[...], event.update.changes, event.update.isStale) }
         }
     }
 

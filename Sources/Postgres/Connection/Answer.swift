@@ -84,7 +84,8 @@ extension Conversation {
                 await link.drain()
             }
             guard var slice: Cursor.Slice = try await answer.next(limit - count) else { return (count, false) }
-            if let isStale: Bool = answer.cursor?.takeStaleChange() { tellSubscriber(isStale: isStale) }
+            let becomesStale: Bool? = answer.cursor?.takeStaleChange()
+            if becomesStale == true { tellSubscriber(isStale: true) }
             count += slice.rows.count
             while !slice.rows.isEmpty {
                 style.apply { write(slice.batch, &slice.rows, &link.out) }
@@ -95,6 +96,7 @@ extension Conversation {
                 answer.cursor?.hasFailed = true
                 throw isLate ? .late : .cancelledByUser
             }
+            if becomesStale == false { tellSubscriber(isStale: false) }
         }
         return (count, true)
     }

@@ -23,7 +23,7 @@ extension Conversation {
         cursor.listen(wake)
     }
 
-    /// Says that the subscription's rows have become stale, or are complete again. It comes before the rows of that epoch.
+    /// Says that the subscription's rows become stale with the next epoch, or are complete again with the last one.
     func tellSubscriber(isStale: Bool) {
         let text: String =
             isStale
