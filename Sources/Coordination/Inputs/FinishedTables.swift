@@ -41,7 +41,7 @@ struct FinishedTables {
                 areWaiting = true
             default: break
             }
-            for id in awaited where state.catalog[id]?.schema?.readsFilesOnce == true {
+            for id in awaited where readsFilesOnce(id, state) {
                 let others: Set<RelationID> =
                     needsOtherInputs ? Set(state.tables(under: node.owner).map(\.id)).subtracting(awaited) : []
                 found[id, default: Partners()].tables.formUnion(awaited.union(others).subtracting([id]))
@@ -49,6 +49,12 @@ struct FinishedTables {
             }
         }
         return found.filter { !$0.value.tables.isEmpty }
+    }
+
+    /// Whether a table ends with its files. All its versions must, because they share their records and their floors.
+    static func readsFilesOnce(_ id: RelationID, _ state: ControlState) -> Bool {
+        guard let table: TableSchema = state.catalog[id]?.schema, table.readsFilesOnce else { return false }
+        return state.topics[table.topic]?.tables.contains { $0.schema.followsFiles } != true
     }
 
     /// The tables for whose watermarks a gate waits.

@@ -25,7 +25,8 @@ struct Floor: Hashable {
             return
         }
         let open: [Int64] = partitions.compactMap(\.watermarkOfUsedOrigins)
-        let reached: Int64 = open.min() ?? partitions.compactMap(\.watermark).max() ?? .min
+        // A file that is followed after it had ended goes on without marks, so only `highest` moves with its records.
+        let reached: Int64 = open.min() ?? partitions.map(\.highest).max() ?? .min
         time = reached
         self.partitions = partitions.indices.filter {
             (partitions[$0].hasEnded || partitions[$0].hasEmptyOrigin) && partitions[$0].watermark ?? .min < reached

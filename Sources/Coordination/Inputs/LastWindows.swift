@@ -21,7 +21,7 @@ struct LastWindows {
         state.nodes.compactMap { node in
             guard case .gate(let gate) = node.kind, gate.kind == .closes else { return nil }
             let tables: [RelationID] = FinishedTables.watchedTables(of: node, state)
-            let readOnce: Bool = tables.allSatisfy { state.catalog[$0]?.schema?.readsFilesOnce == true }
+            let readOnce: Bool = tables.allSatisfy { FinishedTables.readsFilesOnce($0, state) }
             return readOnce && !tables.isEmpty ? Gate(id: node.id, tables: tables) : nil
         }
     }

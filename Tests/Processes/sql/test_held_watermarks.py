@@ -70,6 +70,26 @@ def test_the_last_windows_of_finished_files_close(bare: Bare, folder: Path) -> N
     assert closed(bare, "replayed") == closed(bare) == [1, 2, 3, 30]
 
 
+def test_a_finished_file_that_is_followed_later_closes_its_windows_as_any_followed_file(bare: Bare, folder: Path) -> None:
+    write(folder / "app.log", [1, 2])
+    file_source(bare.start(), "t", folder / "app.log", ", idle_timeout = '1 day'")
+    close_days(bare, "t")
+    until("all days", lambda: closed(bare) == [1, 2])
+    bare.sql("ALTER TABLE t SET (follow = true)")
+    write(folder / "app.log", [4, 5])
+    until("the next day", lambda: closed(bare) == [1, 2, 4])
+    bare.kill()
+    bare.start()
+    # Another table shows that the floors have been chosen since.
+    write(folder / "other.log", [1])
+    file_source(bare, "other", folder / "other.log")
+    close_days(bare, "other", "others")
+    until("the day of the other file", lambda: closed(bare, "others") == [1])
+    write(folder / "app.log", [5, 6])
+    until("the day with two records", lambda: closed(bare) == [1, 2, 4, 5])
+    assert [row["n"] for row in bare.sql("SELECT n FROM daily ORDER BY window_start")] == [1, 1, 1, 2]
+
+
 def test_finished_files_hold_no_window_of_a_join(bare: Bare, folder: Path) -> None:
     write(folder / "old.json", [1, 2, 3])
     file_source(bare.start(), "old", folder / "old.json")
