@@ -33,6 +33,15 @@ struct AppendRangesTests {
         #expect(ranges.openPartitions.isEmpty)
     }
 
+    @Test("ends that newer ones have overtaken cut no append")
+    func overtakenEnds() {
+        var ranges = AppendRanges()
+        let (first, second) = (Self.partitions[0], Self.partitions[1])
+        ranges.add([(first, 0, 2), (second, 0, 3)])
+        #expect(ranges.closed([first: 2, second: 3]) == [first: 2, second: 3])
+        #expect(ranges.closed([first: 2, second: 0]) == [first: 2, second: 3])
+    }
+
     @Test("an ordered append waits for the earlier ones of its writer, and for no others")
     func orderedAppends() {
         var ranges = AppendRanges()

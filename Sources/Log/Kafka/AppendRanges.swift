@@ -17,6 +17,8 @@ package struct AppendRanges: Sendable {
     private var entries: [Entry] = []
     /// Appends that ends can still cut, and that are not below all the last known ends.
     private var open: [Entry] = []
+    /// For each partition, where the appends end that have left ``open``.
+    private var settled: [TopicPartition: Int64] = [:]
     private var partitions: [TopicPartition] = []
     private var numbers: [TopicPartition: Int] = [:]
     private let entriesMax: Int
@@ -48,6 +50,7 @@ package struct AppendRanges: Sendable {
         guard !gone.isEmpty else { return }
         let former: [TopicPartition] = exchange(&partitions, with: [])
         numbers = [:]
+        settled = settled.filter { !topics.contains($0.key.topic) }
         let renumbered: [Int?] = former.indices.map { gone.contains($0) ? nil : number(of: former[$0]) }
         func remaining(_ entries: [Entry]) -> [Entry] {
             entries.compactMap { entry in
@@ -99,17 +102,29 @@ package struct AppendRanges: Sendable {
         return Set(found.map { partitions[$0] })
     }
 
-    /// The largest offsets up to `ends` that cut no append. `ends` must be new, and must include ``openPartitions``.
+    /// The largest offsets up to `ends` that cut no append. `ends` must include ``openPartitions``.
+    ///
+    /// Another caller may have come first with newer ends. The result then also covers the appends that those have covered.
     package mutating func closed(_ ends: [TopicPartition: Int64]) -> [TopicPartition: Int64] {
+        let ends: [TopicPartition: Int64] = ends.mapValuesWithKeys { partition, end in
+            max(end, settled[partition] ?? end)
+        }
         guard !open.isEmpty else { return ends }
         var offsets = table(ends)
         repeat { lower(&offsets, open) } while lowerOvertakers(&offsets)
         // Only appends that the result covers are done. Moving back for one append may cut another one that the ends
         // covered.
         var waiting: Set<String> = []
-        open = open.filter { entry in
+        let former: [Entry] = open
+        open = former.filter { entry in
             let isCovered: Bool = entry.ranges.allSatisfy { range in offsets[range.partition] ?? -1 >= range.end }
-            guard !isCovered || entry.writers.contains(where: waiting.contains) else { return false }
+            guard !isCovered || entry.writers.contains(where: waiting.contains) else {
+                for range in entry.ranges {
+                    let partition: TopicPartition = partitions[range.partition]
+                    settled[partition] = max(settled[partition] ?? 0, range.end)
+                }
+                return false
+            }
             waiting.formUnion(entry.writers)
             return true
         }
