@@ -1,5 +1,4 @@
 internal import Glibc
-package import Log
 internal import Synchronization
 
 /// A local copy of one of a bucket's snapshot files. It has only the pieces that were asked for, and no name.
@@ -44,6 +43,13 @@ final class BucketCopy: Sendable {
 
     private static func pieces(of bytes: Range<Int>) -> Range<Int> {
         bytes.lowerBound / pieceBytes..<(bytes.upperBound + pieceBytes - 1) / pieceBytes
+    }
+
+    /// What messages call the file.
+    var address: String { bucket.address + name }
+
+    func has(_ bytes: Range<Int>) -> Bool {
+        pieces.withLock { !$0[Self.pieces(of: bytes.clamped(to: 0..<size))].contains(false) }
     }
 
     /// The ranges of bytes to ask the bucket for.
@@ -114,80 +120,5 @@ final class BucketCopy: Sendable {
         var start: UInt64 = 0
         guard pread(descriptor, &start, 8, size - SnapshotFile.footerBytes) == 8 else { return }
         try await fetch([Int(min(UInt64(littleEndian: start), UInt64(size)))..<size])
-    }
-}
-
-/// A node keeps parts of the newest snapshot on its own disk: those that it has written, and those of the vnodes that it would get
-/// if another node failed.
-extension SnapshotStore {
-    /// Each of them takes a descriptor.
-    private static let keptCopiesMax = Int(getdtablesize()) / 8
-
-    /// Copies of these files that have their indexes. The kept ones may have more.
-    func copies(of files: [String], from bucket: any SnapshotBucket) async throws(SnapshotError) -> [String: BucketCopy]
-    {
-        var copies: [String: BucketCopy] = keptCopies.filter { files.contains($0.key) }
-        let sizes: [String: Int] = copies.count < Set(files).count ? try await bucket.sizes(prefix: "") : [:]
-        try makeFolder()
-        for name in files where copies[name] == nil {
-            guard let size: Int = sizes[name] else { throw SnapshotError(bucket.address + name, "is missing") }
-            copies[name] = try BucketCopy(name, size: size, from: bucket, in: folder)
-        }
-        do {
-            try await withThrowingTaskGroup(of: Void.self) { [copies] group in
-                for (number, copy) in copies.values.enumerated() {
-                    if number >= Self.fetchesMax { try await group.next() }
-                    group.addTask { try await copy.fetchIndex() }
-                }
-                for try await _ in group {}
-            }
-        } catch {
-            throw error as? SnapshotError ?? SnapshotError("\(error)", isTemporary: true)
-        }
-        return copies
-    }
-
-    /// From now on, the node keeps the blocks of these vnodes in these files of a snapshot, and nothing of earlier snapshots.
-    ///
-    /// - Parameter vnodes: for each vnode, whether it is wanted.
-    package func keepAhead(_ files: [String], of epoch: Epoch, vnodes: [Bool]) async throws(SnapshotError) {
-        guard let bucket else { return }
-        keepsCopies = true
-        ahead.withLock { $0 = nil }
-        keptCopies = keptCopies.filter {
-            files.contains($0.key) || SnapshotFile.Owner(file: $0.key)?.epoch ?? .min > epoch
-        }
-        guard files.count <= Self.keptCopiesMax else { return keptCopies = [:] }
-        let all: [String: BucketCopy] = try await copies(of: files, from: bucket)
-        keptCopies.merge(all) { first, _ in first }
-        for copy in all.values {
-            let blocks: [SnapshotFile.Block] = try SnapshotFile(copy, path: bucket.address + copy.name).blocks
-            let wanted: [Range<Int>] = blocks.filter { $0.vnodes.contains { $0 < vnodes.count && vnodes[$0] } }.map(
-                \.bytes)
-            try makeFolder(for: wanted.reduce(0) { $0 + $1.count })
-            try await copy.fetch(wanted)
-        }
-        ahead.withLock { $0 = epoch }
-    }
-
-    /// Call it before the local file of a worker is deleted.
-    func keepWritten(_ name: String, from bucket: any SnapshotBucket) {
-        guard keepsCopies, keptCopies.count < Self.keptCopiesMax, SnapshotFile.Owner(file: name)?.worker ?? -1 >= 0
-        else {
-            return
-        }
-        do throws(SnapshotError) {
-            let file = try SnapshotFile.OpenFile("\(folder)/\(name)")
-            try makeFolder(for: file.size)
-            keptCopies[name] = try BucketCopy(name, keeping: file, from: bucket)
-        } catch {
-            // A recovery fetches the file instead.
-        }
-    }
-
-    /// Drops all kept files. Call it when the disk is short, or when one of them may be damaged.
-    package func dropCopies() {
-        keptCopies = [:]
-        ahead.withLock { $0 = nil }
     }
 }

@@ -145,6 +145,7 @@ extension SnapshotStore {
             source.lane ?? .main == .main
         {
             let (sizes, folder): ([String: Int], String) = (try await bucket.sizes(prefix: ""), folder)
+            let (kept, ahead): ([String: BucketCopy], Set<String>) = (keptCopies, Set(vnodesAhead.keys))
             if let lost: String = cold.first(where: { sizes[$0] == nil }) {
                 throw SnapshotError(bucket.address + lost, "is missing")
             }
@@ -153,7 +154,11 @@ extension SnapshotStore {
             ) {
                 (name) throws(SnapshotError) in
                 try disk.run(at: "\(folder)/\(name)") { () throws(SnapshotError) in
-                    try ColdDownload.open(name, size: sizes[name] ?? 0, from: bucket, into: folder, on: disk)
+                    let copy: BucketCopy =
+                        if let known: BucketCopy = kept[name] { known } else {
+                            try BucketCopy(name, size: sizes[name] ?? 0, from: bucket, in: folder)
+                        }
+                    return try ColdDownload.open(copy, on: disk, fillsAll: !ahead.contains(name))
                 }
             }
         }

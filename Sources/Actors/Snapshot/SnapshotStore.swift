@@ -16,6 +16,8 @@ package actor SnapshotStore {
     /// The files that a recovery may need, by name, and whether this node keeps any.
     var keptCopies: [String: BucketCopy] = [:]
     var keepsCopies: Bool = false
+    /// For the kept files, the vnodes whose blocks were last fetched in full.
+    var vnodesAhead: [String: [Bool]] = [:]
     /// The epoch of the snapshot whose parts it has all fetched ahead. nil for none. Asking does not wait for a file.
     package nonisolated var epochAhead: Epoch? { ahead.withLock { $0 } }
     nonisolated let ahead = Mutex<Epoch?>(nil)

@@ -13,6 +13,7 @@ internal import Logging
 
     private struct Need: Equatable {
         let files: [String]
+        let cold: [String]
         let epoch: Epoch
         let owners: [Int]
         let nodes: [NodeID]
@@ -31,7 +32,8 @@ internal import Logging
         else { return nil }
         let snapshot: SnapshotManifest? = control.state.snapshots.last
         return Need(
-            files: snapshot?.stateFiles.flatMap(\.self) ?? [], epoch: snapshot?.epoch ?? 0, owners: assignment.owners,
+            files: snapshot?.stateFiles.flatMap(\.self) ?? [], cold: snapshot?.cold ?? [], epoch: snapshot?.epoch ?? 0,
+            owners: assignment.owners,
             nodes: assignment.nodes)
     }
 
@@ -58,7 +60,7 @@ internal import Logging
         let vnodes: [Bool] = possibleVNodes
         do throws(SnapshotError) {
             if vnodes.contains(true) {
-                try await store.keepAhead(due.files, of: due.epoch, vnodes: vnodes)
+                try await store.keepAhead(due.files, cold: due.cold, of: due.epoch, vnodes: vnodes)
             } else {
                 await store.dropCopies()
             }

@@ -161,6 +161,15 @@ package final class ColdRun: Sendable {
     @inline(__always)
     func offset(of block: Int) -> Int { (index.pages.isEmpty ? block : Int(index.pages[block])) &* Self.pageBytes }
 
+    /// The parts of the file that may have keys of these vnodes.
+    package func bytes(ofVNodes isWanted: [Bool]) -> [Range<Int>] {
+        isWanted.indices.filter { isWanted[$0] }.map { vnode in
+            let first: UInt64 = UInt64(vnode) << VNode.shift
+            let own: Range<Int> = blocks(of: first...first + (1 << VNode.shift - 1))
+            return offset(of: own.lowerBound)..<offset(of: own.upperBound)
+        }
+    }
+
     /// Has the kernel begin to read, so that the disk works on many reads at once.
     func prefetch(_ blocks: Range<Int>) {
         guard isFile, !blocks.isEmpty else { return }
