@@ -248,8 +248,10 @@ extension Generations {
     private func open(_ part: Part) async throws(CoordinationError) -> EpochDriver.Opening {
         try await openEdges(of: part)
         for remote in part.remotes { try await remote.connect() }
-        try await appends.releaseOthers(and: seat.membersWithoutLog)
+        let cutOff: Set<NodeID> = seat.membersWithoutLog
+        async let release: Void = appends.releaseOthers(and: cutOff)
         let writer = try await context.openWriter("coordinator")
+        do { try await release } catch { throw error as? CoordinationError ?? CoordinationError(.stopped, "\(error)") }
         current.epochWriter = writer
         current.epochLog = try await readEpochs()
         let (last, beforeLast): (EpochRecord?, EpochRecord?) = (current.epochLog.last, current.epochLog.beforeLast)

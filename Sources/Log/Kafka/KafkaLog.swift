@@ -560,9 +560,8 @@ package final class KafkaLog: EventLog {
         var known = tail.seen.withLock { $0.writers.registrations(of: id) }
         var ended = RecordSet()
         if !known.contains(where: { $0.epoch > epoch ?? offset }) {
-            ended = try await end(known.filter { $0.offset < offset }, of: id)
             let producer = try makeProducer(own)
-            try await producer.fence()
+            ended = try await end(known.filter { $0.offset < offset }, of: id, beginning: [producer])
             // A newer writer may have ended this one's transactions before it began any. But that writer registered
             // first.
             try await tail.reach(topic.topic, try await asker.offsets([topic], at: .end)[topic] ?? 0)
@@ -581,15 +580,24 @@ package final class KafkaLog: EventLog {
     }
 
     /// Ends the transactions of these producers. Returns the records that delete their registrations.
+    ///
+    /// - Parameter new: producers that get ready meanwhile. Each fence takes several round trips, and a recovery waits for all.
     private func end(
-        _ registrations: [KafkaRegistrations.Registration], of id: String
+        _ registrations: [KafkaRegistrations.Registration], of id: String, beginning new: [KafkaProducer] = []
     ) async throws(LogError) -> RecordSet {
         var ended = RecordSet()
+        var producers: [KafkaProducer] = new
         for registration in registrations {
             let name = KafkaRegistrations.Name(id: id, token: registration.token)
-            try await makeProducer(name).fence()
+            producers.append(try makeProducer(name))
             ended.append(key: name.bytes, value: nil)
         }
+        let fences: [Task<Void, any Error>] = producers.map { producer in Task { try await producer.fence() } }
+        var failure: LogError?
+        for fence in fences {
+            if case .failure(let error) = await fence.result { failure = failure ?? error as? LogError }
+        }
+        if let failure { throw failure }
         return ended
     }
 
