@@ -24,6 +24,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     package var views: [String: View]
     /// How many views and sinks an upgrade cannot compute again without their owner's decision. nil for none.
     package var correctionsWaiting: Int?
+    /// Whether the cluster recovers, so that the counts of rows lack some shards. nil if it does not.
+    package var isRecovering: Bool?
     package var sinks: [String: SinkTotals]
     /// The counters of each table's records (see `SourceCounters`), summed over partitions.
     package var sources: [String: Source]

@@ -50,6 +50,7 @@ extension Reports {
         let found =
             hindrances + jobs + delays + anomalies().map(\.message) + (await warnings) + (await connectors.warnings())
         if !found.isEmpty { status.warnings = found }
+        if recoveryNote != nil { status.isRecovering = true }
         return status
     }
 

@@ -21,7 +21,7 @@ extension OwnState {
         "views", of: Running.self,
         Of.names + [
             .text("state") { $0.viewState },
-            .count("rows") { $0.view?.rows },
+            .count("rows") { $0.part.isRecovering == true ? nil : $0.view?.rows },
             .count("memory") { $0.view?.memory },
             .count("memory_limit") { $0.relation.memory },
             .number("lag") { $0.lag },
@@ -103,7 +103,7 @@ extension OwnState {
         Of.names + [
             .text("kind") { $0.relation.kind.word },
             .text("owner") { $0.relation.owner ?? Access.admin },
-            .count("rows") { $0.view?.rows },
+            .count("rows") { $0.part.isRecovering == true ? nil : $0.view?.rows },
             .count("memory") { $0.view?.memory },
         ]
     ) { context in
