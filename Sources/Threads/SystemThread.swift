@@ -51,7 +51,13 @@ package struct SystemThread: ~Copyable {
     /// For a thread that the process cannot do without.
     package static func start(_ name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
         do {
-            _ = try SystemThread(stackBytes: stackBytes, body)
+            _ = try SystemThread(stackBytes: stackBytes) {
+                // Linux keeps the first 15 bytes, and `top -H` and `perf` show them.
+                let file: Int32 = open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
+                _ = write(file, name, name.utf8.count)
+                close(file)
+                body()
+            }
         } catch {
             preconditionFailure("no thread for \(name): error \(error.number)")
         }
