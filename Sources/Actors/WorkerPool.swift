@@ -15,6 +15,14 @@ package final class WorkerPool: Sendable {
         fileprivate init(_ workers: Range<Int>) { executors = workers.map { WorkerExecutor(index: $0) } }
 
         deinit { for executor in executors { executor.stop() } }
+
+        /// Watches the workers for so long. Returns the number of one that has work, and has not run at all meanwhile.
+        package func hangingWorker(within time: Duration) async -> Int? {
+            let before: [Int64?] = executors.map(\.processorTimeAtWork)
+            guard before.contains(where: { $0 != nil }) else { return nil }
+            await Doorbell().wait(atMost: time)
+            return zip(executors, before).first { $1 != nil && $0.processorTimeAtWork == $1 }?.0.index
+        }
     }
 
     package let threads: Threads

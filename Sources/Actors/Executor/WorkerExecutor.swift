@@ -34,6 +34,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     /// How many queries read the worker's shards on threads of their own.
     let slowScans = Atomic<Int>(0)
     private let threadID = Atomic<UInt>(0)
+    /// The clock of its own thread's processor time.
+    private let threadClock = Atomic<clockid_t>(0)
     /// Twice the nanoseconds of work. While the thread works, it is odd, and lacks the time of the clock.
     private let busy = Atomic<Int64>(0)
 
@@ -61,7 +63,9 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     package static let stackBytes: Int = 64 << 20
 
     private func start() {
-        SystemThread.start("worker \(index)", stackBytes: Self.stackBytes) { ProcessMemory.reserving { self.run() } }
+        SystemThread.start(index < 0 ? "helper" : "worker \(index)", stackBytes: Self.stackBytes) {
+            ProcessMemory.reserving { self.run() }
+        }
     }
 
     /// How many nanoseconds the thread has worked on jobs and slices.
@@ -71,6 +75,18 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
             if value & 1 == 0 { return value >> 1 }
             if value == busy.load(ordering: .relaxed) { return value >> 1 + now }
         }
+    }
+
+    /// The processor time of its thread while that has work. If it stays the same, something holds the thread. nil without work.
+    var processorTimeAtWork: Int64? {
+        // A thread that hangs may have the mutex.
+        if pthread_mutex_trylock(mutex) == 0 {
+            defer { pthread_mutex_unlock(mutex) }
+            if isStopped || isOnHost || isAsleep && jobs.isEmpty && (!isWoken || host != nil) { return nil }
+        }
+        var time = timespec()
+        guard clock_gettime(threadClock.load(ordering: .relaxed), &time) == 0 else { return nil }
+        return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
     }
 
     /// Sets the function that the thread calls after each ``wake()``, and again while it returns true. `turn` is for
@@ -218,6 +234,9 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
 
     fileprivate func run() {
         threadID.store(UInt(pthread_self()), ordering: .relaxed)
+        var clock = clockid_t()
+        pthread_getcpuclockid(pthread_self(), &clock)
+        threadClock.store(clock, ordering: .relaxed)
         var hasMore = false
         var workSinceTrim: Int64 = 0
         while true {

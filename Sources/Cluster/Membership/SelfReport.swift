@@ -16,6 +16,8 @@ package struct SelfReport: Hashable, Sendable {
         package static let disk = Duties(rawValue: 8)
         /// Restore a snapshot in a recovery.
         package static let restore = Duties(rawValue: 16)
+        /// Keep the threads of its workers running, so that they finish their steps.
+        package static let steps = Duties(rawValue: 32)
         package static let log: Duties = [.controlLog, .records]
 
         /// What is wrong with a node that fails at these. A hung disk also keeps a node from the others, so it comes first.
@@ -23,6 +25,7 @@ package struct SelfReport: Hashable, Sendable {
             if contains(.disk) { return "its disk does not answer" }
             if !isDisjoint(with: .log) { return "it cannot reach the log" }
             if contains(.snapshots) { return "it cannot reach the snapshots" }
+            if contains(.steps) { return "a worker hangs, and cannot finish its step" }
             return contains(.restore) ? "it cannot restore a snapshot" : nil
         }
     }

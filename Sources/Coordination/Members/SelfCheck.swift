@@ -76,6 +76,7 @@ internal import Logging
         self.seat = seat
         self.generations = generations
         var trials: [Trial] = [Trial(.records) { try await Self.tryLog(context, control) }]
+        trials.append(Trial(.steps) { try await Self.tryWorkers(generations) })
         if let folder: String = context.configuration.dataFolder {
             trials.append(Trial(.disk) { try await Self.tryDisk(in: folder) })
         }
@@ -162,6 +163,15 @@ internal import Logging
         let partitions: [TopicPartition] = control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(
             \.partitions)
         _ = try await context.once { () async throws(LogError) in try await context.log.bounds(partitions) }
+    }
+
+    /// A worker that computes for long is no sickness of its node. One that does not run at all is.
+    private static func tryWorkers(_ generations: Generations) async throws(CoordinationError) {
+        // In a restore, a worker may wait for its second thread.
+        guard let member: LocalMember = generations.current.part?.member, await member.hasRun,
+            let worker: Int = await member.pool.threads.hangingWorker(within: .milliseconds(1500))
+        else { return }
+        throw CoordinationError(.notReady, "the thread of worker \(worker) has work, but does not run")
     }
 
     private nonisolated static func tryDisk(in folder: String) async throws(ConnectorError) {

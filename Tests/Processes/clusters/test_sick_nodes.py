@@ -1,8 +1,12 @@
 """A node that answers but cannot work loses its work, and a node that fails costs readers nothing. chaos/run has more sicknesses."""
 
+import ctypes
 import json
+import os
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -10,6 +14,7 @@ from testbed import admin
 from testbed.cluster import PIPELINE, Member, Pusher, check
 from testbed.events import Events
 from testbed.node import binary
+from testbed.node_proxy import Proxy
 from testbed.postgres_client import connect
 from testbed.stand_ins import Bucket, refusal
 from testbed.support import Cluster, succeed, until
@@ -92,6 +97,72 @@ def test_a_recovery_goes_on_without_a_node_that_cannot_read_its_files(cluster: C
     assert total(a, push(a, range(2000))) == 2000
 
 
+@contextmanager
+def hung_worker(node: Member) -> Iterator[None]:
+    """The thread of the node's worker stands still, as under a debugger. All its other threads go on."""
+    # Threads of libraries take the name of the thread that starts them.
+    thread = min(int(task.name) for task in Path(f"/proc/{node.pid}/task").iterdir() if re.fullmatch(r"worker \d+\n", (task / "comm").read_text()))
+    seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
+    ptrace = ctypes.CDLL(None, use_errno=True).ptrace
+    if ptrace(seize, thread, None, None):
+        pytest.skip(f"this machine does not allow ptrace: {os.strerror(ctypes.get_errno())}")
+    ptrace(interrupt, thread, None, None)
+    os.waitpid(thread, any_thread)
+    try:
+        yield
+    finally:
+        ptrace(detach, thread, None, None)
+
+
+@pytest.mark.seconds(30)
+@pytest.mark.parametrize("name", ["a", "c"])
+def test_a_node_whose_worker_hangs_loses_its_work_until_that_ends(cluster: Cluster, bucket: Bucket, name: str) -> None:
+    a, b, c = start(cluster, bucket)
+    b.sql(NOTES)
+    total(b, push(b, range(100)))
+    with hung_worker({"a": a, "c": c}[name]):
+        assert total(b, push(b, range(200))) == 200
+        assert workers(b) == "abc".replace(name, "")
+        until("the cause", lambda: troubles(b) == {name: "a worker hangs, and cannot finish its step"})
+    cluster.settle()
+    assert total(c, push(a, range(300))) == 300
+
+
+@pytest.mark.seconds(30)
+@pytest.mark.parametrize("delay", [0.04, 0.3])
+def test_a_node_that_is_far_away_gets_no_work_until_it_is_near_again(cluster: Cluster, delay: float) -> None:
+    a, b = cluster.start(2)
+    proxy = Proxy(c := cluster.add())
+    c.start()
+    cluster.settle()
+    a.sql(NOTES)
+    proxy.delay = delay
+    until("work without the far node", lambda: workers(a) == "ab")
+    assert total(b, push(b, range(100))) == 100
+    until("the cause", lambda: list(troubles(a)) == ["c"])
+    proxy.delay = 0
+    until("work for all", lambda: admin.order(a, "rebalance") is not None and workers(a) == "abc")
+
+
+@pytest.mark.seconds(45)
+def test_a_node_that_cannot_hand_all_over_still_leaves_before_its_time_ends(cluster: Cluster) -> None:
+    members = [cluster.add() for _ in range(2)]
+    proxies = [Proxy(member) for member in members]
+    for member in members:
+        member.start()
+        cluster.settle()
+    a, b = members
+    a.sql(NOTES)
+    total(a, push(a, range(60_000)))
+    total(a, push(a, range(60_000, 120_000)))
+    for proxy in proxies:
+        proxy.delay = 0.1
+    assert b.stop(seconds=30) == 0
+    # It has left by its own record, so the other node has not taken it for dead.
+    assert total(a, push(a, range(120_000, 120_001))) == 120_001
+    assert "gossip considers it dead" not in Path(a.log_path).read_text()
+
+
 @pytest.mark.seconds(15)
 def test_a_trouble_of_all_nodes_costs_none_its_work(cluster: Cluster, bucket: Bucket) -> None:
     a, b, _ = start(cluster, bucket)
@@ -157,6 +228,7 @@ def test_copies_answer_while_a_recovery_cannot_end(cluster: Cluster, bucket: Buc
         session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
         assert session.execute("SELECT times FROM seen WHERE id = %s", [10_000_000], prepare=True).fetchall() == [(1,)]
     assert "the cluster is recovering" in notices[0]
+    assert door.sql("SELECT rows FROM dataprism.views WHERE name = 'totals'") == [{"rows": None}]
     bucket.keys = keys
     cluster.settle()
     check(others, pusher.acknowledged, "after the recovery")
@@ -164,12 +236,14 @@ def test_copies_answer_while_a_recovery_cannot_end(cluster: Cluster, bucket: Buc
 
 
 @pytest.mark.seconds(15)
-def test_a_recovery_fetches_no_state_and_subscribers_go_on(cluster: Cluster, bucket: Bucket) -> None:
-    a, b, c = start(cluster, bucket)
+@pytest.mark.parametrize("options", [[], ["--state-memory", "1MB"]], ids=["in memory", "on disk"])
+def test_a_recovery_fetches_no_state_and_subscribers_go_on(cluster: Cluster, bucket: Bucket, options: list[str]) -> None:
+    a, b, c = start(cluster, bucket, *options)
     a.sql(NOTES)
     total(a, push(a, range(60_000)))
     ahead = f"\ndataprism_snapshot_ahead_epoch {admin.order(a, 'snapshots/create')['epoch']}\n".encode()
     until("the fetches ahead", lambda: all(ahead in member.request("GET", "/metrics")[2] for member in (a, b)))
+    assert any(".cold" in request.path for request in bucket.requests) == bool(options)
     with Events(b, "total") as events:
         events.change()
         for count in (60_001, 60_002):
@@ -182,4 +256,4 @@ def test_a_recovery_fetches_no_state_and_subscribers_go_on(cluster: Cluster, buc
         assert events.change() == [(-1, 60_002), (1, 60_003)]
         assert events.resets == resets
     # The files of workers have one number more than the file with the catalog.
-    assert not [request.path for request in bucket.requests if request.method == "GET" and re.search(r"/\d+-\w+-\d+-\d+\.", request.path)]
+    assert not [request.path for request in bucket.requests if request.method == "GET" and re.search(r"/\d+-\w+-\d+-\d+\.|\.cold", request.path.partition("?")[0])]
