@@ -222,6 +222,23 @@ import Testing
         }
     }
 
+    @Test func anAppendWithAKeyIsDroppedIfNobodyWaitsForIt() async throws {
+        let view = Fixture.view("v", id: 2, of: table)
+        try await Pipeline.with(MemoryLog()) { coordinator in
+            try await Pipeline.deploy([table, view], to: coordinator)
+            _ = try await Pipeline.append(lines(0..<1), to: "t", of: coordinator)
+            let (key, dropped) = (AppendKey(key: "k1", bodyHash: 7), lines(1..<3))
+            let abandoned = Task {
+                withUnsafeCurrentTask { $0?.cancel() }
+                return try await Pipeline.append(dropped, to: "t", of: coordinator, key: key)
+            }
+            await #expect(throws: CoordinationError.self) { _ = try await abandoned.value }
+            let repeated = try await Pipeline.append(dropped, to: "t", of: coordinator, key: key)
+            #expect(!repeated.isRepeated)
+            #expect(Pipeline.rows("v", in: try await coordinator.read(["v"], after: repeated.frontier)) == texts(0..<3))
+        }
+    }
+
     @Test(arguments: [1, 3]) func anUpsertTableKeepsTheLastRowOfEachKey(workers: Int) async throws {
         var table = table
         guard case .table(var schema) = table.relation.kind, let source = table.graph.nodes.first else { return }
