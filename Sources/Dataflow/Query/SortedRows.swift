@@ -20,13 +20,19 @@ package struct SortedRows {
             orderBy + columns.indices.map { SortKey(column: $0, descending: false, nullsFirst: false) }
         var order: [Int32] = RowSieve.all(0..<Int32(rows.count))
         var (comparisons, isOver): (Int, Bool) = (0, false)
-        let ranks: [Int64]? = keys.first.flatMap { Self.ranks(of: columns[$0.column], isDescending: $0.descending) }
+        let (ranks, width): ([Int64], Int) = Self.ranks(of: columns, by: keys.prefix(min(max(orderBy.count, 1), 4)))
+        let rest: [SortKey] = Array(keys.dropFirst(width))
         order.sort { first, second in
             if isOver { return false }
             comparisons += 1
             if comparisons & 0xFFFF == 0 { isOver = isCancelled() }
-            if let ranks, ranks[Int(first)] != ranks[Int(second)] { return ranks[Int(first)] < ranks[Int(second)] }
-            let result: Int = Self.compare(columns, Int(first), columns, Int(second), by: keys)
+            for place in 0..<width {
+                let (own, other): (Int64, Int64) = (
+                    ranks[Int(first) * width + place], ranks[Int(second) * width + place]
+                )
+                if own != other { return own < other }
+            }
+            let result: Int = Self.compare(columns, Int(first), columns, Int(second), by: rest)
             if result != 0 { return result < 0 }
             // Of values that SQL calls equal but prints differently, the least encoding comes first.
             for column in columns where !column.isNull(Int(first)) && !column.isNull(Int(second)) {
@@ -38,16 +44,25 @@ package struct SortedRows {
         self.order = order
     }
 
-    /// Numbers that sort as the rows of a column do, and are quicker to compare. nil unless it has whole numbers or times,
-    /// and no NULL.
-    private static func ranks(of column: Column, isDescending: Bool) -> [Int64]? {
-        guard column.validity == nil else { return nil }
-        let flip: Int64 = isDescending ? -1 : 0
-        return switch column.type.storage {
-        case .int32: column.withValues(as: Int32.self) { $0.map { Int64($0) ^ flip } }
-        case .int64: column.withValues(as: Int64.self) { $0.map { $0 ^ flip } }
-        default: nil
+    /// For each row, `width` numbers that sort as its first keys do, and are quicker to compare. They stand for the keys up to
+    /// the first one that has a NULL, or other values than whole numbers and times. The order of arrival has only such keys.
+    private static func ranks(of columns: [Column], by keys: ArraySlice<SortKey>) -> (ranks: [Int64], width: Int) {
+        let plain: ArraySlice<SortKey> = keys.prefix {
+            columns[$0.column].validity == nil && [.int32, .int64].contains(columns[$0.column].type.storage)
         }
+        let width: Int = plain.count
+        var ranks: [Int64] = Array(repeating: 0, count: width * (columns.first?.count ?? 0))
+        for (place, key) in plain.enumerated() {
+            func take<Value: FixedWidthInteger & FixedWidthValue>(_: Value.Type) {
+                columns[key.column].withValues(as: Value.self) { values in
+                    for row in 0..<ranks.count / width {
+                        ranks[row * width + place] = Int64(values[row]) ^ (key.descending ? -1 : 0)
+                    }
+                }
+            }
+            if columns[key.column].type.storage == .int32 { take(Int32.self) } else { take(Int64.self) }
+        }
+        return (ranks, width)
     }
 
     /// Negative if the first row comes before the second.
