@@ -22,6 +22,8 @@ final class Portal {
     /// nil for a declared cursor.
     var source: (statement: Described, arguments: [Datum])?
     var formats: Formats = .all(isBinary: false)
+    /// Set if the statement has run as a part of a ``WritePipeline``, and is not answered yet.
+    var result: StatementResult?
     /// Set once the statement has run.
     var answer: Answer?
     /// The part of a transaction with which it ends. nil once it has outlived that.
@@ -52,7 +54,7 @@ extension Conversation {
         return made
     }
 
-    private func statement(named name: String) async throws(SessionError) -> Described {
+    func statement(named name: String) async throws(SessionError) -> Described {
         guard name.isEmpty else { return description(of: try await session.statement(named: name)) }
         if let unnamedStatement { return unnamedStatement }
         throw SessionError(.statement, .invalidSQLStatementName, "unnamed prepared statement does not exist")
@@ -65,7 +67,12 @@ extension Conversation {
 
     func bind(_ message: FrontendMessage.Bind) async throws(SessionError) {
         if message.portal.isEmpty { unnamedPortal = nil }
-        let known: Described = try await statement(named: message.statement)
+        let portal: Portal = try portal(for: message, try await statement(named: message.statement))
+        if message.portal.isEmpty { unnamedPortal = portal } else { try await keep(portal, as: message.portal) }
+        link.out.signal(.bindComplete)
+    }
+
+    func portal(for message: FrontendMessage.Bind, _ known: Described) throws(SessionError) -> Portal {
         let (given, wanted): (Int, Int) = (message.values.count, known.parameters.count)
         if let count: Int = message.formats.count, count != given {
             throw .violation("bind message has \(count) parameter formats but \(given) parameters")
@@ -89,8 +96,7 @@ extension Conversation {
             portal.memory = share
         }
         (portal.source, portal.formats) = ((known, try arguments(message, known.parameters)), message.resultFormats)
-        if message.portal.isEmpty { unnamedPortal = portal } else { try await keep(portal, as: message.portal) }
-        link.out.signal(.bindComplete)
+        return portal
     }
 
     func arguments(_ message: FrontendMessage.Bind, _ types: [WireType]) throws(SessionError) -> [Datum] {
@@ -185,7 +191,10 @@ extension Conversation {
     func run(_ portal: Portal) async throws(SessionError) {
         guard portal.answer == nil, let (known, arguments) = portal.source else { return }
         defer { portal.answer = portal.answer ?? Answer("") }
-        let result: StatementResult = try await session.execute(known.statement, arguments: arguments)
+        let result: StatementResult =
+            if let done: StatementResult = portal.result.take() { done } else {
+                try await session.execute(known.statement, arguments: arguments)
+            }
         portal.answer = try await answer(
             to: known.statement.statementText, result, known.statement.transfer, isAlone: true)
     }

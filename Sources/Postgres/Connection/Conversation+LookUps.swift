@@ -11,7 +11,8 @@ extension Conversation {
     /// Answers if all that has come is one such statement, and nothing has to be waited for. Otherwise it takes no message and
     /// returns false. Call it only while no message is being handled.
     func lookUpAtOnce() -> Bool {
-        guard !isSkipping, subscription == nil, link.decoder.heldBytes <= Self.lookUpBytesMax, link.channel.isWritable,
+        guard !isSkipping, subscription == nil, pipeline == nil, link.decoder.heldBytes <= Self.lookUpBytesMax,
+            link.channel.isWritable,
             link.decoder.nextType == UInt8(ascii: "B")
                 || link.decoder.nextType == UInt8(ascii: "Q") && link.decoder.heldBytes <= 64
         else { return false }

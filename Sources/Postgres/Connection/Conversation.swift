@@ -27,6 +27,7 @@ final class Conversation {
     /// The statements that were bound lately.
     var described: [ObjectIdentifier: Described] = [:]
     var unnamedPortal: Portal?
+    var pipeline: WritePipeline?
     /// Named portals and declared cursors.
     var portals: [String: Portal] = [:]
     /// The part of a transaction that new portals belong to: since its beginning, or since its last savepoint.
@@ -81,6 +82,11 @@ final class Conversation {
     }
 
     private func handle(_ message: FrontendMessage) async {
+        if await joinPipeline(message) { return }
+        if let waiting: WritePipeline = pipeline.take() {
+            do { try await answer(waiting) } catch { await end(isOwedReady: false, after: error) }
+            if await joinPipeline(message) { return }
+        }
         var isOwedReady: Bool = false
         do throws(SessionError) {
             switch message {

@@ -40,6 +40,12 @@ final class KeyValues {
         return slots
     }
 
+    /// Whether any row has another value than its partner.
+    func differ(_ rows: Delta, _ partners: Delta) throws(SessionError) -> Bool {
+        let (own, others): (Delta, Delta) = (try values(of: rows), try values(of: partners))
+        return slots(of: own) != slots(of: others)
+    }
+
     /// Keeps the values of `rows`, unless their partners in `others` have the same. With `keepsBoth`, those of the partners follow.
     func note(_ rows: Delta, beside others: Delta?, keepsBoth: Bool = false) throws(SessionError) {
         var values: Delta = try values(of: rows)

@@ -36,6 +36,18 @@ final class RunningWrite {
         var earliestTime: Int64?
     }
 
+    /// What it needs if it stands for many runs of a ``RepeatedWrite``.
+    struct Repeats {
+        /// A row for each run.
+        let arguments: Delta
+        let conflictUpdate: RepeatedWrite.Steps?
+        /// With ON CONFLICT: the runs that have written a row.
+        var written: [Int] = []
+        /// Whether an update has changed the value of a unique key. Single runs might then have met a duplicate.
+        var hasChangedKeys: Bool = false
+    }
+
+    var repeats: Repeats?
     let plan: WritePlan
     let target: WriteTarget
     let statement: RunningStatement
@@ -47,6 +59,8 @@ final class RunningWrite {
     /// The unique and foreign keys whose values it may change, and the keys in which ON CONFLICT looks.
     let checked: [KeyValues]
     let arbiters: [KeyValues]
+    /// How many of the ``checked`` keys, from the first on, are unique keys.
+    private let uniqueCount: Int
     /// The foreign keys that refer to values which it may remove.
     let referrers: [(key: ForeignKey, values: KeyValues)]
     /// How many rows of its source it has seen, and how many it has written.
@@ -75,7 +89,9 @@ final class RunningWrite {
         }
         let keys: [TableKey] =
             plan.verb == .delete || plan.verb == .truncate ? [] : target.uniques + target.references.map(\.child)
-        checked = try keys.filter { $0.columns.isEmpty || $0.columns.contains(where: changes) }.map(KeyValues.init)
+        func mayChange(_ key: TableKey) -> Bool { key.columns.isEmpty || key.columns.contains(where: changes) }
+        checked = try keys.filter(mayChange).map(KeyValues.init)
+        uniqueCount = keys.prefix(target.uniques.count).count(where: mayChange)
         arbiters = try plan.arbiters.map(KeyValues.init)
         var referrers: [(key: ForeignKey, values: KeyValues)] = []
         for key in target.referrers where key.parent.columns.contains(where: changes) {
@@ -86,7 +102,14 @@ final class RunningWrite {
 
     /// Tells the keys of rows that come, go, or change in pairs.
     func note(old: Delta?, new: Delta?) throws(SessionError) {
-        if let new, new.count > 0 { for values in checked { try values.note(new, beside: old) } }
+        if let new, new.count > 0 {
+            for values in checked { try values.note(new, beside: old) }
+            if let old, repeats != nil {
+                for values in checked.prefix(uniqueCount) where try values.differ(old, new) {
+                    repeats?.hasChangedKeys = true
+                }
+            }
+        }
         if let old, old.count > 0 {
             for (_, values) in referrers { try values.note(old, beside: new, keepsBoth: true) }
         }

@@ -48,7 +48,8 @@ extension SQLSession {
         try await add(new: rows.gather(new), rules, write)
         guard !old.isEmpty else { return }
         let excluded: Delta = rows.gather(old)
-        try await update(try await presentRows(of: excluded, keys, write), with: excluded, write)
+        let present: Delta = try await presentRows(of: excluded, keys, write, width: write.table.columns.count)
+        try await update(present, with: excluded, write)
     }
 
     /// DO UPDATE, for pairs of rows.
@@ -59,10 +60,15 @@ extension SQLSession {
         let places: Column = Column.bigints(excluded.offsets(at: excluded.columns.count - 1).map { $0 + 1 })
         var pairs: Delta = Delta(columns: present.columns + excluded.columns, count: excluded.count)
         pairs.columns[pairs.columns.count - 1] = places
-        try await change(
-            try await self.rows(of: query, given: [pairs], in: write.statement),
-            try RowRules(update, write.target, clock: write.open.clock),
-            write)
+        let source: Rows
+        if let repeats: RunningWrite.Repeats = write.repeats, let steps: RepeatedWrite.Steps = repeats.conflictUpdate {
+            let runs: [Int32] = Self.runs(of: pairs).map { Int32($0) }
+            source = Rows(
+                QueryResult(columns: [], batches: [try steps.apply(to: pairs, ofRuns: runs, repeats.arguments).rows]))
+        } else {
+            source = try await self.rows(of: query, given: [pairs], in: write.statement)
+        }
+        try await change(source, try RowRules(update, write.target, clock: write.open.clock), write)
     }
 
     /// They are even. An odd one tells `xmax` that ON CONFLICT has updated the row.
@@ -70,6 +76,9 @@ extension SQLSession {
         defer { write.seenCount += count }
         return Column.bigints((write.seenCount..<write.seenCount + count).map { Int64(2 * $0) })
     }
+
+    /// The numbers of the source's rows whose places are in the last column.
+    private static func runs(of rows: Delta) -> [Int] { rows.offsets(at: rows.columns.count - 1).map { Int($0) / 2 } }
 
     private func add(new rows: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
         try write.note(old: nil, new: rows)
@@ -86,6 +95,7 @@ extension SQLSession {
         guard rows.count > 0 else { return }
         write.add(rows, written: written, deletes: deletes, keys: keys)
         write.count += rows.count
+        if write.plan.conflict != nil { write.repeats?.written += Self.runs(of: rows) }
         if write.plan.returning != nil {
             write.returned.append(rows)
             write.returnedBytes += rows.byteCount
@@ -127,9 +137,23 @@ extension SQLSession {
         try await rows { catalog throws(SQLError) in try target.rows(catalog, limit: 1) }.pull() != nil
     }
 
-    /// For each of the rows, the one that has its key now, with the table's columns.
-    private func presentRows(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError)
-        -> Delta
+    /// The rows that have these keys now, with the table's ``TableSchema/sourceColumns``, and the places of their keys.
+    func presentRows(withKeys key: [Column], _ write: RunningWrite) async throws(SessionError) -> ([Int32], Delta) {
+        guard let keys: OwnTable = write.keys else { preconditionFailure("\(write.table.name) has no key") }
+        let (table, count): (TableSchema, Int) = (write.table, key[0].count)
+        var wanted = Delta(columns: table.sourceColumns.map { Column(nulls: count, of: $0.type) }, count: count)
+        for (column, values) in zip(table.primaryKey, key) { wanted.columns[column] = values }
+        let complete: [Int32] = (0..<Int32(count)).filter { row in !key.contains { $0.isNull(Int(row)) } }
+        let slots: [Int32] = try await slots(of: wanted.gather(complete), keys, write)
+        let places: [Int32] = zip(complete, slots).filter { keys.marks[Int($1)] != Mark.absent }.map(\.0)
+        let rows: Delta = try await presentRows(of: wanted.gather(places), keys, write, width: wanted.columns.count)
+        guard rows.count == places.count else { throw Self.deletedMeanwhile }
+        return (places, rows)
+    }
+
+    /// For each of the rows, the one that has its key now, with so many of the table's ``TableSchema/sourceColumns``.
+    private func presentRows(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite, width: Int)
+        async throws(SessionError) -> Delta
     {
         let (table, slots): (TableSchema, [Int32]) = (write.table, keys.slots(of: rows))
         let committed: Delta = rows.kept { keys.marks[Int(slots[$0])] == Mark.committed }
@@ -148,7 +172,7 @@ extension SQLSession {
             }
         }
         found = found.filter { $0.count > 0 }.map {
-            Delta(columns: Array($0.columns[..<table.columns.count]), count: $0.count)
+            Delta(columns: Array($0.columns[..<width]), count: $0.count)
         }
         let all: Delta = found.isEmpty ? rows.gather([]) : Delta(joining: found)
         // Of a key's own changes, the last one counts.

@@ -107,7 +107,7 @@ extension SQLSession {
         return try await end(write)
     }
 
-    private func begin(_ given: WritePlan, _ target: WriteTarget, of statement: RunningStatement)
+    func begin(_ given: WritePlan, _ target: WriteTarget, of statement: RunningStatement)
         async throws(SessionError) -> RunningWrite
     {
         let open: Transaction = statement.open
@@ -161,7 +161,7 @@ extension SQLSession {
         try holdMemory(of: write.open, besides: bytes)
     }
 
-    private func end(_ write: RunningWrite) async throws(SessionError) -> StatementResult {
+    func end(_ write: RunningWrite) async throws(SessionError) -> StatementResult {
         // Sub-queries of RETURNING see the table as it was.
         var returned: Rows?
         if let query: WritePlan.Query = write.plan.returning {
