@@ -30,8 +30,7 @@ package struct Supply: Sendable {
     package private(set) var fallible: Set<OperatorID> = []
 
     private let catalog: CatalogState
-    private let nodes: [OperatorID: GraphNode]
-    /// The views that have rows, by the node that gives them.
+    /// Of the nodes that feed the new ones: the first view that has their rows.
     private var views: [OperatorID: RelationID] = [:]
     /// See ``CatalogState/joinInputs(lentTo:)``.
     private var lent: [Tap] = []
@@ -47,22 +46,26 @@ package struct Supply: Sendable {
     ) {
         (self.catalog, self.repeatsErrors) = (catalog, repeatsErrors)
         self.reach = reach
-        nodes = Dictionary(catalog.nodes.map { ($0.id, $0) }) { first, _ in first }
         let own: Set<OperatorID> = Set(new.map(\.id))
-        for node in catalog.nodes.reversed() where !own.contains(node.id) {
-            if case .view(let view) = node.kind, hasRows(node) { views[node.inputs[0]] = view.id }
-        }
         var wanted: Set<OperatorID> = Set(new.flatMap(\.inputs)).subtracting(own)
+        let feeders: [GraphNode] = catalog.nodes(upTo: wanted)
+        // The nodes of a table have many readers, and no view stands for them.
+        for feeder in feeders where catalog[feeder.owner]?.schema == nil {
+            for node in catalog.nodes(with: .reads(feeder.id)).reversed() where !own.contains(node.id) {
+                if case .view(let view) = node.kind, hasRows(node) { views[feeder.id] = view.id }
+            }
+        }
         for tap in catalog.joinInputs(lentTo: new) {
-            guard let join: GraphNode = nodes[tap.node], let port: Int = tap.port, keepsInput(port, of: join) else {
+            guard let join: GraphNode = catalog.node(tap.node), let port: Int = tap.port, keepsInput(port, of: join)
+            else {
                 continue
             }
             if allows(tap) { lent.append(tap) } else { lost.insert(tap.node) }
         }
         taps = lent
-        for node in catalog.nodes.reversed() where wanted.contains(node.id) { supply(node, &wanted) }
+        for node in feeders.reversed() where wanted.contains(node.id) { supply(node, &wanted) }
         // A table that is read anyway has its own operators in the lane.
-        taps.removeAll { [tables, nodes] in nodes[$0.node].map { tables.contains($0.owner) } == true }
+        taps.removeAll { [tables, catalog] in catalog.node($0.node).map { tables.contains($0.owner) } == true }
         copies.reverse()
         findLost()
         for tap in taps { fallible.formUnion(fallible(upTo: tap)) }
@@ -89,7 +92,7 @@ package struct Supply: Sendable {
             return copies.append(copy)
         }
         for (port, input) in node.inputs.enumerated() {
-            let tap: Tap = Tap(node: node.id, port: port, types: nodes[input]?.types ?? [])
+            let tap: Tap = Tap(node: node.id, port: port, types: catalog.node(input)?.types ?? [])
             if keepsInput(port, of: node), allows(tap) {
                 taps.append(tap)
                 copy.inputs[port] = tap.standIn
@@ -104,10 +107,10 @@ package struct Supply: Sendable {
     /// it is the node before the exchange. Empty for other taps.
     private func indexed(by tap: Tap) -> [OperatorID] {
         if lent.contains(tap) { return [catalog.origin(ofLent: tap)].compactMap(\.self) }
-        guard let index: GraphNode = nodes[tap.node], case .index = index.kind else { return [] }
+        guard let index: GraphNode = catalog.node(tap.node), case .index = index.kind else { return [] }
         var found: [OperatorID] = index.inputs
-        while let node: GraphNode = nodes[found[found.count - 1]],
-            let input: GraphNode = node.inputs.first.flatMap({ nodes[$0] })
+        while let node: GraphNode = catalog.node(found[found.count - 1]),
+            let input: GraphNode = node.inputs.first.flatMap({ catalog.node($0) })
         {
             switch node.kind {
             case .exchange: break
@@ -122,7 +125,7 @@ package struct Supply: Sendable {
 
     /// Whether its rows come from the log, and may be on any worker.
     private func isUnplaced(_ id: OperatorID) -> Bool {
-        guard let node: GraphNode = nodes[id] else { return false }
+        guard let node: GraphNode = catalog.node(id) else { return false }
         switch node.kind {
         case .source: return true
         case .filter, .project, .expand: return isUnplaced(node.inputs[0])
@@ -131,7 +134,7 @@ package struct Supply: Sendable {
     }
 
     private func allows(_ tap: Tap) -> Bool {
-        switch (nodes[tap.node]?.kind, reach) {
+        switch (catalog.node(tap.node)?.kind, reach) {
         case (_, .all), (.upsert, _), (.index, .tablesAndIndexes): !repeatsErrors || fallible(upTo: tap).isEmpty
         default: false
         }
@@ -139,10 +142,10 @@ package struct Supply: Sendable {
 
     /// Views and tables answer for their own errors.
     private func fallible(upTo tap: Tap) -> Set<OperatorID> {
-        var open: [OperatorID] = tap.port.flatMap { nodes[tap.node]?.inputs[$0] }.map { [$0] } ?? [tap.node]
+        var open: [OperatorID] = tap.port.flatMap { catalog.node(tap.node)?.inputs[$0] }.map { [$0] } ?? [tap.node]
         var (seen, found): (Set<OperatorID>, Set<OperatorID>) = ([], [])
         while let id: OperatorID = open.popLast() {
-            guard seen.insert(id).inserted, let node: GraphNode = nodes[id] else { continue }
+            guard seen.insert(id).inserted, let node: GraphNode = catalog.node(id) else { continue }
             if case .view = node.kind { continue }
             if node.mayFail { found.insert(id) }
             open += node.inputs
@@ -186,7 +189,7 @@ package struct Supply: Sendable {
     }
 
     private func isNeverNull(_ column: Int, of id: OperatorID) -> Bool {
-        guard let node: GraphNode = nodes[id] else { return false }
+        guard let node: GraphNode = catalog.node(id) else { return false }
         switch node.kind {
         case .source(let table): return catalog[table]?.schema?.sourceColumns[column].isNullable == false
         case .view(let view):
@@ -198,7 +201,7 @@ package struct Supply: Sendable {
         case .aggregate(let aggregate):
             return column < aggregate.groupBy.count && isNeverNull(aggregate.groupBy[column], of: node.inputs[0])
         case .join(let join):
-            let width: Int = nodes[node.inputs[0]]?.types.count ?? 0
+            let width: Int = catalog.node(node.inputs[0])?.types.count ?? 0
             return column < width
                 ? join.kind != .full && isNeverNull(column, of: node.inputs[0])
                 : join.kind == .inner && isNeverNull(column - width, of: node.inputs[1])

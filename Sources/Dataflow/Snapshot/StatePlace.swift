@@ -41,6 +41,9 @@ struct RowPlaces {
         types[node.id] = node.types
     }
 
+    /// Removes a node that no other one reads.
+    mutating func remove(_ id: OperatorID) { (outputs[id], types[id]) = (nil, nil) }
+
     /// Adds a node as if it left its input's rows where they are.
     mutating func pass(_ node: GraphNode) { (outputs[node.id], types[node.id]) = (self[node.inputs[0]], node.types) }
 

@@ -14,12 +14,7 @@ package final class Worker {
     private(set) lazy var vnodeRows = VNodeCounter()
     var nodes: [OperatorID: Node] = [:]
     /// In topological order.
-    var order: [OperatorID] = [] {
-        didSet {
-            knownPlaces = nil
-            entries = []
-        }
-    }
+    var order: [OperatorID] = [] { didSet { entries = [] } }
     /// The nodes at which rows have come in, by the last bits of their ids. So a batch needs no dictionary.
     private var entries: ContiguousArray<Node?> = []
     /// See ``places``.
@@ -161,6 +156,7 @@ package final class Worker {
         precondition(nodes[node.spec.id] == nil, "operator \(node.spec.id.rawValue) is installed twice")
         nodes[node.spec.id] = node
         order.append(node.spec.id)
+        knownPlaces?.add(node.spec)
         owned[node.spec.owner, default: []].append(node)
         addedCount += 1
         node.rank = addedCount
@@ -200,6 +196,7 @@ package final class Worker {
     func reconnect(_ all: [Node]) {
         nodes = Dictionary(uniqueKeysWithValues: all.map { ($0.id, $0) })
         order = all.map(\.id)
+        knownPlaces = nil
         for node in all {
             addedCount += 1
             node.rank = addedCount
@@ -314,6 +311,7 @@ package final class Worker {
         unrouted = (unrouted + withFeeders(gone)).filter { !ids.contains($0.spec.id) }
         for node in gone {
             order.remove(at: place(of: node))
+            knownPlaces?.remove(node.spec.id)
             nodes[node.spec.id] = nil
             if case .source(let table) = node.spec.kind, sources[table] == node.spec.id { sources[table] = nil }
         }
