@@ -132,6 +132,8 @@ extension DatabaseSession {
 struct TargetTraits: Sendable {
     /// Whether an index keeps just the key unique, so that a row can be changed in place.
     var upserts: Bool = false
+    /// Whether many rows may go through a temporary table.
+    var allowsTemporaryTables: Bool = false
     /// A foreign key that keeps a row from being deleted and inserted again.
     var referrer: String?
     /// For each column of a foreign key to the table itself: the key's name, the column, and the one that it refers to.

@@ -16,6 +16,10 @@ struct TableWrite {
     /// A statement is sent when it has so many bytes, or so many conditions.
     static let (bytesMax, conditionsMax): (Int, Int) = (512 << 10, 200)
 
+    /// Fewer rows do not pay for making a temporary table. MariaDB gains nothing from one, and MySQL refuses `LOAD DATA LOCAL`
+    /// by default, so both always get statements.
+    private static let bulkRowsMin: Int = 1000
+
     var removedCount: Int { removed.count }
     /// With the rows that replace others.
     var addedCount: Int { added.count }
@@ -153,14 +157,23 @@ struct TableWrite {
         // For a column that is GENERATED ALWAYS AS IDENTITY.
         let overriding: String = session.isMySQL ? "" : " OVERRIDING SYSTEM VALUE"
         let head: String =
-            "INSERT INTO \(name) (\((names + (others?.names ?? [])).joined(separator: ", ")))\(overriding) VALUES "
+            "INSERT INTO \(name) (\((names + (others?.names ?? [])).joined(separator: ", ")))\(overriding) "
+        // One statement must not meet a row twice, as it could where the table takes different keys for the same.
+        if rows.count >= Self.bulkRowsMin, others?.names.isEmpty != false, target.traits.allowsTemporaryTables,
+            target.looseKey.isEmpty, let session = session as? PostgresSession
+        {
+            return try session.load(
+                rows.lazy.map { [text] in text[$0.values].dropFirst().dropLast() },
+                like: "SELECT \(names.joined(separator: ", ")) FROM \(name)"
+            ) { head + $0 + clause }
+        }
         var values: [UInt8] = []
         for (index, row) in rows.enumerated() {
             if !values.isEmpty { values.append(UInt8(ascii: ",")) }
             values += text[row.values]
             if let others { values.insert(contentsOf: others.values[index].utf8, at: values.count - 1) }
             guard values.count >= Self.bytesMax || index == rows.count - 1 else { continue }
-            try session.query(head + String(decoding: values, as: UTF8.self) + clause)
+            try session.query(head + "VALUES " + String(decoding: values, as: UTF8.self) + clause)
             values.removeAll(keepingCapacity: true)
         }
     }

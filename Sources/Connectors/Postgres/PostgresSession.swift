@@ -168,7 +168,7 @@ final class PostgresSession: DatabaseSession {
                 PQresultErrorField(result, Int32(letter.value)).map { String(cString: $0) }
             }
             switch PQresultStatus(result) {
-            case PGRES_COPY_OUT, PGRES_COPY_BOTH: return []
+            case PGRES_COPY_IN, PGRES_COPY_OUT, PGRES_COPY_BOTH: return []
             case PGRES_FATAL_ERROR, PGRES_BAD_RESPONSE:
                 guard refusal == nil else { break }
                 code = field("C").map { SQLState($0) }
@@ -360,6 +360,8 @@ final class PostgresSession: DatabaseSession {
             AND indisunique AND NOT indisexclusion AND indimmediate AND indisvalid AND indpred IS NULL AND key @> '{\(ids)}' AND key <@ '{\(ids)}'
             """
         ).isEmpty
+        traits.allowsTemporaryTables =
+            try row("SELECT has_database_privilege(current_database(), 'TEMPORARY')", count: 1)[0] == "t"
         traits.selfReferences = try query(
             """
             SELECT conname, a.attname, b.attname FROM pg_constraint, unnest(conkey, confkey) k (own, other), pg_attribute a, pg_attribute b

@@ -187,3 +187,35 @@ def test_each_node_writes_its_own_rows(cluster: Cluster) -> None:
         cluster.settle()
         a.sql("DELETE FROM users WHERE id % 3 = 0")
         arrives(a, pg, "SELECT * FROM users ORDER BY id")
+
+
+@pytest.mark.parametrize("may_use_temporary_tables", [True, False])
+def test_many_rows_are_copied_in_bulk_with_their_values_as_they_are(bare: Bare, may_use_temporary_tables: bool) -> None:
+    with database("postgres") as db:
+        db("CREATE USER writer", "GRANT CREATE ON SCHEMA public TO writer", "CREATE TABLE commands (tag text)", "GRANT ALL ON commands TO writer",
+           "CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO commands VALUES (tg_tag); END'",
+           "CREATE EVENT TRIGGER note ON ddl_command_start EXECUTE FUNCTION note()")
+        if not may_use_temporary_tables:
+            db(f"REVOKE TEMPORARY ON DATABASE {db.name} FROM PUBLIC")
+        db.name_in(bare.start(), user="writer")
+        notes = ["NULL", None, "", "it's", "a,b", '"', "\\.", "\n\\.\n", "\r", "\\N", "é😀", " ", "(')"]
+        bare.sql("CREATE TABLE items (id int PRIMARY KEY, note text, tags text[], raw bytea); CREATE TABLE lines (note text)")
+        bare.append("items", [{"id": n, "note": notes[n % len(notes)], "tags": notes[:n % 5], "raw": "\\x0027"} for n in range(3000)])
+        bare.append("lines", [{"note": notes[n % len(notes)]} for n in range(3000)])
+        for name in ("items", "lines"):
+            sink(bare, name)
+        arrives(bare, db, 'SELECT * FROM lines ORDER BY note COLLATE "C"')
+        arrives(bare, db, "SELECT * FROM items ORDER BY id")
+        bare.sql("UPDATE items SET note = note || id")
+        arrives(bare, db, "SELECT * FROM items ORDER BY id")
+        assert bool(db("SELECT 1 FROM commands WHERE tag = 'CREATE TABLE AS'")) == may_use_temporary_tables
+
+
+def test_a_refused_row_is_found_among_rows_in_bulk(bare: Bare) -> None:
+    with database("postgres") as db:
+        db("CREATE TABLE items (id int PRIMARY KEY, code varchar(4) CHECK (code <> '77'), extra int DEFAULT 7)")
+        db.name_in(bare.start())
+        bare.sql("""CREATE TABLE items (id int PRIMARY KEY, code text);
+                    INSERT INTO items SELECT n, CASE n WHEN 2500 THEN 'too long' ELSE n::text END FROM generate_series(1, 5000) n""")
+        sink(bare, "items", ", on_error = 'skip'")
+        until("all other rows", lambda: db("SELECT count(*), sum(extra), sum(id) FROM items") == [(4998, 7 * 4998, 5000 * 5001 // 2 - 2577)])
