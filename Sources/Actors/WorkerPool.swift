@@ -12,7 +12,9 @@ package final class WorkerPool: Sendable {
     package final class Threads: Sendable {
         fileprivate let executors: [WorkerExecutor]
 
-        fileprivate init(_ workers: Range<Int>) { executors = workers.map { WorkerExecutor(index: $0) } }
+        fileprivate init(_ workers: Range<Int>) {
+            executors = workers.map { WorkerExecutor(index: $0, name: "worker \($0)") }
+        }
 
         deinit { for executor in executors { executor.stop() } }
 

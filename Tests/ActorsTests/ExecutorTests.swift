@@ -24,7 +24,7 @@ import Testing
     }
 
     @Test func jobsOfManyTasksRunOneAtATime() async {
-        let executor = WorkerExecutor(index: 0)
+        let executor = WorkerExecutor(index: 0, name: "test")
         let counter = Counter(executor)
         await withTaskGroup(of: Void.self) { group in
             for _ in 0..<8 {
@@ -36,7 +36,7 @@ import Testing
     }
 
     @Test func stepsAndJobsTakeTurnsWithoutAHop() async {
-        let executor = WorkerExecutor(index: 0)
+        let executor = WorkerExecutor(index: 0, name: "test")
         let counter = Counter(executor)
         executor.attach { [weak counter] in counter?.assumeIsolated { $0.step() } ?? false }
         await until { await counter.count >= 1_000 }
@@ -46,7 +46,7 @@ import Testing
     }
 
     @Test func actorsOnAStoppedExecutorStillAnswer() async {
-        let executor = WorkerExecutor(index: 0)
+        let executor = WorkerExecutor(index: 0, name: "test")
         let counter = Counter(executor)
         await counter.add()
         executor.stop()
@@ -56,7 +56,7 @@ import Testing
 
     /// A query may still read a view's rows when its generation is over.
     @Test func jobsOfAStoppedExecutorRunOneAtATimeOnItsThread() async {
-        let executor = WorkerExecutor(index: 0)
+        let executor = WorkerExecutor(index: 0, name: "test")
         let counter = Counter(executor)
         executor.stop()
         await withTaskGroup(of: Void.self) { group in

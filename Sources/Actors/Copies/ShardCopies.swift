@@ -6,7 +6,7 @@ internal import Log
 package actor ShardCopies {
     /// The other node's workers.
     package nonisolated let workers: Range<Int>
-    private nonisolated let executor = WorkerExecutor(index: -1)
+    private nonisolated let executor = WorkerExecutor(index: -1, name: "copies")
     private let clock = ShardClock()
     /// For each worker, all its shards, and the relations whose shards have all rows.
     private var sets: [ShardSet] = []

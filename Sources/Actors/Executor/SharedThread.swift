@@ -23,7 +23,7 @@ final class SharedThread: Sendable {
         nanosecondsLeft.store(Self.nanosecondsMax, ordering: .relaxed)
         let host: WorkerExecutor = thread.withLock { thread in
             if let thread { return thread }
-            let started = WorkerExecutor(index: -1)
+            let started = WorkerExecutor(index: -1, name: "small epochs")
             started.attach { [weak self] in self?.step() ?? false }
             thread = started
             return started

@@ -16,6 +16,8 @@ internal import Threads
 package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     /// The worker's number.
     package let index: Int
+    /// The name of its thread.
+    private let name: String
 
     private let mutex: UnsafeMutablePointer<pthread_mutex_t>
     private let condition: UnsafeMutablePointer<pthread_cond_t>
@@ -39,8 +41,9 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     /// Twice the nanoseconds of work. While the thread works, it is odd, and lacks the time of the clock.
     private let busy = Atomic<Int64>(0)
 
-    package init(index: Int) {
+    package init(index: Int, name: String) {
         self.index = index
+        self.name = name
         mutex = .allocate(capacity: 1)
         condition = .allocate(capacity: 1)
         pthread_mutex_init(mutex, nil)
@@ -63,9 +66,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     package static let stackBytes: Int = 64 << 20
 
     private func start() {
-        SystemThread.start(index < 0 ? "helper" : "worker \(index)", stackBytes: Self.stackBytes) {
-            ProcessMemory.reserving { self.run() }
-        }
+        SystemThread.start(name, stackBytes: Self.stackBytes) { ProcessMemory.reserving { self.run() } }
     }
 
     /// How many nanoseconds the thread has worked on jobs and slices.

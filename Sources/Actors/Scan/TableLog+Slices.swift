@@ -73,7 +73,7 @@ private actor SliceReader {
 
     nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
-    init(number: Int) { executor = WorkerExecutor(index: number) }
+    init(number: Int) { executor = WorkerExecutor(index: number, name: "log slices") }
 
     deinit { executor.stop() }
 

@@ -155,7 +155,7 @@ private actor Scanner {
 
     nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
-    init(number: Int) { executor = WorkerExecutor(index: number) }
+    init(number: Int) { executor = WorkerExecutor(index: number, name: "log scan") }
 
     deinit { executor.stop() }
 

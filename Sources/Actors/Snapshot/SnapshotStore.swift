@@ -9,7 +9,7 @@ internal import Synchronization
 package actor SnapshotStore {
     package nonisolated let folder: String
     package nonisolated let bucket: (any SnapshotBucket)?
-    private nonisolated let executor = WorkerExecutor(index: -1)
+    private nonisolated let executor = WorkerExecutor(index: -1, name: "snapshots")
     /// Whether workers have ever read or written their files here. Until then, the settings may be wrong.
     package private(set) var hasWorked = false
 

@@ -160,7 +160,7 @@ private actor SlowScan {
 
     nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
-    init(worker: Int) { executor = WorkerExecutor(index: worker) }
+    init(worker: Int) { executor = WorkerExecutor(index: worker, name: "view scan") }
 
     deinit { executor.stop() }
 

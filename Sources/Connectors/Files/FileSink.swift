@@ -14,7 +14,7 @@ actor FileSink: SinkTarget {
     private let folder: String
     private let format: any RecordFormat
     private let folders: FileFolders
-    private nonisolated let executor = WorkerExecutor(index: -1)
+    private nonisolated let executor = WorkerExecutor(index: -1, name: "file sink")
     /// The sink's name in the form used in file names.
     private let name: String
     private var mayHaveLeftovers = true

@@ -13,7 +13,7 @@ package actor FileThread {
 
     package init(folders: FileFolders = .all) {
         self.folders = folders
-        executor = WorkerExecutor(index: -1)
+        executor = WorkerExecutor(index: -1, name: "files")
     }
 
     deinit { executor.stop() }

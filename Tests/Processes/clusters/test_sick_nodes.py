@@ -100,8 +100,8 @@ def test_a_recovery_goes_on_without_a_node_that_cannot_read_its_files(cluster: C
 @contextmanager
 def hung_worker(node: Member) -> Iterator[None]:
     """The thread of the node's worker stands still, as under a debugger. All its other threads go on."""
-    # Threads of libraries take the name of the thread that starts them.
-    thread = min(int(task.name) for task in Path(f"/proc/{node.pid}/task").iterdir() if re.fullmatch(r"worker \d+\n", (task / "comm").read_text()))
+    # The kernel lists the newest thread last. Those of former generations stay for a while.
+    *_, thread = (int(task.name) for task in Path(f"/proc/{node.pid}/task").iterdir() if re.fullmatch(r"worker \d+\n", (task / "comm").read_text()))
     seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
     ptrace = ctypes.CDLL(None, use_errno=True).ptrace
     if ptrace(seize, thread, None, None):
