@@ -59,34 +59,14 @@ package struct PendingAmendment {
                 .statement, .dataException, "table \"\(table.name)\" refuses a row: \(problem.message)",
                 hint: Remedy.text(problem.code))
         }
+        var unread = UnreadFields(of: schema)
         for (record, place) in zip(records.records, places) {
             replacements[place.partition, default: []].append(
-                (schema.adding(from: text, to: record.value ?? []), place.offset))
+                (unread.adding(from: text, to: record.value ?? []), place.offset))
         }
         byteCount += records.bytes.count + 48 * records.count
         guard let time: Int = schema.eventTime?.column else { return }
         earliest = rows.columns[time].withValues(as: Int64.self) { $0.prefix(rows.count).reduce(earliest ?? .max, min) }
-    }
-}
-
-extension TableSchema {
-    /// A JSON record with those fields of a former one that no column reads, or has ever read.
-    package func adding(from former: [UInt8]?, to record: [UInt8]) -> [UInt8] {
-        guard format == .json, let former, record.count > 2, record.last == UInt8(ascii: "}") else { return record }
-        let names: [String] = columns.map(\.name) + (lineage.map { $0.retired + $0.fields.aliases.keys } ?? [])
-        var (whole, object): ([UInt8], JSONFields) = (record.dropLast(), JSONFields())
-        former.withUnsafeBytes { text in
-            guard object.read(text) else { return }
-            for field in object.fields {
-                let name = String(decoding: field.name, as: UTF8.self).plainLowercase
-                guard !names.contains(where: { $0.lowercased() == name }) else { continue }
-                whole += ",\"".utf8
-                whole += field.name
-                whole += "\":".utf8
-                whole += field.value
-            }
-        }
-        return whole.count < SourceDecoder.recordBytesMax ? whole + [UInt8(ascii: "}")] : record
     }
 }
 

@@ -43,12 +43,13 @@ extension PendingAmendment {
         }
         let places: [Int: [Int64: Int]] = replacements.mapValues { Dictionary(zip($0.map(\.former), 0...)) { $1 } }
         try await services.forEachBatch(of: schema.topic, at: void) { batch, partition in
+            var unread = UnreadFields(of: schema)
             for (offset, (key, value)) in zip(batch.firstOffset..., batch.records.records) {
                 guard let place: Int = places[partition]?[offset], let new: [UInt8] = records[partition]?[place] else {
                     continue
                 }
                 let former: [UInt8]? = value ?? key?.withUnsafeBytes { Replacement.row(in: $0).map { Array($0) } }
-                records[partition]?[place] = schema.adding(from: former, to: new)
+                records[partition]?[place] = unread.adding(from: former, to: new)
             }
         }
         return records
