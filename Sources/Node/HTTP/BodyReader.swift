@@ -18,6 +18,9 @@ struct BodyReader: Sendable {
     /// What is kept for each record besides its bytes: its length, its line and its place in the log.
     private static let recordBytes = 64
 
+    /// By this factor the room for a body of known length grows. Each step copies the body.
+    private static let growth: Int = 64
+
     /// Where a body may be large, what has come of it is held in `room`.
     func read(
         _ request: Request, _ context: NodeRequestContext, max: Int? = nil, in room: MemoryBudget.Share? = nil
@@ -35,6 +38,10 @@ struct BodyReader: Sendable {
         let collect = { @Sendable () async throws -> [UInt8] in
             var bytes: [UInt8] = []
             for try await part in body {
+                // A client that announces much and sends little must not get much.
+                if bytes.count + part.readableBytes > bytes.capacity, let length {
+                    bytes.reserveCapacity(min(length, Self.growth * (bytes.count + part.readableBytes)))
+                }
                 guard bytes.count + part.readableBytes <= max else {
                     throw Failure(.tooLarge, "the body has more than \(max) bytes")
                 }
