@@ -112,6 +112,7 @@ let shims: [Target] = [
     c("CProtobuf", cxx: "-O2", links: ["protobuf", "stdc++"]),
     c("CRE2", cxx: "-O3", links: ["re2", "stdc++"]),
     c("CRecords", cxx: "-O3", links: ["simdjson", "stdc++"]),
+    c("CSQLiteWrites", links: ["sqlite3"]),
 ]
 
 /// What plug-ins are written against.
@@ -124,14 +125,18 @@ let kit: [Target] = [
 let engine: [Module] = [
     Module(name: "Threads"),
     Module(name: "Binary"),
-    Module(name: "Log", on: ["Threads"], c: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CZstd", "CXXHash"]),
+    Module(
+        name: "Log", on: ["Threads"],
+        c: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CSQLiteWrites", "CZstd", "CXXHash"]),
     Module(name: "Values", on: ["Binary"], settings: unchecked + inlined),
     Module(
         name: "Functions", on: ["Values"], c: ["CCrypto", "CMalloc", "CRE2", "CRecords", "CUTF8Proc"],
         settings: unchecked),
     Module(name: "Plans", on: ["Values"]),
     Module(name: "Catalog", on: ["Plans"]),
-    Module(name: "Dataflow", on: ["Threads", "Functions", "Catalog"], c: ["CMalloc", "CXXHash"], settings: unchecked),
+    Module(
+        name: "Dataflow", on: ["Threads", "Functions", "Catalog"], c: ["CMalloc", "CXXHash"],
+        settings: unchecked),
     Module(name: "Reading", on: ["Dataflow"], c: ["CRecords"], settings: unchecked),
     Module(name: "Lake", on: ["Log", "Reading"], c: ["CParquet", "CXXHash", "CZstd"], settings: unchecked),
     Module(
@@ -209,7 +214,7 @@ let testTools: [Module] = [
 ]
 
 let tests: [Module] = [
-    Module(name: "LogTests", kind: .tests, on: ["Log"], c: ["CRdkafka", "CSQLite", "SQLiteTiming"]),
+    Module(name: "LogTests", kind: .tests, on: ["Log"], c: ["CRdkafka", "CSQLite", "CSQLiteWrites", "SQLiteTiming"]),
     Module(
         name: "DataflowTests", kind: .tests, on: ["Reading"], c: ["CRecords", "CXXHash"],
         exclude: ["", "type_", "json_", "array_", "range_"].flatMap {

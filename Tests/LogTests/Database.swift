@@ -4,8 +4,9 @@ import CSQLite
 final class Database {
     private var handle: OpaquePointer?
 
-    init(_ directory: TemporaryDirectory) throws {
-        guard sqlite3_open(directory.path + "/log.sqlite", &handle) == SQLITE_OK else { throw failure }
+    init(_ directory: TemporaryDirectory, vfs: UnsafePointer<CChar>? = nil) throws {
+        let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE
+        guard sqlite3_open_v2(directory.path + "/log.sqlite", &handle, flags, vfs) == SQLITE_OK else { throw failure }
         sqlite3_busy_timeout(handle, 600_000)
     }
 

@@ -1,4 +1,5 @@
 internal import CSQLite
+internal import CSQLiteWrites
 import Glibc
 
 /// One SQLite connection with its prepared statements. It belongs to one thread.
@@ -24,7 +25,7 @@ final class SQLiteConnection {
         pages = .allocate(capacity: 1)
         pages.initialize(to: 0)
         let flags = (isReader ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE) | SQLITE_OPEN_NOMUTEX
-        guard sqlite3_open_v2(path, &handle, flags, nil) == SQLITE_OK else {
+        guard sqlite3_open_v2(path, &handle, flags, isReader ? nil : sqlite_gathering_vfs()) == SQLITE_OK else {
             // If there is a handle, this object closes it.
             throw failure("opening \(path)")
         }
