@@ -105,6 +105,7 @@ let shims: [Target] = [
     library("CZlib", apt: "zlib1g-dev", pkgConfig: "zlib"),
     library("CZstd", apt: "libzstd-dev", pkgConfig: "libzstd"),
     c("CConsole", exclude: ["web"]),
+    c("CDirectReads"),
     c("CEdit", links: ["edit"]),
     c("CFutex"),
     c("CMalloc"),
@@ -135,7 +136,7 @@ let engine: [Module] = [
     Module(name: "Plans", on: ["Values"]),
     Module(name: "Catalog", on: ["Plans"]),
     Module(
-        name: "Dataflow", on: ["Threads", "Functions", "Catalog"], c: ["CMalloc", "CXXHash"],
+        name: "Dataflow", on: ["Threads", "Functions", "Catalog"], c: ["CDirectReads", "CMalloc", "CXXHash"],
         settings: unchecked),
     Module(name: "Reading", on: ["Dataflow"], c: ["CRecords"], settings: unchecked),
     Module(name: "Lake", on: ["Log", "Reading"], c: ["CParquet", "CXXHash", "CZstd"], settings: unchecked),

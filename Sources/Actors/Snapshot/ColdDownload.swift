@@ -53,6 +53,8 @@ final class ColdDownload: ColdSource {
         bytes.lowerBound / pieceBytes..<(bytes.upperBound + pieceBytes - 1) / pieceBytes
     }
 
+    var isComplete: Bool { copy.has(0..<copy.size) }
+
     func prefetch(_ bytes: Range<Int>) {
         if !copy.has(bytes) { state.withLock { begin(Self.pieces(bytes), most: Self.soonMax, &$0) } }
     }

@@ -28,6 +28,8 @@ package final class ColdDisk: Sendable {
     /// The bytes of state that may stay in memory.
     package let memoryMax: Int
     private let diskMax: Int
+    /// About how much memory is left for the kernel's cache.
+    private let cacheBytes: Int
     /// The last process met a damaged file, so a start reads all files whole.
     package let isSuspect: Bool
     /// A file cannot be read, so no row can be trusted any more.
@@ -49,16 +51,19 @@ package final class ColdDisk: Sendable {
     }
 
     package init(
-        folder: String, memoryMax: Int, diskMax: Int, isSuspect: Bool = false,
+        folder: String, memoryMax: Int, diskMax: Int, cacheBytes: Int = .max, isSuspect: Bool = false,
         whenFull: @escaping @Sendable (String) -> Void = { _ in }, fail: @escaping @Sendable (StateError) -> Never
     ) {
         (self.folder, self.memoryMax, self.diskMax, self.isSuspect) = (folder, memoryMax, diskMax, isSuspect)
         (self.whenFull, self.fail) = (whenFull, fail)
+        self.cacheBytes = cacheBytes
     }
 
     package var counters: Counters { state.withLock { $0 } }
 
     package var isUsed: Bool { counters.stores > 0 }
+
+    var exceedsCache: Bool { counters.bytes > cacheBytes }
 
     func count(_ change: (inout Counters) -> Void) { state.withLock { change(&$0) } }
 

@@ -62,10 +62,11 @@ final class ColdFiles: Sendable {
         return count >= fanIn ? count : parts.count >= waitingMax ? parts.count / 2 : 0
     }
 
-    /// All are merged once the newer ones may have replaced most of the oldest. So the disk has less than twice the state.
+    /// All are merged once the newer ones may have replaced most rows. So the disk has less than twice the state.
     private static func due(_ parts: [ColdPart], from first: Int) -> Int {
-        guard first == 0, let oldest: ColdRun = parts.first?.run else { return alike(parts[first...]) }
-        let isStale: Bool = parts.byteCount > oldest.size * 8 / 5 || parts.keyCount > oldest.index.keys * 2
+        guard first == 0 else { return alike(parts[first...]) }
+        let repeated: (bytes: Int, keys: Int) = parts.repeated
+        let isStale: Bool = repeated.bytes > parts.byteCount * 3 / 8 || repeated.keys > parts.keyCount / 2
         return isStale ? parts.count : alike(parts[...])
     }
 

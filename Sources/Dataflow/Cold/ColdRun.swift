@@ -4,6 +4,8 @@ internal import Synchronization
 
 /// Fills the file of a ``ColdRun`` while it is read already.
 package protocol ColdSource: Sendable {
+    /// Whether the file has all its bytes.
+    var isComplete: Bool { get }
     /// These bytes will be needed soon.
     func prefetch(_ bytes: Range<Int>)
     /// Returns once the file has them.
@@ -140,6 +142,9 @@ package final class ColdRun: Sendable {
 
     var isFile: Bool { if case .memory = storage { false } else { true } }
 
+    /// Whether its file may still lack some blocks.
+    var isBeingFetched: Bool { source?.isComplete == false }
+
     /// nil if it is in memory, or mapped.
     package var descriptor: Int32? { if case .file(let descriptor) = storage { descriptor } else { nil } }
 
@@ -228,8 +233,9 @@ struct ColdCursor {
     private(set) var entry: ColdEntry = ColdEntry(hash: 0)
     private(set) var isDone: Bool = true
     private let run: Unmanaged<ColdRun>
-    /// The blocks that it has not come to, and those that `buffer` has.
+    /// The blocks that it has not come to, and those that lie at `loadedStart`.
     private var (left, loaded): (Range<Int>, Range<Int>) = (0..<0, 0..<0)
+    private var loadedStart: UnsafeMutableRawPointer?
     private var rest: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
     private var buffer: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
@@ -243,6 +249,12 @@ struct ColdCursor {
     mutating func begin(_ blocks: Range<Int>) throws(StateError) {
         (left, rest, isDone) = (blocks, UnsafeRawBufferPointer(start: nil, count: 0), false)
         try advance()
+    }
+
+    /// The same for blocks that the caller has read already. They must stay at `start` until the next beginning.
+    mutating func begin(_ blocks: Range<Int>, readTo start: UnsafeMutableRawPointer?) throws(StateError) {
+        (loaded, loadedStart) = (start == nil ? 0..<0 : blocks, start)
+        try begin(blocks)
     }
 
     @inline(__always)
@@ -282,7 +294,7 @@ struct ColdCursor {
             (start, left) = (bytes.base + offset, block + 1..<left.upperBound)
         } else {
             if !loaded.contains(block) { try load(run) }
-            start = buffer.baseAddress.unsafelyUnwrapped + (offset - run.offset(of: loaded.lowerBound))
+            start = loadedStart.unsafelyUnwrapped + (offset - run.offset(of: loaded.lowerBound))
             left = block + 1..<left.upperBound
             guard start.load(as: UInt32.self) == ColdRun.checksum(start, bytes: size, id: run.id, number: block) else {
                 throw damage
@@ -299,6 +311,7 @@ struct ColdCursor {
             buffer.deallocate()
             buffer = .allocate(byteCount: size(), alignment: 16)
         }
+        loadedStart = buffer.baseAddress
         for ahead in 1...2 { run.prefetch(left.dropFirst(ahead * loaded.count).prefix(loaded.count)) }
         try run.read(at: run.offset(of: loaded.lowerBound), into: .init(rebasing: buffer[..<size()]))
     }

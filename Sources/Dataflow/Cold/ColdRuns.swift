@@ -20,6 +20,19 @@ extension [ColdPart] {
     var byteCount: Int { reduce(0) { $0 + $1.run.size } }
     var keyCount: Int { reduce(0) { $0 + $1.run.index.keys } }
 
+    /// About how many bytes and keys the runs have for keys that an older run has too. The first keys of their blocks are the sample.
+    var repeated: (bytes: Int, keys: Int) {
+        var total: (bytes: Int, keys: Int) = (0, 0)
+        for (place, part) in enumerated().dropFirst() {
+            let firsts: [UInt64] = part.run.index.firsts
+            let sample: [UInt64] = stride(from: 0, to: firsts.count, by: firsts.count / 64 + 1).map { firsts[$0] }
+            let known: Int = sample.count { hash in self[..<place].contains { $0.run.index.filter.mayContain(hash) } }
+            total.bytes += part.run.size / Swift.max(sample.count, 1) * known
+            total.keys += part.run.index.keys * known / Swift.max(sample.count, 1)
+        }
+        return total
+    }
+
     /// Passes on what one run in place of all would have, until `body` returns false. For `addsUp`, see
     /// ``ColdBatch/sort(addsUp:)``.
     @inline(__always)
@@ -103,7 +116,9 @@ extension [ColdPart] {
 
     /// The rows of some keys, which are ascending. All reads from a file are under way together. A key that a run
     /// resets is not looked for in older ones.
-    func read(_ keys: [UInt64], reads: inout Int) throws(StateError) -> ColdBatch {
+    ///
+    /// - Parameter avoidsCache: whether many reads should go past the kernel's cache.
+    func read(_ keys: [UInt64], avoidsCache: Bool, reads: inout Int) throws(StateError) -> ColdBatch {
         var (found, open, givers): (ColdBatch, [UInt64], Int) = (ColdBatch(), keys, 0)
         let shift: UInt64 = VNode.shift
         for part in reversed() where !open.isEmpty {
@@ -112,12 +127,16 @@ extension [ColdPart] {
             guard !wanted.isEmpty else { continue }
             let stretches: [(blocks: Range<Int>, keys: Range<Int>)] = run.stretches(of: wanted)
             if run.isFile { reads += stretches.count }
-            if stretches.count > 1 { for stretch in stretches { run.prefetch(stretch.blocks) } }
+            let direct: DirectReader? =
+                avoidsCache && stretches.count >= DirectReader.readsMin ? DirectReader(run) : nil
+            if direct == nil, stretches.count > 1 { for stretch in stretches { run.prefetch(stretch.blocks) } }
             var (cursor, closed): (ColdCursor, [UInt64]) = (ColdCursor(run), [])
-            defer { cursor.close() }
+            defer { withExtendedLifetime(direct) { cursor.close() } }
             let before: Int = found.entries.count
-            for stretch in stretches {
-                try cursor.begin(stretch.blocks)
+            var ready: ArraySlice<UnsafeMutableRawPointer> = []
+            for (number, stretch) in stretches.enumerated() {
+                if ready.isEmpty, let direct { ready = direct.read(stretches[number...].lazy.map { $0.blocks })[...] }
+                try cursor.begin(stretch.blocks, readTo: ready.popFirst())
                 for place in stretch.keys {
                     let hash: UInt64 = wanted[place]
                     while !cursor.isDone, cursor.entry.hash <= hash {

@@ -17,7 +17,10 @@ package struct ColdVersion: Sendable {
     func read(_ keys: [UInt64], on disk: ColdDisk) -> ColdBatch {
         var reads: Int = 0
         defer { if reads > 0 { disk.count { $0.reads += reads } } }
-        do throws(StateError) { return try parts.read(keys, reads: &reads) } catch { disk.fail(error) }
+        let avoidsCache: Bool = keys.count >= DirectReader.readsMin && disk.exceedsCache
+        do throws(StateError) { return try parts.read(keys, avoidsCache: avoidsCache, reads: &reads) } catch {
+            disk.fail(error)
+        }
     }
 
     /// Those of the keys that have many rows.

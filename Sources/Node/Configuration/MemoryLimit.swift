@@ -42,7 +42,8 @@ enum MemoryLimit {
         Thread.detachNewThread { Watchdog.run() }
     }
 
-    private static func machineBytes(_ groups: ControlGroups) -> Int {
+    /// The memory of the machine, or of the control group if that has less.
+    static func machineBytes(_ groups: ControlGroups) -> Int {
         min(sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE)), groups.memory ?? .max)
     }
 

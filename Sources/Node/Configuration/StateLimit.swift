@@ -47,7 +47,8 @@ struct StateLimit: Sendable, Equatable {
             flag: "--state-disk", logger, whenFull: whenFull)
         let note: String = "\(folder)/state.damaged"
         ColdDisk.shared = ColdDisk(
-            folder: folder, memoryMax: memory, diskMax: StateDisk.shared.diskMax ?? 0, isSuspect: unlink(note) == 0
+            folder: folder, memoryMax: memory, diskMax: StateDisk.shared.diskMax ?? 0,
+            cacheBytes: MemoryLimit.machineBytes(ControlGroups()) - memory, isSuspect: unlink(note) == 0
         ) { problem in
             logger.warning(whenFull, metadata: ["folder": "\(folder)", "reason": "\(problem)"])
         } fail: { error in

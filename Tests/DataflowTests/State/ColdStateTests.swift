@@ -50,6 +50,26 @@ struct ColdStateTests {
         return found.filter { $0.value != 0 }
     }
 
+    @Test("keys are found past the kernel's cache as through it", arguments: [0, Int.max])
+    func directReads(cacheBytes: Int) {
+        let disk = ColdDisk(folder: "/var/tmp", memoryMax: 1 << 20, diskMax: .max / 2, cacheBytes: cacheBytes) {
+            preconditionFailure("\($0)")
+        }
+        let table = ViewTable(types: [.bigint, .bigint], key: [0])
+        table.spill(to: disk)
+        for epoch: Int64 in 1...50 {
+            let keys = Array((epoch - 1) * 4000..<epoch * 4000)
+            table.apply(Delta(columns: [.bigints(keys), .bigints(keys.map { 3 * $0 + 1 })], count: 4000), epoch: epoch)
+        }
+        table.forget(before: 50)
+        for step in [20_011, 997, 53] {
+            let keys = Array(stride(from: 0, to: Int64(210_000), by: step))
+            let wanted = Dictionary(uniqueKeysWithValues: keys.filter { $0 < 200_000 }.map { ($0, 3 * $0 + 1) })
+            #expect(pairs(table.rows(asOf: 50, key: [Column.bigints(keys)])) == wanted)
+        }
+        #expect(disk.counters.reads > 200)
+    }
+
     @Test("a view is read as of recent epochs while its files are compacted")
     func epochs() {
         let table = ViewTable(types: [.bigint, .bigint], key: [0])

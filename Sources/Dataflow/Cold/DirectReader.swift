@@ -1,0 +1,48 @@
+internal import CDirectReads
+internal import Glibc
+
+/// Reads many blocks of a ``ColdRun`` at once, past the kernel's cache.
+///
+/// Where the files are larger than that cache, a block is gone from it before it is needed again. Putting it there would
+/// cost more than reading it.
+final class DirectReader {
+    private let run: ColdRun
+    private let descriptor: Int32
+    private let buffer: UnsafeMutableRawPointer = .allocate(byteCount: bufferBytes, alignment: ColdRun.pageBytes)
+    private var hasFailed: Bool = false
+
+    /// Fewer reads do not pay for opening the file again.
+    static var readsMin: Int { 8 }
+    private static var bufferBytes: Int { 768 << 10 }
+
+    /// nil if the run cannot be read in this way.
+    init?(_ run: ColdRun) {
+        guard !run.isBeingFetched, let cached: Int32 = run.descriptor, case let own = direct_open(cached), own >= 0
+        else { return nil }
+        self.run = run
+        descriptor = own
+    }
+
+    deinit {
+        close(descriptor)
+        buffer.deallocate()
+    }
+
+    /// Reads the first of these ranges of blocks, as many as fit, and returns where each lies until the next call.
+    ///
+    /// It returns none if the first one is too large, or if the kernel refuses. An ordinary read then tells any error of the disk.
+    func read(_ wanted: some Sequence<Range<Int>>) -> [UnsafeMutableRawPointer] {
+        guard !hasFailed else { return [] }
+        var ranges: [direct_range] = []
+        var used: Int = 0
+        for blocks in wanted.prefix(Int(direct_reads_max)) {
+            let start: Int = run.offset(of: blocks.lowerBound)
+            let count: Int = run.offset(of: blocks.upperBound) - start
+            guard used + count <= Self.bufferBytes else { break }
+            ranges.append(direct_range(offset: Int64(start), count: count, target: buffer + used))
+            used += count
+        }
+        hasFailed = !ranges.isEmpty && !direct_read(descriptor, ranges, Int32(ranges.count))
+        return hasFailed ? [] : ranges.map { $0.target }
+    }
+}
