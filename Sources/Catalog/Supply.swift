@@ -92,7 +92,7 @@ package struct Supply: Sendable {
             return copies.append(copy)
         }
         for (port, input) in node.inputs.enumerated() {
-            let tap: Tap = Tap(node: node.id, port: port, types: catalog.node(input)?.types ?? [])
+            let tap = Tap(node: node.id, port: port, types: catalog.node(input)?.types ?? [])
             if keepsInput(port, of: node), allows(tap) {
                 taps.append(tap)
                 copy.inputs[port] = tap.standIn

@@ -227,7 +227,8 @@ import Testing
         try await Pipeline.with(MemoryLog()) { coordinator in
             try await Pipeline.deploy([table, view], to: coordinator)
             _ = try await Pipeline.append(lines(0..<1), to: "t", of: coordinator)
-            let (key, dropped) = (AppendKey(key: "k1", bodyHash: 7), lines(1..<3))
+            let key = AppendKey(key: "k1", bodyHash: 7)
+            let dropped = lines(1..<3)
             let abandoned = Task {
                 withUnsafeCurrentTask { $0?.cancel() }
                 return try await Pipeline.append(dropped, to: "t", of: coordinator, key: key)

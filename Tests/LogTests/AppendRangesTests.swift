@@ -36,7 +36,8 @@ struct AppendRangesTests {
     @Test("ends that newer ones have overtaken cut no append")
     func overtakenEnds() {
         var ranges = AppendRanges()
-        let (first, second) = (Self.partitions[0], Self.partitions[1])
+        let first = Self.partitions[0]
+        let second = Self.partitions[1]
         ranges.add([(first, 0, 2), (second, 0, 3)])
         #expect(ranges.closed([first: 2, second: 3]) == [first: 2, second: 3])
         #expect(ranges.closed([first: 2, second: 0]) == [first: 2, second: 3])
@@ -45,7 +46,9 @@ struct AppendRangesTests {
     @Test("an ordered append waits for the earlier ones of its writer, and for no others")
     func orderedAppends() {
         var ranges = AppendRanges()
-        let (prices, sales, other) = (Self.partitions[0], Self.partitions[1], Self.partitions[2])
+        let prices = Self.partitions[0]
+        let sales = Self.partitions[1]
+        let other = Self.partitions[2]
         ranges.add([(prices, 0, 1)], inOrderOf: "a")
         ranges.add([(sales, 0, 1)], inOrderOf: "a")
         ranges.add([(other, 0, 1)], inOrderOf: "b")

@@ -42,7 +42,8 @@ import Testing
 
     @Test func anOrderedAppendMovesNoEndBeforeTheLastOneIsReached() {
         var driver = Driver()
-        let (prices, sales) = (TopicPartition("t", 0), TopicPartition("t", 1))
+        let prices = TopicPartition("t", 0)
+        let sales = TopicPartition("t", 1)
         func commit(_ partition: TopicPartition, at offset: Int64) {
             let run = OffsetRun(offset: offset, count: 1)
             _ = driver.news.commit([(partition, run)], by: "a", isOrdered: true, now: driver.now)

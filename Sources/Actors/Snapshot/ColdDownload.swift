@@ -35,7 +35,7 @@ final class ColdDownload: ColdSource {
     static func open(_ copy: BucketCopy, on disk: ColdDisk?, fillsAll: Bool) throws(SnapshotError) -> ColdRun {
         do throws(StateError) {
             let download = ColdDownload(copy, fillsAll: fillsAll)
-            let run: ColdRun = try ColdRun(descriptor: copy.descriptor, size: copy.size, on: disk, source: download)
+            let run = try ColdRun(descriptor: copy.descriptor, size: copy.size, on: disk, source: download)
             try SnapshotFile.name(run, after: copy.name)
             return run
         } catch {
@@ -68,7 +68,8 @@ final class ColdDownload: ColdSource {
             }
             if let failure, !failure.isTemporary || .now > end {
                 var error: StateError = StateError(failure.message)
-                (error.file, error.number) = (copy.name, failure.isTemporary ? ETIMEDOUT : 0)
+                error.file = copy.name
+                error.number = failure.isTemporary ? ETIMEDOUT : 0
                 throw error
             }
             usleep(500)  // tidy: allow, readers have threads of their own

@@ -145,7 +145,8 @@ extension SnapshotStore {
             source.lane ?? .main == .main
         {
             let (sizes, folder): ([String: Int], String) = (try await bucket.sizes(prefix: ""), folder)
-            let (kept, ahead): ([String: BucketCopy], Set<String>) = (keptCopies, Set(vnodesAhead.keys))
+            let kept: [String: BucketCopy] = keptCopies
+            let ahead: Set<String> = Set(vnodesAhead.keys)
             if let lost: String = cold.first(where: { sizes[$0] == nil }) {
                 throw SnapshotError(bucket.address + lost, "is missing")
             }

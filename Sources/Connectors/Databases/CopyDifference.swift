@@ -66,7 +66,8 @@ private struct CopyComparison {
     /// Returns false if records were deleted meanwhile.
     mutating func run() async throws(ConnectorError) -> Bool {
         let count: Int = offsets.reduce(0) { $0 + $1.count }
-        let (logged, copied): (KeySteps, KeySteps) = (KeySteps(keysMax: count), KeySteps(keysMax: count))
+        let logged = KeySteps(keysMax: count)
+        let copied = KeySteps(keysMax: count)
         for (partition, range) in offsets.enumerated() {
             let decoder: SourceDecoder = decoder(partition: partition, isOfLog: true)
             let isRead: Bool = try await read(partition, range) { (batch) throws(ConnectorError) in

@@ -169,7 +169,7 @@ package final class ColdRun: Sendable {
     /// The parts of the file that may have keys of these vnodes.
     package func bytes(ofVNodes isWanted: [Bool]) -> [Range<Int>] {
         isWanted.indices.filter { isWanted[$0] }.map { vnode in
-            let first: UInt64 = UInt64(vnode) << VNode.shift
+            let first = UInt64(vnode) << VNode.shift
             let own: Range<Int> = blocks(of: first...first + (1 << VNode.shift - 1))
             return offset(of: own.lowerBound)..<offset(of: own.upperBound)
         }
@@ -253,7 +253,8 @@ struct ColdCursor {
 
     /// The same for blocks that the caller has read already. They must stay at `start` until the next beginning.
     mutating func begin(_ blocks: Range<Int>, readTo start: UnsafeMutableRawPointer?) throws(StateError) {
-        (loaded, loadedStart) = (start == nil ? 0..<0 : blocks, start)
+        loaded = start == nil ? 0..<0 : blocks
+        loadedStart = start
         try begin(blocks)
     }
 

@@ -27,9 +27,8 @@ package struct SortedRows {
             comparisons += 1
             if comparisons & 0xFFFF == 0 { isOver = isCancelled() }
             for place in 0..<width {
-                let (own, other): (Int64, Int64) = (
-                    ranks[Int(first) * width + place], ranks[Int(second) * width + place]
-                )
+                let own: Int64 = ranks[Int(first) * width + place]
+                let other: Int64 = ranks[Int(second) * width + place]
                 if own != other { return own < other }
             }
             let result: Int = Self.compare(columns, Int(first), columns, Int(second), by: rest)

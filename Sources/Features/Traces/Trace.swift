@@ -103,7 +103,7 @@ extension Trace {
 
 /// It has a low priority, so that epochs go first.
 private actor TraceThread {
-    private nonisolated let executor: WorkerExecutor = WorkerExecutor(index: 0, name: "trace")
+    private nonisolated let executor = WorkerExecutor(index: 0, name: "trace")
 
     nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 

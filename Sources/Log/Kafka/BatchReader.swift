@@ -49,7 +49,9 @@ final class BatchReader {
         guard !lengths.isEmpty else { return }
         let records = RecordSet(bytes: bytes, lengths: lengths, places: places)
         batches.append(RecordBatch(firstOffset: first, appendTime: time, records: records))
-        (bytes, lengths, places) = ([], [], [])
+        bytes = []
+        lengths = []
+        places = []
     }
 
     /// All batches. `position` is how far the partition was read.

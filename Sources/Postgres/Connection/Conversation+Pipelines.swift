@@ -12,7 +12,8 @@ struct WritePipeline {
         var limit: Int?
     }
 
-    let statementName: String
+    /// The name that the client has given the statement.
+    let name: String
     let statement: Described
     var runs: [Run] = []
     var bytes: Int = 0
@@ -40,7 +41,7 @@ extension Conversation {
 
     private func join(_ bind: FrontendMessage.Bind) async -> Bool {
         do throws(SessionError) {
-            guard pipeline == nil || pipeline?.statementName == bind.statement && pipeline?.isFull == false else {
+            guard pipeline == nil || pipeline?.name == bind.statement && pipeline?.isFull == false else {
                 return false
             }
             let known: Described =
@@ -49,7 +50,7 @@ extension Conversation {
                 }
             guard known.statement.isWriteWithParameters else { return false }
             let portal: Portal = try portal(for: bind, known)
-            if pipeline == nil { pipeline = WritePipeline(statementName: bind.statement, statement: known) }
+            if pipeline == nil { pipeline = WritePipeline(name: bind.statement, statement: known) }
             pipeline?.runs.append(WritePipeline.Run(portal: portal))
             pipeline?.bytes += bind.values.reduce(0) { $0 + ($1?.readableBytes ?? 0) }
             return true

@@ -42,7 +42,8 @@ final class KeyValues {
 
     /// Whether any row has another value than its partner.
     func differ(_ rows: Delta, _ partners: Delta) throws(SessionError) -> Bool {
-        let (own, others): (Delta, Delta) = (try values(of: rows), try values(of: partners))
+        let own: Delta = try values(of: rows)
+        let others: Delta = try values(of: partners)
         return slots(of: own) != slots(of: others)
     }
 

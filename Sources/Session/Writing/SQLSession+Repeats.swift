@@ -137,7 +137,8 @@ extension RepeatedWrite.Steps {
     func apply(to rows: Delta, ofRuns runs: [Int32], _ arguments: Delta) throws(SessionError) -> (
         runs: [Int32], rows: Delta
     ) {
-        var (runs, rows): ([Int32], Delta) = (runs, rows)
+        var runs: [Int32] = runs
+        var rows: Delta = rows
         for step in steps {
             let input = Delta(columns: rows.columns + arguments.gather(runs).columns, count: rows.count)
             switch step {
@@ -145,7 +146,8 @@ extension RepeatedWrite.Steps {
             case .filter(let condition):
                 let passes: Column = try input.evaluating([condition])[0]
                 let kept: [Int32] = (0..<Int32(rows.count)).filter { passes.datum(at: Int($0)) == .boolean(true) }
-                (runs, rows) = (kept.map { runs[Int($0)] }, rows.gather(kept))
+                runs = kept.map { runs[Int($0)] }
+                rows = rows.gather(kept)
             }
         }
         return (runs, Delta(columns: Array(rows.columns.prefix(width)), count: rows.count))

@@ -140,7 +140,8 @@ extension SQLSession {
     /// The rows that have these keys now, with the table's ``TableSchema/sourceColumns``, and the places of their keys.
     func presentRows(withKeys key: [Column], _ write: RunningWrite) async throws(SessionError) -> ([Int32], Delta) {
         guard let keys: OwnTable = write.keys else { preconditionFailure("\(write.table.name) has no key") }
-        let (table, count): (TableSchema, Int) = (write.table, key[0].count)
+        let table: TableSchema = write.table
+        let count: Int = key[0].count
         var wanted = Delta(columns: table.sourceColumns.map { Column(nulls: count, of: $0.type) }, count: count)
         for (column, values) in zip(table.primaryKey, key) { wanted.columns[column] = values }
         let complete: [Int32] = (0..<Int32(count)).filter { row in !key.contains { $0.isNull(Int(row)) } }
