@@ -51,10 +51,12 @@ struct FinishedTables {
         return found.filter { !$0.value.tables.isEmpty }
     }
 
-    /// Whether a table ends with its files. All its versions must, because they share their records and their floors.
+    /// Whether a table ends with its files. The version that serves must too, because all versions share its records and floors.
     static func readsFilesOnce(_ id: RelationID, _ state: ControlState) -> Bool {
         guard let table: TableSchema = state.catalog[id]?.schema, table.readsFilesOnce else { return false }
-        return state.topics[table.topic]?.tables.contains { $0.schema.followsFiles } != true
+        return state.topics[table.topic]?.tables.contains {
+            $0.schema.followsFiles && state.catalog[$0.schema.id]?.standby == nil
+        } != true
     }
 
     /// The tables for whose watermarks a gate waits.

@@ -88,6 +88,8 @@ def test_a_finished_file_that_is_followed_later_closes_its_windows_as_any_follow
     write(folder / "app.log", [5, 6])
     until("the day with two records", lambda: closed(bare) == [1, 2, 4, 5])
     assert [row["n"] for row in bare.sql("SELECT n FROM daily ORDER BY window_start")] == [1, 1, 1, 2]
+    bare.sql("ALTER TABLE t SET (follow = false)")
+    until("the last day", lambda: closed(bare) == [1, 2, 4, 5, 6])
 
 
 def test_finished_files_hold_no_window_of_a_join(bare: Bare, folder: Path) -> None:
