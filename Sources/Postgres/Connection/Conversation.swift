@@ -92,8 +92,8 @@ final class Conversation {
             switch message {
             case .terminate, .password: link.end(.gone)
             case .sync:
-                (isSkipping, isOwedReady) = (false, true)
-                try await commit()
+                isOwedReady = true
+                try await commit(afterError: exchange(&isSkipping, with: false))
             case _ where isSkipping: break
             case .query(let text):
                 isOwedReady = true
@@ -173,8 +173,10 @@ final class Conversation {
     }
 
     /// Ends the implicit transaction, if there is one.
-    private func commit() async throws(SessionError) {
-        if Task.isCancelled { throw .cancelledByUser }
+    ///
+    /// - Parameter afterError: whether the client has got an error since its last Sync. A cancel must not give it a second one.
+    private func commit(afterError: Bool = false) async throws(SessionError) {
+        if Task.isCancelled, !afterError { throw .cancelledByUser }
         if let notice: String = try await session.endImplicitTransaction().notice { tell(notice) }
     }
 
