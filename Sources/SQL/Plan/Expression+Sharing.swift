@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// Keeps an expression from doubling at each level of nesting. A value that is used several times is copied while that is
 /// cheap, because the planner's rules see through copies. Otherwise it stands once: see ``Expression/sharingKey``.
@@ -52,7 +52,7 @@ extension Expression {
     }
 
     /// Puts expressions in the places of columns.
-    func substituting(_ expressions: [Expression]) -> Expression {
+    package func substituting(_ expressions: [Expression]) -> Expression {
         var uses: [Int: Int] = [:]
         forEachInput { if let index: Int = $0.columnIndex, index < expressions.count { uses[index, default: 0] += 1 } }
         // No rule sees through what is shared already, so more copies would be of no use.

@@ -62,15 +62,19 @@ extension SQLSession {
         }
     }
 
-    /// The primary key that each run meets. nil if it does not matter whether two runs meet the same.
+    /// The key by which each run finds its row. nil if it does not matter whether two runs meet the same.
     private func keys(of write: RepeatedWrite, _ plan: WritePlan, _ arguments: Delta, clock: Int64)
         throws(SessionError) -> [Column]?
     {
         switch (write.source, plan.rewrite) {
         case (.row(let key, _), _): return try arguments.evaluating(key)
         case (.values(let values), let rewrite?) where write.conflictUpdate != nil:
-            let source = Delta(columns: try arguments.evaluating(values), count: arguments.count)
-            return try source.evaluating(plan.targets[0].schema.primaryKey.map { rewrite.row[$0] })
+            let table: TableSchema = plan.targets[0].schema
+            let key: [Expression] =
+                plan.arbiters.first?.values ?? table.primaryKey.map { .column($0, type: table.columns[$0].type) }
+            let ofArguments: [Expression] = key.map { $0.substituting(rewrite.row).substituting(values) }
+            // A volatile value would be drawn twice. If such a key repeats, the statement fails, and the runs go one by one.
+            return ofArguments.contains(where: \.isVolatile) ? nil : try arguments.evaluating(ofArguments)
         default: return nil
         }
     }

@@ -3,6 +3,7 @@
 import random
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
@@ -10,7 +11,7 @@ from psycopg.pq import DiagnosticField, ExecStatus
 
 from testbed.postgres_client import address
 from testbed.real_postgres import real_postgres
-from testbed.support import Bare
+from testbed.support import Bare, until
 
 pytestmark = pytest.mark.seconds(15)
 TABLES = """
@@ -103,6 +104,25 @@ def test_a_later_run_does_not_free_a_unique_value_for_an_earlier_one(db: psycopg
     db.execute(f"{TABLES}; INSERT INTO names VALUES (1, 1, 0), (2, 2, 0)")
     answers = pipeline(db, "UPDATE names SET name = $2, n = $3 WHERE id = $1", [[1, 2, 0], [2, 1, 0]])
     assert answers[0][3] == b"23505"
+
+
+def test_an_upsert_by_another_key_draws_each_serial_number_once(db: psycopg.Connection, postgres: psycopg.Connection) -> None:
+    for connection in (db, postgres):
+        connection.execute("CREATE TABLE users (id serial PRIMARY KEY, name text, n int); CREATE UNIQUE INDEX ON users (lower(name))")
+        connection.cursor().executemany("INSERT INTO users (name, n) VALUES (%s, 1) ON CONFLICT (lower(name)) DO UPDATE SET n = users.n + 1",
+                                        [(name,) for name in "abAcbd"])
+    assert db.execute("TABLE users ORDER BY 1").fetchall() == postgres.execute("TABLE users ORDER BY 1").fetchall()
+
+
+def test_a_cancelled_pipeline_leaves_its_connection_usable(db: psycopg.Connection, bare: Bare) -> None:
+    db.execute(f"{TABLES}; INSERT INTO t VALUES (1, 1), (2, 2)")
+    with psycopg.connect(address(bare)) as holder, ThreadPoolExecutor() as threads:
+        holder.execute("UPDATE t SET n = 9 WHERE id = 1")
+        waiting = threads.submit(db.cursor().executemany, "UPDATE t SET n = %s WHERE id = %s", [(5, 1), (5, 2)])
+        until("a wait for the lock", lambda: bare.sql("SELECT 1 FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'UPDATE t SET n = $%'"))
+        db.cancel_safe()
+        assert isinstance(waiting.exception(), psycopg.errors.QueryCanceled)
+    assert db.execute("SELECT n FROM t ORDER BY id").fetchall() == [(9,), (2,)]
 
 
 def test_the_runs_share_one_statement(db: psycopg.Connection, bare: Bare) -> None:
