@@ -9,6 +9,7 @@
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <endian.h>
 #include <pthread.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -61,11 +62,16 @@ static int is_wal(int fd) {
     return length >= 4 && memcmp(path + length - 4, "-wal", 4) == 0;
 }
 
-static void wrote(const unsigned char *bytes, size_t size) {
+/* Whether a frame's header ends at this offset. The file's own header has 32 bytes, and its third word is the size of a page. */
+static int is_end_of_header(int fd, off64_t offset) {
+    uint32_t page_bytes;
+    return offset > 32 && pread(fd, &page_bytes, 4, 8) == 4 && (offset - 32) % (24 + be32toh(page_bytes)) == 24;
+}
+
+/* One write may have many frames. The log ends a write after the header of a frame that commits. */
+static void wrote(const unsigned char *bytes, size_t size, int ends_with_header) {
     pthread_mutex_lock(&lock);
-    if (size == 24) {
-        is_commit_page_next = (bytes[4] | bytes[5] | bytes[6] | bytes[7]) != 0;
-    } else if (size >= 512) {
+    if (size >= 512) {
         const unsigned char *at = bytes, *end = bytes + size;
         while ((at = memmem(at, end - at, MAGIC, sizeof MAGIC)) != NULL && end - at >= 16) {
             uint64_t number;
@@ -84,12 +90,13 @@ static void wrote(const unsigned char *bytes, size_t size) {
             is_commit_page_next = 0;
         }
     }
+    if (ends_with_header && size >= 24) is_commit_page_next = memcmp(bytes + size - 20, "\0\0\0\0", 4) != 0;
     pthread_mutex_unlock(&lock);
 }
 
 ssize_t pwrite64(int fd, const void *bytes, size_t size, off64_t offset) {
     ssize_t done = real_pwrite64(fd, bytes, size, offset);
-    if (done == (ssize_t)size && is_wal(fd)) wrote(bytes, size);
+    if (done == (ssize_t)size && is_wal(fd)) wrote(bytes, size, is_end_of_header(fd, offset + size));
     return done;
 }
 
