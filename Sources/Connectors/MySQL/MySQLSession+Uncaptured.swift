@@ -5,11 +5,19 @@ internal import Reading
 
 /// The changes of a table that a source would miss.
 extension MySQLSession {
+    private static let lacksPrivilege: UInt32 = 1227
+
     /// Whether the binary log has the rows that foreign keys change. MySQL logs them since 9.6, unless InnoDB is told to make
     /// these changes itself. A replica makes them as its source has, and nothing says how that was.
     func logsCascades() throws(ConnectorError) -> Bool {
         guard !isMariaDB, mysql_get_server_version(handle) >= 90_600 else { return false }
-        guard try query("SHOW REPLICA STATUS").isEmpty else { return false }
+        do throws(ConnectorError) {
+            guard try query("SHOW REPLICA STATUS").isEmpty else { return false }
+        } catch {
+            // A user who only polls or writes needs no such right, and reads no binary log.
+            guard mysql_errno(handle) == Self.lacksPrivilege else { throw error }
+            return false
+        }
         return try query("SHOW GLOBAL VARIABLES LIKE 'innodb_native_foreign_keys'").first?[1] != "ON"
     }
 
