@@ -1,5 +1,6 @@
 internal import CPlugin
 internal import Dataflow
+internal import Lake
 
 /// A column that a plug-in gets.
 struct ArrowInput {
@@ -44,7 +45,7 @@ enum ArrowExport {
             return made(
                 column.mapped { (id: UUIDValue) in UUIDValue(high: id.high.bigEndian, low: id.low.bigEndian) }.values)
         case .interval: return made(column.mapped(withNanoseconds).values)
-        case .text: return array(texts(of: column))
+        case .text: return array(column.texts())
         case .list(let element):
             let (builder, count): (ColumnBuilder, Int) = (ColumnBuilder(type: element), column.count)
             let ends: [Int] = (0..<count).map { row in
@@ -66,17 +67,6 @@ enum ArrowExport {
         return Interval(
             months: span.months, days: Int32(clamping: Int64(span.days) + days),
             microseconds: (span.microseconds - days * Timestamp.microsecondsPerDay) * 1_000)
-    }
-
-    private static func texts(of column: Column) -> Column {
-        let builder: ColumnBuilder = ColumnBuilder(type: .text, capacity: column.count)
-        var text: [UInt8] = []
-        for row in 0..<column.count {
-            text.removeAll(keepingCapacity: true)
-            TextFormat.append(column, row: row, to: &text)
-            if column.isNull(row) { builder.appendNull() } else { text.withUnsafeBufferPointer(builder.append(utf8:)) }
-        }
-        return builder.finish()
     }
 
     private static func list(of elements: Column, ends: [Int], validity: Validity?) -> ArrowArray {

@@ -11,7 +11,7 @@ package final class Rows: Sendable {
     private let stream: (@Sendable () async throws(SessionError) -> Delta?)?
     /// The remaining batches, in reverse order.
     private let rest: Mutex<(batches: [Delta], bytes: Int)>
-    private let memory: MemoryBudget.Share?
+    let memory: MemoryBudget.Share?
     /// Set if the rows are the changes of a subscription.
     package let endless: (any EndlessRows)?
 

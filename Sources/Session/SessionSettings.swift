@@ -26,6 +26,8 @@ package struct SessionSettings: Sendable {
     package var stalledClientLimit: Duration = .seconds(20)
     /// The earlier point at which queries read. nil for the newest epoch.
     package var asOf: AsOf?
+    /// Whether PostgreSQL's port sends results in Arrow's format.
+    package var sendsArrow: Bool = false
     /// The name that the client gives itself.
     package var applicationName = ""
     /// How values are read and printed.

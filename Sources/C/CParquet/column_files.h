@@ -169,9 +169,9 @@ template <class Work> const char *adding(dp_parquet_writer &writer, dp_piece *ch
 
 }  // namespace
 
-extern "C" __attribute__((visibility("default"))) const dp_columns dp_columns_1;
+extern "C" __attribute__((visibility("default"))) const dp_columns dp_columns_2;
 
-const dp_columns dp_columns_1 = {
+const dp_columns dp_columns_2 = {
     .add_field =
         [](dp_parquet_writer *writer, const char *name, dp_type_of_field own) {
             const auto numbered = [](int id) { return key_value_metadata({"PARQUET:field_id"}, {std::to_string(id)}); };
@@ -231,6 +231,33 @@ const dp_columns dp_columns_1 = {
                 }
                 reader->file = reader_of(*footer, {chunks, chunks + count}, &reader->memory, true);
                 reader->batches = take(reader->file->GetRecordBatchReader({group}, leaves));
+            });
+        },
+    .add_stream_field =
+        [](dp_parquet_writer *writer, const char *name, dp_type_of_field own, const char *sql_type) {
+            writer->fields.push_back(field(name, arrow_type(own.kind, own.precision, own.scale), true, key_value_metadata({"sql_type"}, {sql_type})));
+        },
+    .write_stream =
+        [](dp_parquet_writer *writer, const dp_values *values, int64_t count, dp_parquet_bytes *stream) {
+            return attempt(last_failure, [&] {
+                const auto all = schema(writer->fields);
+                auto options = ipc::IpcWriteOptions::Defaults();
+                options.memory_pool = system_memory_pool();
+                if (!writer->stream) writer->stream = take(ipc::MakeStreamWriter(writer->pipe, all, options));
+                ArrayVector columns;
+                for (int place = 0; count >= 0 && place < all->num_fields(); place++) columns.push_back(array_of(all->field(place)->type(), values[place]));
+                check(count < 0 ? writer->stream->Close() : writer->stream->WriteRecordBatch(*RecordBatch::Make(all, count, columns)));
+                *stream = writer->drain();
+            });
+        },
+    .open_stream =
+        [](dp_parquet_reader *reader, dp_parquet_bytes stream) {
+            return attempt(last_failure, [&] {
+                auto options = ipc::IpcReadOptions::Defaults();
+                options.memory_pool = &reader->memory;
+                options.use_threads = false;
+                const auto bytes = std::make_shared<io::BufferReader>(std::make_shared<Buffer>(std::string_view(stream.bytes, stream.count)));
+                reader->batches = take(ipc::RecordBatchStreamReader::Open(bytes, options));
             });
         },
 };

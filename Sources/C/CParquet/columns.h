@@ -1,4 +1,4 @@
-// Parquet files by columns, for the archive and for Iceberg. The caller does all I/O.
+// Parquet files by columns, for the archive and for Iceberg, and streams in Arrow's IPC format. The caller does all I/O.
 // Functions return why they have failed, or NULL. That text is valid until the thread's next call.
 #pragma once
 #include "parquet.h"
@@ -51,6 +51,12 @@ typedef struct {
     // The chunks must stay where they are.
     const char *(*open_rows)(dp_parquet_reader *, const dp_footer *, int group, size_t count, const int *columns, const char *names,
                              const dp_piece *chunks);
+
+    void (*add_stream_field)(dp_parquet_writer *, const char *name, dp_type_of_field, const char *sql_type);
+    // Writes a batch with values for each field, and gives the stream's next bytes. A negative count ends the stream.
+    const char *(*write_stream)(dp_parquet_writer *, const dp_values *, int64_t count, dp_parquet_bytes *stream);
+    // Lets `read` of parquet.h give the rows of a stream. Its bytes must stay where they are.
+    const char *(*open_stream)(dp_parquet_reader *, dp_parquet_bytes stream);
 } dp_columns;
 
-#define DP_COLUMNS_SYMBOL "dp_columns_1"
+#define DP_COLUMNS_SYMBOL "dp_columns_2"

@@ -4,6 +4,7 @@
 #include <arrow/extension/json.h>
 #include <arrow/extension/uuid.h>
 #include <arrow/io/api.h>
+#include <arrow/ipc/api.h>
 #include <arrow/util/float16.h>
 #include <cstring>
 #include <fcntl.h>
@@ -193,6 +194,7 @@ struct Pipe : io::OutputStream {
 std::shared_ptr<DataType> arrow_type(char kind, int precision, int scale) {
     switch (kind) {
     case 'b': return boolean();
+    case 'h': return int16();
     case 'i': return int32();
     case 'l': return int64();
     case 'f': return float32();
@@ -201,6 +203,7 @@ std::shared_ptr<DataType> arrow_type(char kind, int precision, int scale) {
     case 'n': return decimal128(precision, scale);
     case 'D': return date32();
     case 't': return time64(TimeUnit::MICRO);
+    case 'I': return duration(TimeUnit::MICRO);
     case 'T': return timestamp(TimeUnit::MICRO);
     case 'Z': return timestamp(TimeUnit::MICRO, "UTC");
     default: return utf8();
@@ -248,7 +251,7 @@ Status append(ArrayBuilder &builder, const DataType &type, const char *&next) {
 struct dp_parquet_reader {
     CappedMemoryPool memory{system_memory_pool(), memory_max};
     std::unique_ptr<parquet::arrow::FileReader> file;
-    std::unique_ptr<RecordBatchReader> batches;
+    std::shared_ptr<RecordBatchReader> batches;
     std::shared_ptr<RecordBatch> batch;
     // What the columns are called in rows. Empty for their own names.
     FieldVector names;
@@ -290,7 +293,8 @@ struct dp_parquet_reader {
             row = 0;
             check(batches->ReadNext(&batch));
             if (!batch) return;
-            check(batch->Validate());
+            // A stream has the writer's own offsets and indexes, which may point anywhere.
+            check(file ? batch->Validate() : batch->ValidateFull());
         }
     }
 };
@@ -300,6 +304,7 @@ struct dp_parquet_writer {
     std::string kinds, out, failure;
     std::shared_ptr<Pipe> pipe = std::make_shared<Pipe>();
     std::unique_ptr<parquet::arrow::FileWriter> file;
+    std::shared_ptr<ipc::RecordBatchWriter> stream;
 
     void write(const char *next, size_t count) {
         std::vector<std::unique_ptr<ArrayBuilder>> builders;

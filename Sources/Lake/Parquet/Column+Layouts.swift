@@ -1,4 +1,4 @@
-internal import Dataflow
+package import Dataflow
 
 /// A column of arrays, with all their elements in one column.
 struct Lists {
@@ -48,6 +48,20 @@ extension Lists {
 }
 
 extension Column {
+    /// The text of each value, as `finish` leaves it.
+    package func texts(finish: (inout [UInt8]) -> Void = { _ in }) -> Column {
+        let builder = ColumnBuilder(type: .text, capacity: count)
+        var text: [UInt8] = []
+        forEachValue { _, raw in
+            guard let raw else { return builder.appendNull() }
+            text.removeAll(keepingCapacity: true)
+            TextFormat.append(type, raw, to: &text)
+            finish(&text)
+            text.withUnsafeBufferPointer(builder.append(utf8:))
+        }
+        return builder.finish()
+    }
+
     /// The same memory as another type with the same layout.
     func retyped(_ type: DataType) -> Column {
         Column(type: type, count: count, validity: validity, values: values, bytes: bytes)

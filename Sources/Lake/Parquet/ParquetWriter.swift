@@ -60,7 +60,7 @@ package final class ParquetWriter {
             lastExtremes[id] = fields[place].isDocument ? nil : Self.extremes(of: column)
             let lists: Lists? = column.type.element == nil ? nil : Lists(column)
             let flat: Column = lists?.elements ?? column
-            let values: ColumnBuffer = Self.arrowValues(flat)
+            let values: ColumnBuffer = flat.arrowValues
             defer { withExtendedLifetime((column, flat, values)) {} }
             let chunk: Chunk = try (lists?.offsets ?? []).withUnsafeBufferPointer { offsets in
                 let given: dp_values = dp_values(
@@ -111,23 +111,23 @@ package final class ParquetWriter {
         }
         return [Int32(least), Int32(most)].withUnsafeBufferPointer { column.gather($0) }
     }
-
-    private static func arrowValues(_ column: Column) -> ColumnBuffer {
-        if column.type == .boolean {
-            return column.withValues(as: UInt8.self) { values in Validity(count: values.count) { values[$0] != 0 }.words
-            }
-        }
-        if column.type == .uuid { return column.swappedUUIDs.values }
-        guard column.type == .numeric else { return column.values }
-        var mantissas: ByteWriter = ByteWriter(capacity: 16 * column.count)
-        column.withValues(as: Decimal.self) {
-            for row in $0.indices { mantissas.append(column.isNull(row) ? 0 : $0[row].mantissa) }
-        }
-        return mantissas.buffer
-    }
 }
 
 extension Column {
+    /// Its values in Arrow's layout. Of numerics, these are the mantissas.
+    var arrowValues: ColumnBuffer {
+        if type == .boolean {
+            return withValues(as: UInt8.self) { values in Validity(count: values.count) { values[$0] != 0 }.words }
+        }
+        if type == .uuid { return swappedUUIDs.values }
+        guard type == .numeric else { return values }
+        var mantissas = ByteWriter(capacity: 16 * count)
+        withValues(as: Decimal.self) {
+            for row in $0.indices { mantissas.append(isNull(row) ? 0 : $0[row].mantissa) }
+        }
+        return mantissas.buffer
+    }
+
     /// Between our two words and Parquet's 16 bytes, in either direction.
     var swappedUUIDs: Column {
         mapped(to: .uuid) { (own: UUIDValue) in UUIDValue(high: own.high.byteSwapped, low: own.low.byteSwapped) }

@@ -4,6 +4,7 @@ internal import Dataflow
 internal import Foundation
 internal import HTTPTypes
 internal import Hummingbird
+internal import Lake
 internal import Log
 internal import NIOCore
 internal import Session
@@ -79,7 +80,9 @@ struct RowsAnswer: Sendable {
     }
 
     /// Sends rows as fast as the client takes them, until `deadline`.
-    func response(until deadline: ContinuousClock.Instant?, _ channel: any Channel) -> Response {
+    func response(to request: Request, until deadline: ContinuousClock.Instant?, _ channel: any Channel)
+        throws(SessionError) -> Response
+    {
         var headers: HTTPFields = [.contentType: "application/x-ndjson"]
         if let epoch, let name = Self.epochHeader { headers[name] = epoch.description }
         if let age, let name = Self.ageHeader { headers[name] = "\((age / .milliseconds(1)).rounded(.up) / 1_000)" }
@@ -90,18 +93,24 @@ struct RowsAnswer: Sendable {
         if !loadingTables.isEmpty, let name = Self.loadingHeader {
             headers[name] = loadingTables.sorted().map(Self.headerText).joined(separator: ",")
         }
-        guard let rows, !rows.columns.isEmpty else {
+        guard let given: Rows = rows, !given.columns.isEmpty else {
             let text = lines.map { JSON.object([("result", JSON($0))]).text + "\n" }.joined()
             return Response(status: .ok, headers: headers, body: ResponseBody(byteBuffer: ByteBuffer(string: text)))
         }
-        let names = rows.columns.map(\.name)
+        let names = given.columns.map(\.name)
+        let isArrow: Bool = request.headers[.accept].map(ArrowStreamWriter.isNamed) == true
+        let rows: Rows = isArrow ? try given.asArrow(style: style) : given
+        if isArrow { headers[.contentType] = ArrowStreamWriter.mediaType }
+        @Sendable func bytes(of batch: Delta) -> [UInt8] {
+            isArrow ? batch.columns[0].withRaw(0) { Array($0) } : self.text(batch, names)
+        }
         let columns = names.map(Self.headerText).joined(separator: ",")
         if columns.utf8.count <= Self.columnsHeaderMax, let name = Self.columnsHeader { headers[name] = columns }
         if let notice, let name = Self.noticeHeader { headers[name] = Self.headerText(String(notice.prefix(500))) }
         // One write instead of three.
         if rows.count <= 1, deadline == nil, !rows.isStream {
             var buffer = ByteBuffer()
-            while let batch = rows.next() { buffer.writeBytes(self.text(batch, names)) }
+            while let batch = rows.next() { buffer.writeBytes(bytes(of: batch)) }
             return Response(status: .ok, headers: headers, body: ResponseBody(byteBuffer: buffer))
         }
         let body = ResponseBody { writer in
@@ -112,7 +121,7 @@ struct RowsAnswer: Sendable {
             }
             defer { end?.cancel() }
             while let batch = try await rows.pull() {
-                try await writer.write(ByteBuffer(bytes: self.text(batch, names)))
+                try await writer.write(ByteBuffer(bytes: bytes(of: batch)))
             }
             try await writer.finish(nil)
         }

@@ -148,6 +148,7 @@ extension Conversation {
     }
 
     private func layout(of known: Described) -> RowLayout? {
+        if known.layout != nil, sendsArrow { return RowLayout(Rows.arrowColumns) }
         guard case .fetch(let name, _, isMove: false)? = known.statement.transfer else { return known.layout }
         return portals[name]?.answer?.cursor.map { RowLayout($0.columns) }
     }

@@ -69,7 +69,7 @@ extension Conversation {
             link.out.complete(tag)
             return true
         }
-        guard bind.resultFormats.count ?? layout.fields.count == layout.fields.count,
+        guard !sendsArrow, bind.resultFormats.count ?? layout.fields.count == layout.fields.count,
             let found: [Delta] = session.assumeIsolated({ $0.rowsAtOnce(statement, values, below: limit) })
         else { return false }
         open.begin(statement.text)

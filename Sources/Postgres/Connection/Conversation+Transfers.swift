@@ -13,7 +13,11 @@ extension Conversation {
     ) async throws(SessionError) -> Answer {
         note(result)
         switch transfer {
-        case nil: return Answer(to: statement, result)
+        case nil:
+            guard sendsArrow, let rows: Rows = result.rows else { return Answer(to: statement, result) }
+            let answer = Answer("SELECT", counting: Cursor(try rows.asArrow(style: style)))
+            answer.isBinary = true
+            return answer
         case .declare(let name, let options):
             if isAlone, !options.isHeld, await !session.isInTransaction {
                 throw SessionError(

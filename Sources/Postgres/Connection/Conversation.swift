@@ -199,6 +199,8 @@ final class Conversation {
 
     var style: TextStyle { session.assumeIsolated { $0.settings.style } }
 
+    var sendsArrow: Bool { session.assumeIsolated { $0.settings.sendsArrow } }
+
     /// Call it before the session works for a message.
     func checkLogIn() throws(SessionError) {
         if !hasMadeUser, let reason: SessionError = entry.lapse() { throw reason }

@@ -24,6 +24,10 @@ extension Setting {
             "stalled_client_timeout", \.stalledClientLimit,
             "How long a client may send and read nothing while another transaction waits for its lock of a table."),
         limit("idle_session_timeout", \.idleLimit, "How long a client may be silent outside of a transaction."),
+        choice(
+            "result_format", ["rows", "arrow"],
+            "With arrow, a result on PostgreSQL's port has one bytea column, whose values together are a stream in Arrow's IPC format.",
+            effect: { $0.sendsArrow = $1 == "arrow" }),
         Setting(name: "as_of", summary: "The earlier point at which queries read. " + AsOf.forms) {
             $0.asOf?.text ?? ""
         } change: { settings, text in

@@ -29,7 +29,7 @@ PACKAGE = Path(ROOT, "python")
 sys.path.insert(0, str(PACKAGE / "src"))
 import dataprism
 from dataprism import Client, DataWarning, Error, RefusedError, Subscription, UnavailableError
-from dataprism._client import login
+from dataprism._client import login, pushes
 
 pytestmark = [pytest.mark.seconds(5), pytest.mark.filterwarnings("error::dataprism.DataWarning")]
 
@@ -138,6 +138,31 @@ def test_push_takes_what_programs_have(client: Client) -> None:
     client.execute("ALTER TABLE t RENAME TO old; CREATE TABLE t (id int)")
     client.push("t", ids(1, 2))
     assert (client.query("TABLE old"), client.query("TABLE t")) == (ids(1), ids(1, 2))
+
+
+def test_frames_with_matching_types_go_as_streams_and_give_the_rows_of_dicts(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    import pyarrow
+
+    names = ["boolean", "smallint", "bigint", "real", "float8", "numeric(30,10)", "text", "bytea", "date", "timestamp", "timestamptz", "level"]
+    columns = ", ".join(f'"{name}" {name}' for name in names)
+    client.execute(f"CREATE TYPE level AS ENUM ('low', 'high'); CREATE TABLE t (id int PRIMARY KEY, {columns})")
+    rows = [{"id": number} | {name: None if number % 3 == 0 else TYPES[name][0] for name in names} for number in range(250)]
+    client.push("t", rows)
+    table = client.query_arrow("TABLE t")
+    frames = [table, pyarrow.RecordBatchReader.from_batches(table.schema, table.to_batches(7)), client.query_pandas("TABLE t").set_index("id"),
+              client.query_polars("TABLE t").drop("bytea")]
+    monkeypatch.setattr(pushes, "line", None)
+    monkeypatch.setattr(pushes, "BATCH_BYTES", 20_000)
+    for number, frame in enumerate(frames):
+        client.execute(f"CREATE TABLE t{number} (id int, {columns})")
+        assert client.push(f"t{number}", frame, batch_rows=100, idempotency_key="once").accepted == 250
+        assert client.query(f"TABLE t{number} ORDER BY id") == [row | {"bytea": None} if frame is frames[-1] else row for row in rows]
+    assert client.push("t0", table, batch_rows=100, idempotency_key="once").repeated == 250
+    with pytest.raises(RefusedError) as refused:
+        client.push("t", pyarrow.table({"id": range(300), "smallint": [2**15 * (number == 222) for number in range(300)]}), batch_rows=100)
+    assert [refusal.record for refusal in refused.value.receipt.refusals] == [222]
+    client.push("t", pyarrow.table({"id": range(1, 300), "_deleted": [True] * 299}))
+    assert client.query_arrow("SELECT id FROM t WHERE id < %s;", [500]).to_pylist() == client.query("SELECT id FROM t") == ids(1)
 
 
 def test_refused_records_are_never_silent(client: Client) -> None:

@@ -1,5 +1,6 @@
 internal import Coordination
 internal import Glibc
+internal import Lake
 internal import NIOCore
 internal import NIOHTTP1
 
@@ -153,7 +154,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
                 guard FailureMiddleware.serves(value, way.settings) else { return nil }
                 hosts += 1
             case "content-type":
-                guard RecordRoutes.charset(of: value) == nil else { return nil }
+                guard RecordRoutes.charset(of: value) == nil, !ArrowStreamWriter.isNamed(in: value) else { return nil }
             case "connection":
                 guard value.lowercased() == "keep-alive" else { return nil }
             case let other:

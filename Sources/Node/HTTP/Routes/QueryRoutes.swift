@@ -189,7 +189,7 @@ struct QueryRoutes {
         var answer = RowsAnswer()
         answer.add(result)
         await answer.makeToken(for: request, coordinator, timeout: settings.waitLimit)
-        return answer.response(until: nil, context.channel)
+        return try answer.response(to: request, until: nil, context.channel)
     }
 
     /// Runs `body` in a new session. It ends if the client goes away.
@@ -209,7 +209,7 @@ struct QueryRoutes {
         let isWatched = !isLookUp || !settings.after.isEmpty || settings.asOf != nil || settings.awaitsWrites
         var answer = isWatched ? try await context.whileConnected(run) : try await run()
         await answer.makeToken(for: request, coordinator, timeout: settings.waitLimit)
-        return answer.response(until: settings.deadline, context.channel)
+        return try answer.response(to: request, until: settings.deadline, context.channel)
     }
 
     /// Reads the parameters `after`, `wait_for`, `wait_for_sources`, `as_of`, `timeout` and `query_timeout`.

@@ -5,6 +5,7 @@ internal import Coordination
 internal import Dataflow
 internal import HTTPTypes
 internal import Hummingbird
+internal import Lake
 internal import Log
 internal import Reading
 internal import Session
@@ -107,10 +108,13 @@ struct RecordRoutes {
         return response
     }
 
-    /// The body as it is, or the JSON lines that a ``PackedFormat`` makes of it.
+    /// The body as it is, or the JSON lines of a stream of Arrow's, or those that a ``PackedFormat`` makes of it.
     private func lines(
         of body: [UInt8], _ request: Request, _ tables: [TableSchema], in room: MemoryBudget.Share
     ) async throws -> [UInt8] {
+        if request.headers[.contentType].map(ArrowStreamWriter.isNamed) == true {
+            return try await lines(ofArrow: body, tables, in: room)
+        }
         guard let table: TableSchema = tables.first,
             let format = coordinator.connectors.formats.format(of: table) as? any PackedFormat
         else { return body }
@@ -129,6 +133,34 @@ struct RecordRoutes {
             }.get()
         } catch let error as ConnectorError {
             throw Failure(error.isFinal ? .badRequest("format") : .notReady, "the body \(error.message)")
+        }
+    }
+
+    private func lines(ofArrow body: [UInt8], _ tables: [TableSchema], in room: MemoryBudget.Share) async throws
+        -> [UInt8]
+    {
+        if let table: TableSchema = tables.first, table.formatName != "json" {
+            throw Failure(
+                .badRequest("format"),
+                "table \"\(table.name)\" has the format \(table.formatName), and only one of JSON takes Arrow's streams",
+                hint: "Send the records in the table's format.")
+        }
+        do {
+            return try await OwnThread().run { [bodies] in
+                Result {
+                    try ArrowStreamReader.lines(of: body) { size in
+                        guard size <= bodies.bytesMax else {
+                            throw Failure(
+                                .tooLarge, "as JSON, the rows have more than \(bodies.bytesMax) bytes",
+                                hint: "Send fewer rows at once.")
+                        }
+                        try bodies.hold(body.count + size, in: room)
+                    }
+                }
+            }.get()
+        } catch let error as LakeError {
+            throw error.kind == .lasting
+                ? Failure(.badRequest("format"), "the body \(error)") : Failure(.notReady, "\(error)")
         }
     }
 

@@ -127,9 +127,9 @@ class Client:
     ) -> "pyarrow.Table":
         """Like `query`. A numeric without a declared scale gets the largest scale of its values."""
         require("pyarrow", "arrow")
-        from .frames import table
+        from .frames import DECIMAL256_DIGITS
 
-        return table(self._read(sql, parameters, after, for_frame=True))
+        return self._read(sql, parameters, after, DECIMAL256_DIGITS).frame
 
     def query_pandas(
         self, sql: Statement, parameters: Parameters = None, *, after: Iterable[str] | None = None,
@@ -144,9 +144,9 @@ class Client:
         """Like `query_arrow`. Decimals have at most 38 digits."""
         frame = require("polars", "polars").DataFrame
         require("pyarrow", "polars")
-        from .frames import DECIMAL128_DIGITS, table
+        from .frames import DECIMAL128_DIGITS
 
-        return frame(table(self._read(sql, parameters, after, for_frame=True), DECIMAL128_DIGITS))
+        return frame(self._read(sql, parameters, after, DECIMAL128_DIGITS).frame)
 
     def execute(self, sql: Statement, parameters: Parameters = None) -> Outcome:
         """Runs statements in a session of their own, and gives the outcome of the last one. Nothing is sent twice.
@@ -212,7 +212,7 @@ class Client:
             while self._idle[node]:
                 self._idle[node].pop().close()
 
-    def _read(self, sql: Statement, parameters: Parameters, after: Iterable[str] | None, for_frame: bool = False) -> Result:
+    def _read(self, sql: Statement, parameters: Parameters, after: Iterable[str] | None, frame_digits: int | None = None) -> Result:
         tokens = {after} if isinstance(after, str) else set(self._pusher.tokens if after is None else after)
 
         def attempt(node: Endpoint) -> Result:
@@ -222,7 +222,7 @@ class Client:
             session, is_reusable = used or Session(node, read_only=True), False
             try:
                 session.cover(tokens)
-                result = session.run(sql, parameters, for_frame)
+                result = session.run(sql, parameters, frame_digits)
                 # A SET or a BEGIN must not reach later queries.
                 is_reusable = result.is_one_query and session.is_idle
                 return result

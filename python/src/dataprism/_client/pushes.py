@@ -6,7 +6,8 @@ import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, NamedTuple
+from importlib.util import find_spec
+from typing import Any, NamedTuple, cast
 from urllib.parse import quote
 
 from ..errors import Error, RefusedError
@@ -20,7 +21,7 @@ LISTED_MAX = 1_000
 TOPIC_SECONDS = 1.0
 NAMED = "(schema || '.' || name = $1 OR schema = 'public' AND name = $1)"
 TOPIC = f"SELECT topic FROM dataprism.sources WHERE {NAMED}"
-DOCUMENTS = f"SELECT * FROM dataprism.columns WHERE {NAMED} AND type IN ('json', 'jsonb', 'json[]', 'jsonb[]')"
+COLUMNS = f"SELECT column_name, type FROM dataprism.columns WHERE {NAMED}"
 
 
 class Refusal(NamedTuple):
@@ -92,6 +93,18 @@ def batches(records: Records, rows_max: int, documents: Mapping[str, bool]) -> I
         yield bytes(body)
 
 
+def encoded(records: Records, rows_max: int, declared: Mapping[str, str]) -> tuple[str, Iterator[bytes]]:
+    """The media type, and the bodies of the requests. `declared` has the types of the table's columns if the records are a frame."""
+    if declared and find_spec("pyarrow"):
+        from . import streams
+
+        records, is_stream = streams.opened(records, declared)
+        if is_stream:
+            return streams.MEDIA_TYPE, streams.batches(cast(Any, records), rows_max, BATCH_BYTES)
+    documents = {name: kind.endswith("[]") for name, kind in declared.items() if kind.removesuffix("[]") in ("json", "jsonb")}
+    return "application/x-ndjson", batches(records, rows_max, documents)
+
+
 class Pusher:
     """`tokens` stand for all that it has pushed."""
 
@@ -103,17 +116,17 @@ class Pusher:
 
     def push(self, table: str, records: Records, receipt: Receipt, rows_max: int, sender: str | None, wait: bool) -> None:
         path = f"/topics/{quote(self.topic(table), safe='')}/records"
-        columns = self.look_up(DOCUMENTS, table) if is_frame(records) else []
-        documents = {column["column_name"]: column["type"].endswith("[]") for column in columns}
+        columns = self.look_up(COLUMNS, table) if is_frame(records) else []
+        media_type, bodies = encoded(records, rows_max, {column["column_name"]: column["type"] for column in columns})
         # The node takes only short keys of few kinds of characters.
         key = hashlib.sha256(f"{path} {receipt.idempotency_key}".encode()).hexdigest()[:32]
 
         def send(number: int, body: bytes, node: Endpoint) -> dict[str, Any]:
-            headers = {"Content-Type": "application/x-ndjson", "Idempotency-Key": f"{key}.{number}"}
+            headers = {"Content-Type": media_type, "Idempotency-Key": f"{key}.{number}"}
             judged = {"judged": "true", "timeout": node.wait_seconds} if wait else {}
             return node.request(path, body, headers, origin=sender, **judged)[0]
 
-        for number, body in enumerate(batches(records, rows_max, documents)):
+        for number, body in enumerate(bodies):
             answer = self.nodes.retry(partial(send, number, body))
             add(answer, receipt)
             with self.lock:

@@ -62,10 +62,15 @@ def each(records: Any) -> Iterator[object]:
         yield from records
 
 
+def with_named_index(frame: Any) -> Any:
+    """A named index of pandas counts as a column."""
+    named = [name for name in frame.index.names if name is not None and name not in frame.columns]
+    return frame.reset_index(named) if named else frame
+
+
 def pandas_rows(frame: Any) -> Iterator[object]:
-    """A named index counts as a column. What pandas calls missing is NULL."""
-    if named := [name for name in frame.index.names if name is not None and name not in frame.columns]:
-        frame = frame.reset_index(named)
+    """What pandas calls missing is NULL."""
+    frame = with_named_index(frame)
     names = list(frame.columns)
     for start in range(0, len(frame), SLICE_ROWS):
         part = frame.iloc[start:start + SLICE_ROWS]

@@ -76,6 +76,7 @@ class Session:
         self.socket = socket.socket(fileno=socket.dup(self.connection.fileno()))
         self.covered: set[str] = set()
         self.positions: set[str] = set()
+        self.sends_arrow = False
         warnings: list[str] = []
         self.warnings = warnings
 
@@ -98,15 +99,22 @@ class Session:
             self.run(sql.SQL("SET wait_for = {}").format("; ".join(sorted(positions))))
             self.positions = positions
 
-    def run(self, statement: Statement, parameters: Parameters = None, for_frame: bool = False) -> values.Result:
-        """The result of the last statement."""
+    def run(self, statement: Statement, parameters: Parameters = None, frame_digits: int | None = None) -> values.Result:
+        """The result of the last statement. With `frame_digits`, it is a frame whose decimals have so many digits at most."""
         self.warnings.clear()
         try:
             with self.watched(), self.connection.cursor() as cursor:
-                if for_frame:
-                    values.keep_texts(cursor)
-                cursor.execute(statement, parameters)
-                return values.fetch(cursor, list(self.warnings))
+                if self.sends_arrow != (frame_digits is not None):
+                    cursor.execute("SET result_format = 'rows'" if self.sends_arrow else "SET result_format = 'arrow'")
+                    self.sends_arrow = not self.sends_arrow
+                # Without parameters, the text may have several statements, and the node sends the stream's bytes as they are.
+                cursor.execute(statement, parameters, binary=self.sends_arrow and bool(parameters))
+                result = values.fetch(cursor, list(self.warnings))
+                if frame_digits is None:
+                    return result
+                from .frames import decode
+
+                return result._replace(rows=[], frame=decode(cursor, result, frame_digits))
         except psycopg.Error as error:
             if self.connection.broken and not error.sqlstate:
                 raise UnavailableError(f"the connection to {self.node.address.url} was lost", "08006") from error

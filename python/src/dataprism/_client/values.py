@@ -14,7 +14,7 @@ from ..errors import Error
 Row: TypeAlias = dict[str, Any]
 
 TIMES = ("date", "time", "timestamp", "timestamptz", "interval")
-TEXTS_IN_FRAMES = ("json", "jsonb", "uuid", "int4range", "int8range", "numrange", "daterange", "tsrange", "tstzrange")
+TEXTS_IN_FRAMES = ("json", "jsonb", "uuid", "int4range", "int8range", "numrange", "daterange", "tsrange", "tstzrange", "inet", "cidr")
 
 
 class Column(NamedTuple):
@@ -33,16 +33,17 @@ class Result(NamedTuple):
     rowcount: int
     warnings: list[str]
     is_one_query: bool
-
-    def names(self) -> list[str]:
-        names = [column.name for column in self.columns]
-        if len(set(names)) < len(names):
-            raise Error(f'several columns are named "{max(names, key=names.count)}"', "42702", "Name them with AS.")
-        return names
+    frame: Any = None
 
     def dicts(self) -> list[Row]:
-        names = self.names()
+        names = unique([column.name for column in self.columns])
         return [dict(zip(names, row)) for row in self.rows]
+
+
+def unique(names: list[str]) -> list[str]:
+    if len(set(names)) < len(names):
+        raise Error(f'several columns are named "{max(names, key=names.count)}"', "42702", "Name them with AS.")
+    return names
 
 
 class TimeLoader(Loader):

@@ -1,0 +1,56 @@
+package import Dataflow
+internal import Lake
+internal import Synchronization
+
+/// Results as streams in Arrow's IPC format, for clients that make frames of them.
+extension Rows {
+    package static let arrowColumns: [ColumnSchema] = [ColumnSchema(name: "arrow", type: .bytea)]
+
+    /// Takes over these rows, and returns ones with ``arrowColumns``. Their values together are the stream.
+    ///
+    /// The rows that are there already are converted at once. So a value that does not fit is an error before anything is sent.
+    package func asArrow(style: TextStyle) throws(SessionError) -> Rows {
+        guard !isEndless else {
+            throw SessionError(
+                .statement, .featureNotSupported, "a subscription cannot be sent in Arrow's format",
+                hint: "Subscribe in a session whose result_format is 'rows'.")
+        }
+        let pieces = try ArrowPieces(columns, style)
+        var first: [Delta] = []
+        while let batch: Delta = next() { first += try pieces.piece(of: batch).map { [$0] } ?? [] }
+        guard isStream else {
+            first += try pieces.piece(of: nil).map { [$0] } ?? []
+            return Rows(QueryResult(columns: Self.arrowColumns, batches: first), memory)
+        }
+        return Rows(QueryResult(columns: Self.arrowColumns, batches: first), memory) { () async throws(SessionError) in
+            try pieces.piece(of: try await self.pull())
+        }
+    }
+}
+
+private final class ArrowPieces: Sendable {
+    /// nil after the stream's end.
+    private let writer: Mutex<ArrowStreamWriter?>
+    private let style: TextStyle
+
+    init(_ columns: [ColumnSchema], _ style: TextStyle) throws(SessionError) {
+        self.style = style
+        do { writer = Mutex(try ArrowStreamWriter(columns)) } catch {
+            throw SessionError(.statement, .featureNotSupported, "\(error)")
+        }
+    }
+
+    /// One row with the stream's next bytes. nil ends the stream, and gives nil from then on.
+    func piece(of batch: Delta?) throws(SessionError) -> Delta? {
+        do {
+            let bytes: [UInt8]? = try style.apply { try writer.withLock { try $0?.write(batch) } }
+            if batch == nil { writer.withLock { $0 = nil } }
+            guard let bytes else { return nil }
+            let builder = ColumnBuilder(type: .bytea, capacity: 1)
+            bytes.withUnsafeBytes { builder.append(raw: $0) }
+            return Delta(columns: [builder.finish()], count: 1)
+        } catch {
+            throw SessionError(.execution, .dataException, "\(error)", hint: "Cast it in the query, such as to text.")
+        }
+    }
+}
