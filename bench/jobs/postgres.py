@@ -71,12 +71,13 @@ class Postgres:
         """The CPU seconds of the server's processes, also of those that have ended."""
         # A process that ends while they are counted would be missed.
         time.sleep(0.3)
-        ticks = 0
+        seconds = 0.0
         for path in Path("/proc").glob("[0-9]*/stat"):
             try:
                 fields = path.read_text(encoding="utf-8", errors="replace").rsplit(")", 1)[1].split()
+                if self.process.pid in (pid := int(path.parent.name), int(fields[1])):
+                    # A living process has an exact clock. Those that have ended count in their parent's ticks.
+                    seconds += time.clock_gettime(~pid << 3 | 2) + sum(map(int, fields[13:15])) / os.sysconf("SC_CLK_TCK")
             except OSError:
                 continue  # it has ended
-            if self.process.pid in (int(path.parent.name), int(fields[1])):
-                ticks += sum(map(int, fields[11:15]))
-        return ticks / os.sysconf("SC_CLK_TCK")
+        return seconds
