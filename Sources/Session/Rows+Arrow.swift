@@ -1,5 +1,6 @@
 package import Dataflow
 internal import Lake
+internal import SQL
 internal import Synchronization
 
 /// Results as streams in Arrow's IPC format, for clients that make frames of them.
@@ -35,9 +36,14 @@ private final class ArrowPieces: Sendable {
 
     init(_ columns: [ColumnSchema], _ style: TextStyle) throws(SessionError) {
         self.style = style
-        do { writer = Mutex(try ArrowStreamWriter(columns)) } catch {
+        do { writer = Mutex(try ArrowStreamWriter(columns, typeName: Self.typeName)) } catch {
             throw SessionError(.statement, .featureNotSupported, "\(error)")
         }
+    }
+
+    /// The type that PostgreSQL's port tells for the column.
+    private static func typeName(of column: ColumnSchema) -> String {
+        PostgresType.title(oid: column.oid, typmod: Int(column.typmod)) ?? column.declaredType
     }
 
     /// One row with the stream's next bytes. nil ends the stream, and gives nil from then on.

@@ -256,8 +256,8 @@ const dp_columns dp_columns_2 = {
                 auto options = ipc::IpcReadOptions::Defaults();
                 options.memory_pool = &reader->memory;
                 options.use_threads = false;
-                const auto bytes = std::make_shared<io::BufferReader>(std::make_shared<Buffer>(std::string_view(stream.bytes, stream.count)));
-                reader->batches = take(ipc::RecordBatchStreamReader::Open(bytes, options));
+                reader->stream = std::make_shared<io::BufferReader>(std::make_shared<Buffer>(std::string_view(stream.bytes, stream.count)));
+                reader->batches = take(ipc::RecordBatchStreamReader::Open(reader->stream, options));
             });
         },
 };

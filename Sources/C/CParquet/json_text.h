@@ -67,10 +67,11 @@ inline void clock(std::string &out, int64_t microseconds) {
     if (all % 1000000) padded(out += '.', all % 1000000, 6);
 }
 
+inline bool is_beyond_years(int64_t seconds) { return seconds >= INT64_MAX / 1000000 || seconds <= -INT64_MAX / 1000000; }
+
 // A date, or with `has_clock` a timestamp. The column refuses years that it cannot hold.
 inline void moment(std::string &out, int64_t seconds, int64_t microseconds, bool has_clock, bool is_utc) {
-    constexpr int64_t infinite = INT64_MAX / 1000000;
-    if (has_clock && (seconds >= infinite || seconds <= -infinite)) {
+    if (has_clock && is_beyond_years(seconds)) {
         out += seconds > 0 ? "\"infinity\"" : "\"-infinity\"";
         return;
     }

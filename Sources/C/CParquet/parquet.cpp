@@ -155,7 +155,12 @@ void value(std::string &out, const Array &array, int64_t row) {
     case Type::TIME64: return length_of_time(out, as<Time64Array>(array).Value(row), as<TimeType>(type).unit());
     case Type::DURATION: return length_of_time(out, as<DurationArray>(array).Value(row), as<DurationType>(type).unit());
     case Type::TIMESTAMP: {
-        const auto [seconds, rest] = split(as<TimestampArray>(array).Value(row), as<TimestampType>(type).unit());
+        const int64_t stored = as<TimestampArray>(array).Value(row);
+        const auto [seconds, rest] = split(stored, as<TimestampType>(type).unit());
+        // Only the extremes stand for infinity. Another such number is probably in the wrong unit, and no column of times takes this text.
+        if (json_text::is_beyond_years(seconds) && stored != INT64_MAX && stored > -INT64_MAX) {
+            return json_text::string(out, std::to_string(stored) + " as " + type.ToString());
+        }
         return json_text::moment(out, seconds, rest, true, !as<TimestampType>(type).timezone().empty());
     }
     case Type::LIST: return list<ListArray>(out, array, row);
@@ -251,6 +256,7 @@ Status append(ArrayBuilder &builder, const DataType &type, const char *&next) {
 struct dp_parquet_reader {
     CappedMemoryPool memory{system_memory_pool(), memory_max};
     std::unique_ptr<parquet::arrow::FileReader> file;
+    std::shared_ptr<io::BufferReader> stream;
     std::shared_ptr<RecordBatchReader> batches;
     std::shared_ptr<RecordBatch> batch;
     // What the columns are called in rows. Empty for their own names.
@@ -292,9 +298,10 @@ struct dp_parquet_reader {
             }
             row = 0;
             check(batches->ReadNext(&batch));
+            if (!batch && stream && take(stream->Tell()) < take(stream->GetSize())) throw std::runtime_error("more bytes follow its end");
             if (!batch) return;
             // A stream has the writer's own offsets and indexes, which may point anywhere.
-            check(file ? batch->Validate() : batch->ValidateFull());
+            check(stream ? batch->ValidateFull() : batch->Validate());
         }
     }
 };

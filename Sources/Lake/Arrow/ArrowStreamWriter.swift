@@ -17,7 +17,7 @@ package final class ArrowStreamWriter {
     /// For each column, the field that converts it. nil for those that this type converts itself.
     private let fields: [LakeField?]
 
-    package init(_ columns: [ColumnSchema]) throws {
+    package init(_ columns: [ColumnSchema], typeName: (ColumnSchema) -> String) throws {
         library = try ParquetLibrary()
         writer = library.rows.new_writer()
         self.columns = columns
@@ -28,7 +28,7 @@ package final class ArrowStreamWriter {
         for (column, field) in zip(columns, fields) {
             var native: dp_type_of_field = field?.native ?? dp_type_of_field()
             if field == nil { native.kind = CChar(UInt8(ascii: Self.kinds[column.type] ?? "s")) }
-            library.columns.add_stream_field(writer, column.name, native, column.typeName)
+            library.columns.add_stream_field(writer, column.name, native, typeName(column))
         }
     }
 

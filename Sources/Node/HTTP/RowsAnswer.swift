@@ -99,7 +99,7 @@ struct RowsAnswer: Sendable {
         }
         let names = given.columns.map(\.name)
         let isArrow: Bool = request.headers[.accept].map(ArrowStreamWriter.isNamed) == true
-        let rows: Rows = isArrow ? try given.asArrow(style: style) : given
+        let rows: Rows = isArrow ? try arrow(of: given) : given
         if isArrow { headers[.contentType] = ArrowStreamWriter.mediaType }
         @Sendable func bytes(of batch: Delta) -> [UInt8] {
             isArrow ? batch.columns[0].withRaw(0) { Array($0) } : self.text(batch, names)
@@ -126,6 +126,14 @@ struct RowsAnswer: Sendable {
             try await writer.finish(nil)
         }
         return Response(status: .ok, headers: headers, body: body)
+    }
+
+    private func arrow(of rows: Rows) throws(SessionError) -> Rows {
+        do { return try rows.asArrow(style: style) } catch {
+            var error: SessionError = error
+            error.hint = "The request's statements have run, so do not repeat its writes. " + (error.hint ?? "")
+            throw error
+        }
     }
 
     private func text(_ batch: Delta, _ names: [String]) -> [UInt8] {

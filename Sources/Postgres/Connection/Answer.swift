@@ -18,8 +18,9 @@ final class Answer {
         (self.tag, showsCount, self.cursor) = (tag, cursor != nil, cursor)
     }
 
-    init(to statement: String, _ result: StatementResult) {
-        cursor = result.rows.map { Cursor($0) }
+    /// - Parameter rows: take the place of the result's own.
+    init(to statement: String, _ result: StatementResult, sending rows: Rows? = nil) {
+        cursor = (rows ?? result.rows).map { Cursor($0) }
         showsCount = if case .rows(_, of: .select) = result.effect { true } else { false }
         tag =
             switch result.effect {

@@ -55,7 +55,15 @@ extension Conversation {
     }
 
     func statement(named name: String) async throws(SessionError) -> Described {
-        guard name.isEmpty else { return description(of: try await session.statement(named: name)) }
+        guard name.isEmpty else {
+            let known: Described = description(of: try await session.statement(named: name))
+            // A driver remembers the columns of such a statement, and would misread others.
+            guard known.layout != nil, sendsArrow else { return known }
+            throw SessionError(
+                .statement, .featureNotSupported,
+                "the result of a named prepared statement cannot be sent in Arrow's format",
+                hint: "Turn off the driver's cache of prepared statements, or run RESET result_format.")
+        }
         if let unnamedStatement { return unnamedStatement }
         throw SessionError(.statement, .invalidSQLStatementName, "unnamed prepared statement does not exist")
     }

@@ -15,7 +15,7 @@ extension Conversation {
         switch transfer {
         case nil:
             guard sendsArrow, let rows: Rows = result.rows else { return Answer(to: statement, result) }
-            let answer = Answer("SELECT", counting: Cursor(try rows.asArrow(style: style)))
+            let answer = Answer(to: statement, result, sending: try rows.asArrow(style: style))
             answer.isBinary = true
             return answer
         case .declare(let name, let options):

@@ -67,8 +67,8 @@ def test_a_table_comes_back_as_it_was_pushed(bare: Bare, key: str) -> None:
     assert read(bare, path, "SELECT * FROM t WHERE id < 0").equals(table[:0])
     with connect(bare) as own:
         own.execute("SET result_format = 'arrow'")
-        for query, parameters, wanted in (("TABLE t ORDER BY id", None, table), *[("SELECT * FROM t WHERE id = %s", [5], table[5:6])] * 8):
-            pieces = own.execute(query, parameters).fetchall()
+        for query, parameters, wanted in (("TABLE t ORDER BY id", None, table), ("SELECT * FROM t WHERE id = %s", [5], table[5:6])):
+            pieces = own.execute(query, parameters, prepare=False).fetchall()
             assert pa.ipc.open_stream(b"".join(piece for piece, in pieces)).read_all().equals(wanted)
         own.execute("RESET result_format")
         assert own.execute("SELECT count(*) FROM t").fetchall() == [(count,)]
@@ -79,7 +79,7 @@ def test_other_types_come_as_texts_and_name_their_type(bare: Bare) -> None:
                         INSERT INTO t VALUES (1, 1.50, '{{1},{NULL}}', '{"b":1,"a":2}', 'x', '[1,2]')""")
     table = read(bare, "/views/t?key=1")
     assert table.to_pylist() == [{"id": 1, "n": "1.50", "list": "{{1},{NULL}}", "doc": '{"a": 2, "b": 1}', "code": "x  ", "embedding": "[1,2]"}]
-    assert [field.metadata[b"sql_type"] for field in table.schema][:4] == [b"integer", b"numeric", b"integer[]", b"jsonb"]
+    assert [field.metadata[b"sql_type"] for field in table.schema] == [b"integer", b"numeric", b"integer[]", b"jsonb", b"character(3)", b"vector(2)"]
 
 
 def test_what_arrow_cannot_hold_is_an_error(bare: Bare) -> None:
@@ -92,6 +92,18 @@ def test_what_arrow_cannot_hold_is_an_error(bare: Bare) -> None:
         own.execute("SET result_format = 'arrow'")
         with pytest.raises(psycopg.errors.FeatureNotSupported, match="a subscription"):
             own.execute("SUBSCRIBE TO t")
+        with pytest.raises(psycopg.errors.FeatureNotSupported, match="a named prepared statement"):
+            own.execute("SELECT * FROM t WHERE id = %s", [1], prepare=True)
+        assert own.execute("INSERT INTO t VALUES (1), (2), (3) RETURNING id").statusmessage == "INSERT 0 3"
+    status, _, body = bare.request("POST", "/sql", b"INSERT INTO t VALUES (4) RETURNING interval '1 month'", {"Accept": ARROW})
+    assert "do not repeat its writes" in json.loads(body)["hint"]
+
+
+def test_a_time_in_the_wrong_unit_is_a_dead_letter(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE t (at timestamp)")
+    answer = push(bare, "t", stream_of(pa.table({"at": pa.array([2**63 - 1, 1_700_000_000_000_000], pa.timestamp("s"))})))[1]
+    assert [error["line"] for error in answer["errors"]] == [2]
+    assert bare.sql("TABLE t", after=answer["token"]) == [{"at": "infinity"}]
 
 
 def test_a_damaged_stream_is_refused_or_read_and_harms_no_node(bare: Bare) -> None:
@@ -99,8 +111,9 @@ def test_a_damaged_stream_is_refused_or_read_and_harms_no_node(bare: Bare) -> No
     whole = stream_of(pa.table({"id": [1, 2, 3], "note": pa.array(["a", None, "a"]).dictionary_encode(), "tags": [["x", "yz"], [], None]}))
     assert "only one of JSON" in push(bare, "c", whole)[1]["message"]
     assert "cannot be read as Arrow's stream" in push(bare, "t", whole[:-30])[1]["message"]
+    assert "more bytes follow its end" in push(bare, "t", whole * 2)[1]["message"]
     assert push(bare, "t", b'{"id":1}')[0] == 400
-    assert push(bare, "t", stream_of(pa.table({"id": pa.nulls(999).take([0] * 999), "long" * 25_000: pa.nulls(999)})))[0] == 413
+    assert push(bare, "t", stream_of(pa.table({"id": pa.nulls(999), "long" * 25_000: pa.nulls(999)})))[0] == 413
     assert bare.sql("SELECT count(*) AS n FROM t") == [{"n": 0}]
     dice, statuses = random.Random(1), set()
     for _ in range(400):

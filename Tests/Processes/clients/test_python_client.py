@@ -165,6 +165,19 @@ def test_frames_with_matching_types_go_as_streams_and_give_the_rows_of_dicts(cli
     assert client.query_arrow("SELECT id FROM t WHERE id < %s;", [500]).to_pylist() == client.query("SELECT id FROM t") == ids(1)
 
 
+def test_frames_keep_what_arrow_would_change(client: Client) -> None:
+    import pandas
+    import polars
+
+    client.execute("CREATE TABLE t (n numeric)")
+    client.push("t", pandas.DataFrame({"n": [Decimal("1.5"), Decimal("2.25")]}))
+    client.push("t", polars.DataFrame({"n": polars.Series([2**100], dtype=polars.Int128)}))
+    assert [row["n"] for row in client.query("SELECT n::text FROM t ORDER BY t.n")] == ["1.5", "2.25", str(2**100)]
+    for text in ("{}", "BEGIN; DECLARE c CURSOR FOR {}; FETCH ALL FROM c"):
+        table = client.query_arrow(text.format("SELECT '[1,2]'::vector AS v, 7::oid AS o, '[1]'::jsonb AS j"))
+        assert (table.to_pylist(), list(map(str, table.schema.types))) == ([{"v": "[1,2]", "o": 7, "j": "[1]"}], ["string", "uint32", "string"])
+
+
 def test_refused_records_are_never_silent(client: Client) -> None:
     client.execute("CREATE TABLE t (id int, ts timestamptz) WITH (event_time = 'ts', lateness = '1 minute', partitions = 1)")
     good, late = ({"id": 1, "ts": datetime(2020, 1, day, tzinfo=UTC)} for day in (9, 1))

@@ -9,9 +9,9 @@ import pyarrow as pa
 from psycopg.adapt import Transformer
 
 from ..errors import Error
-from .values import TIMES, Column, Result, keep_texts, unique
+from .values import TIMES, Column, Result, unique
 
-# For the elements of arrays. All other types are strings.
+# All other types are strings.
 TYPES = {
     "bool": pa.bool_(), "int2": pa.int16(), "int4": pa.int32(), "int8": pa.int64(), "oid": pa.uint32(),
     "float4": pa.float32(), "float8": pa.float64(), "bytea": pa.binary(), "date": pa.date32(), "time": pa.time64("us"),
@@ -21,12 +21,12 @@ DECIMAL128_DIGITS, DECIMAL256_DIGITS = 38, 76
 
 
 def decode(cursor: psycopg.Cursor[Any], result: Result, digits_max: int) -> pa.Table:
-    """The rows of the result are the pieces of the node's stream."""
-    if not result.rows:
-        return pa.table({})
+    """The rows of the result are the pieces of the node's stream. But a cursor keeps its own rows."""
+    if [(column.name, column.type) for column in result.columns] != [("arrow", "bytea")]:
+        arrays = [converted(column, [row[place] for row in result.rows], digits_max) for place, column in enumerate(result.columns)]
+        return pa.table(arrays, names=unique([column.name for column in result.columns]))
     sent = pa.ipc.open_stream(b"".join(piece for piece, in result.rows)).read_all()
     names = unique(sent.column_names)
-    keep_texts(cursor)
     return pa.table([typed(cursor, field, values, digits_max) for field, values in zip(sent.schema, sent.columns)], names=names)
 
 
@@ -36,15 +36,20 @@ def typed(cursor: psycopg.Cursor[Any], field: pa.Field, sent: pa.ChunkedArray, d
     known = cursor.adapters.types.get(re.sub(r"\(.*\)|\[\]", "", declared))
     info = known or cursor.adapters.types["text"]
     is_array = declared.endswith("[]")
+    if declared == "oid":
+        return sent.cast(TYPES["oid"])
     if sent.type != pa.string() or not is_array and info.name != "numeric":
         return sent
     digits = [int(number) for number in re.findall(r"-?\d+", declared)] or [0]
     column = Column(field.name, info.name, is_array, digits[0], digits[1] if len(digits) > 1 else 0)
     load = Transformer(cursor).get_loader(info.array_oid if is_array else info.oid, psycopg.pq.Format.TEXT).load
-    values = [None if text is None else load(text) for text in sent.cast(pa.binary()).to_pylist()]
+    return converted(column, [None if text is None else load(text) for text in sent.cast(pa.binary()).to_pylist()], digits_max)
+
+
+def converted(column: Column, values: list[Any], digits_max: int) -> pa.Array:
     try:
         kind = element_type(column, values, digits_max)
-        for _ in range(max([1, *map(dimensions, values)]) if is_array else 0):
+        for _ in range(max([1, *map(dimensions, values)]) if column.is_array else 0):
             kind = pa.list_(kind)
         return pa.array(values, kind)
     except (ValueError, TypeError, OverflowError) as error:

@@ -107,6 +107,8 @@ class Session:
                 if self.sends_arrow != (frame_digits is not None):
                     cursor.execute("SET result_format = 'rows'" if self.sends_arrow else "SET result_format = 'arrow'")
                     self.sends_arrow = not self.sends_arrow
+                if self.sends_arrow:
+                    values.keep_texts(cursor)
                 # Without parameters, the text may have several statements, and the node sends the stream's bytes as they are.
                 cursor.execute(statement, parameters, binary=self.sends_arrow and bool(parameters))
                 result = values.fetch(cursor, list(self.warnings))

@@ -24,11 +24,15 @@ def opened(records: Any, declared: Mapping[str, str]) -> tuple[Any, bool]:
             table = pa.Table.from_pandas(frame, preserve_index=False)
         except (pa.ArrowException, ValueError, TypeError, OverflowError):
             return records, False
-        # Arrow would give all objects of a column the time zone or the type of one of them.
-        is_exact = all(kind != object or is_text(field.type) or pa.types.is_decimal(field.type)
+        # Arrow would give all objects of a column the time zone, the type or the scale of one of them.
+        is_exact = all(kind != object or is_text(field.type) or declared.get(field.name, "").startswith("numeric(")
                        for kind, field in zip(frame.dtypes, table.schema))
         return (table.to_reader(), True) if is_exact and fits(table.schema, declared) else (records, False)
-    reader = pa.RecordBatchReader.from_stream(records)
+    try:
+        reader = pa.RecordBatchReader.from_stream(records)
+    except pa.ArrowInvalid:
+        # polars has types that Arrow lacks.
+        return records, False
     if fits(reader.schema, declared):
         return reader, True
     return records if is_a(records, "polars", "DataFrame") else reader, False

@@ -86,8 +86,11 @@ def fetch(cursor: psycopg.Cursor[Any], warnings: list[str]) -> Result:
 
 def learn_enum(cursor: psycopg.Cursor[Any], oid: int) -> TypeInfo:
     """Otherwise an array of labels would come as one text."""
-    query = "SELECT oid, typarray FROM pg_catalog.pg_type WHERE %s::oid IN (oid, typarray)"
-    info = TypeInfo("enum", *(cursor.connection.execute(query, [str(oid)]).fetchone() or (oid, 0)))
+    # COPY gives rows also while the session's results are in Arrow's format.
+    query = "COPY (SELECT oid, typarray FROM pg_catalog.pg_type WHERE %s::oid IN (oid, typarray)) TO STDOUT"
+    with cursor.connection.cursor() as other, other.copy(query, [str(oid)]) as copy:
+        found = [(int(own), int(array)) for own, array in copy.rows()]
+    info = TypeInfo("enum", *(found[0] if found else (oid, 0)))
     info.register(cursor)
     info.register(cursor.connection)
     return info
