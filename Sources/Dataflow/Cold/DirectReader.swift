@@ -8,7 +8,7 @@ internal import Glibc
 final class DirectReader {
     private let run: ColdRun
     private let descriptor: Int32
-    private let buffer: UnsafeMutableRawPointer = .allocate(byteCount: bufferBytes, alignment: ColdRun.pageBytes)
+    private let buffer: UnsafeMutableRawPointer
     private var hasFailed: Bool = false
 
     /// Fewer reads do not pay for opening the file again.
@@ -21,6 +21,8 @@ final class DirectReader {
         else { return nil }
         self.run = run
         descriptor = own
+        // Not before the guard: `deinit` does not run for an object that was never whole.
+        buffer = .allocate(byteCount: Self.bufferBytes, alignment: ColdRun.pageBytes)
     }
 
     deinit {

@@ -70,6 +70,25 @@ struct ColdStateTests {
         #expect(disk.counters.reads > 200)
     }
 
+    @Test("a read of rows that are not in a file yet takes no buffer for reading past the cache")
+    func directReadsOfMemory() {
+        func allocations(cacheBytes: Int) -> Int {
+            let disk = ColdDisk(folder: "/var/tmp", memoryMax: 1 << 30, diskMax: .max / 2, cacheBytes: cacheBytes) {
+                preconditionFailure("\($0)")
+            }
+            let table = ViewTable(types: [.bigint], key: [0])
+            table.spill(to: disk)
+            table.apply(Delta(columns: [.bigints(Array(0..<60_000))], count: 60_000), epoch: 1)
+            let keys = Column.bigints(Array(stride(from: 0, to: Int64(60_000), by: 4000)))
+            _ = table.rows(asOf: 1, key: [keys])
+            let before = WorkCount.allocations
+            _ = table.rows(asOf: 1, key: [keys])
+            return WorkCount.allocations - before
+        }
+        // The reader that is refused is one object. Nothing would free a buffer of it.
+        #expect(allocations(cacheBytes: -1) <= allocations(cacheBytes: .max) + 1)
+    }
+
     @Test("a view is read as of recent epochs while its files are compacted")
     func epochs() {
         let table = ViewTable(types: [.bigint, .bigint], key: [0])
