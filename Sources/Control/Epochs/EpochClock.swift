@@ -79,11 +79,8 @@ package struct EpochClock: Sendable, Equatable {
     /// ``Limits/delayMax`` at a cost of 100 ms. In a cluster, each node spends that time. Beyond three, the added cores pay.
     private var interval: Int64 {
         let share = min(1, Double(cost) * Double(min(nodeCount, 3)) / 100_000)
-        return Int64(max((share * share.squareRoot()).squareRoot(), Self.intervalShareMin) * Double(limits.delayMax))
+        return Int64((share * share.squareRoot()).squareRoot() * Double(limits.delayMax))
     }
-
-    /// The least interval, as a share of ``Limits/delayMax``: 20 ms by default. Without it, cheaper epochs would only be more frequent.
-    private static let intervalShareMin: Double = 20 / 150
 
     /// Microseconds from the beginning of the last epoch until the next is due. nil if it is due at once.
     var nextIn: Int64? {
