@@ -28,6 +28,7 @@ extension UnknownRows {
         var step: Plan = input
         // A ranking computes values only for the rows that it keeps. So these are ranked once more, only to find the gaps.
         if let top: OperatorKind.TopN = input.ranking, top.emitsRowNumber, top.limit > 1 {
+            guard values.contains(where: { $0.columnsUsed.contains(input.types.count - 1) }) else { return nil }
             let rank = OverCall(function: .rank, arguments: [], frame: .standard, type: .bigint)
             step = .analytic(
                 input, .over(.init(partitionBy: top.partitionBy, orderBy: top.orderBy, tieBy: [], calls: [rank])))
