@@ -17,6 +17,16 @@ import Testing
         return .init(node: NodeID(name, Incarnation(Int64(life))), workers: workers, zone: "z\(index % 2)")
     }
 
+    @Test func aRecoveryMovesOnlyLostVNodesAndKeepsUnevenShares() {
+        let nodes = (0..<3).map { Self.candidate($0, $0, workers: 1) }
+        var previous = AssignmentPlanner.plan(candidates: nodes, tasks: [], previous: nil, start: .beginning)
+        previous.owners = (0..<256).map { $0 < 32 ? 0 : $0 < 128 ? 1 : 2 }
+        let next = AssignmentPlanner.planRecovery(
+            survivors: Array(nodes[..<2]), tasks: [], previous: previous, start: .beginning)
+        #expect(next.owners[..<128] == previous.owners[..<128])
+        #expect(nodes.map { next.vnodes(of: $0.node).count } == [64, 192, 0])
+    }
+
     @Test(arguments: TestTier.seeds(6, 30))
     func sharesAreEqualAndMovesFewest(_ seed: UInt64) {
         var rng = Seeded(state: seed)

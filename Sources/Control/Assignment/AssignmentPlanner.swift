@@ -50,9 +50,24 @@ package enum AssignmentPlanner {
             owners: owners, tasks: place(tasks, on: ordered.map(\.node), previous), start: start)
     }
 
+    /// The assignment after a failure, for nodes that all have work in `previous`.
+    ///
+    /// Each worker keeps its vnodes, and takes lost ones in proportion to those. The plan needs no measurement, so each node
+    /// can compute it beforehand and prepare the state that it would get.
+    package static func planRecovery(
+        survivors: [Candidate], tasks: [String], previous: Assignment, start: StartingPoint
+    ) -> Assignment {
+        var next: Assignment = plan(candidates: survivors, tasks: tasks, previous: previous, start: start)
+        next.owners = owners(next.workers, previous, count: previous.owners.count, shares: proportionalShares)
+        return next
+    }
+
     // MARK: Vnodes
 
-    private static func owners(_ workers: [WorkerID], _ previous: Assignment?, count: Int) -> [Int] {
+    /// - Parameter shares: tells how many of all vnodes each worker gets, from how many each has.
+    private static func owners(
+        _ workers: [WorkerID], _ previous: Assignment?, count: Int, shares: ([Int], Int) -> [Int] = evenShares
+    ) -> [Int] {
         guard let previous else {
             // Each worker gets a contiguous share.
             return (0..<count).map { $0 * workers.count / count }
@@ -62,7 +77,7 @@ package enum AssignmentPlanner {
         var owners = (0..<count).map { indexOf[previous.owner(ofVNode: $0)] }
         var held = Array(repeating: 0, count: workers.count)
         for case .some(let owner) in owners { held[owner] += 1 }
-        let share = shares(held, of: count)
+        let share = shares(held, count)
         // A worker gives up the vnodes above its share, the highest first.
         for vnode in owners.indices.reversed() {
             guard let owner = owners[vnode], held[owner] > share[owner] else { continue }
@@ -79,12 +94,26 @@ package enum AssignmentPlanner {
     }
 
     /// How many vnodes each worker gets. The remainder goes to those that own more now.
-    private static func shares(_ held: [Int], of vnodes: Int) -> [Int] {
+    private static func evenShares(_ held: [Int], of vnodes: Int) -> [Int] {
         let base = vnodes / held.count
         let remainder = vnodes % held.count
         var share = Array(repeating: base, count: held.count)
         let byHeld = held.indices.sorted { held[$0] == held[$1] ? $0 < $1 : held[$0] > held[$1] }
         for worker in byHeld.prefix(remainder) { share[worker] += 1 }
+        return share
+    }
+
+    /// The same with shares that stay as uneven as the load has made them.
+    private static func proportionalShares(_ held: [Int], of vnodes: Int) -> [Int] {
+        guard let most: Int = held.max(), let least: Int = held.min(), most - least > 1 else {
+            return evenShares(held, of: vnodes)
+        }
+        let total: Int = held.reduce(0, +)
+        var share: [Int] = held.map { $0 * vnodes / total }
+        let byRemainder: [Int] = held.indices.sorted {
+            (held[$1] * vnodes % total, $0) < (held[$0] * vnodes % total, $1)
+        }
+        for worker in byRemainder.prefix(vnodes - share.reduce(0, +)) { share[worker] += 1 }
         return share
     }
 

@@ -20,7 +20,7 @@ extension CoordinatorDecisions {
         guard !chosen.isEmpty else { return }
         drained = cluster.lives.filter { $0.isDraining || drained.contains($0.node) }.map(\.node)
         if let reason: String = failure(facts, members: members, chosen: chosen, now: now) {
-            return begin(plan(for: chosen, facts), because: reason, facts, now: now, into: &effects)
+            return begin(planRecovery(for: chosen, facts), because: reason, facts, now: now, into: &effects)
         }
         if var next: Assignment = cluster.successor {
             next.tasks = AssignmentPlanner.place(facts.tasks, on: next.nodes, cluster.assignment)
@@ -95,6 +95,16 @@ extension CoordinatorDecisions {
             candidates: chosen.map(AssignmentPlanner.Candidate.init), tasks: facts.tasks,
             previous: facts.cluster.assignment, start: facts.start,
             vnodes: facts.cluster.vnodeCount, load: watch.reason == nil ? watch.load?.withoutLightWork : watch.load)
+    }
+
+    /// The nodes have prepared for the plan in which only the lost vnodes move. Nodes that wait for work need a new one.
+    private func planRecovery(for chosen: [ClusterState.Life], _ facts: Facts) -> Assignment {
+        guard let previous: Assignment = facts.cluster.assignment, facts.cluster.move == nil,
+            chosen.allSatisfy({ !previous.vnodes(of: $0.node).isEmpty })
+        else { return plan(for: chosen, facts) }
+        return AssignmentPlanner.planRecovery(
+            survivors: chosen.map(AssignmentPlanner.Candidate.init), tasks: facts.tasks, previous: previous,
+            start: facts.start)
     }
 
     private mutating func begin(
