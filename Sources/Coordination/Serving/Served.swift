@@ -22,7 +22,7 @@ internal import Synchronization
     /// On nodes that do not drive: the driver's newest notice.
     private(set) var notice: CommitNotice?
     /// This node's workers of earlier generations whose committed rows are still read, by generation.
-    private var retained: [Generation: (member: LocalMember, since: Instant)] = [:]
+    private var retained: [Generation: LocalMember] = [:]
     /// Epochs that reads are using, with their number.
     private var pins: [Epoch: Int] = [:]
     /// When `serving` was last renewed, in nanoseconds of the monotonic clock. The second has that during a recovery, and else 0.
@@ -43,8 +43,8 @@ internal import Synchronization
     /// The driver has said what is committed. It need not be a newer epoch.
     nonisolated let committed: Events<Void> = Events()
 
-    /// How long other nodes can read the rows of ended generations, in microseconds.
-    private static let keptTime: Int64 = 10_000_000
+    /// How long other nodes can read the rows of a generation after the next one has begun to serve.
+    private static let keptTime: Duration = .seconds(10)
 
     nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration) {
         self.context = context
@@ -85,6 +85,7 @@ internal import Synchronization
         if serving?.group.placement.generation != next.group.placement.generation {
             began = (.now, next.controlVersion)
             copies.forget(before: next.group.placement.generation)
+            if !retained.isEmpty { Task { await releaseRetained(before: next.group.placement.generation) } }
         }
         for (member, number) in zip(next.group.members, next.copied) {
             (member as? RemoteMember)?.standIn?.expect(number)
@@ -94,18 +95,22 @@ internal import Synchronization
         if recoveringSince.load(ordering: .relaxed) != 0 { noteRecovery() }
         tickets.revoke()
         isOutlived = false
-        let oldest = context.now + -Self.keptTime
-        retained = retained.filter { $0.value.since >= oldest }
         gate.commit(next.moment.reach, isOpen: true)
         if isChanged { relationsChanged.send(()) }
         committed.send(())
         context.news.announce(isOnlyLater ? .epochs : .catalog)
     }
 
+    /// Frees the rows of earlier generations, once no query of another node can be reading them.
+    private func releaseRetained(before generation: Generation) async {
+        await Doorbell().wait(atMost: Self.keptTime)
+        retained = retained.filter { $0.key >= generation }
+    }
+
     /// The part is over. Its rows stay for a while if queries see them.
     func retain(_ part: Part) {
         guard serving?.group.placement == part.placement else { return }
-        retained[part.generation] = (part.member, context.now)
+        retained[part.generation] = part.member
     }
 
     /// On a node that does not drive: takes the driver's news of what is committed.
@@ -244,6 +249,10 @@ internal import Synchronization
     /// Why the node does not serve requests yet.
     var catchingUp: CoordinationError {
         if let pause = seat.pause { return CoordinationError(.notReady, pause) }
+        if ageOfRows != nil, isServing {
+            return CoordinationError(
+                .notReady, "the cluster is recovering after a change of its nodes; try again in a moment")
+        }
         let progress = replay
         return progress.done < progress.total
             ? CoordinationError(.notReady, "the node is replaying its log", progress: progress)
@@ -322,7 +331,7 @@ internal import Synchronization
 
     private func member(of generation: Generation) throws(CoordinationError) -> LocalMember {
         let current = self.generation.part.flatMap { $0.generation == generation ? $0.member : nil }
-        guard let member = current ?? retained[generation]?.member else {
+        guard let member = current ?? retained[generation] else {
             throw CoordinationError(.superseded, "rows of generation \(generation) are no longer kept here")
         }
         return member
