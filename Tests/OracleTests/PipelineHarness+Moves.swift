@@ -18,7 +18,13 @@ extension PipelineHarness {
         var running: [StateSnapshot]?
         /// What has been spread by earlier moves.
         var spread: Set<OperatorID> = []
+        var preparation = Preparation()
+        /// How often a snapshot is followed by a restart, and how often otherwise by a move of vnodes.
+        var restartPercent = 45
+        var transferPercent = 100
     }
+
+    static let workerCounts = [1, 2, 3, 4, 7]
 
     /// What one snapshot has got so far.
     private final class File {
@@ -40,6 +46,7 @@ extension PipelineHarness {
         guard moves?.isNew == false else {
             moves?.isNew = false
             moves?.files = []
+            finishWarmUps()
             // What was written before lacks the new relations, so that all is written anew.
             for (index, worker) in workers.enumerated() {
                 for table in tables(of: worker, index) { table.forgetSnapshots() }
@@ -51,6 +58,7 @@ extension PipelineHarness {
                 { rng.pick(Array(0..<$0)) }, views: { views(of: workers[$0], $0, changingIn: epoch) },
                 epoch: { try runEpoch(records) })
         }
+        finishWarmUps()
         let point = Point(
             epoch: epoch, offsets: offsets, times: decoders.mapValues { $0.map(\.origins.watermark) },
             refusals: refusals, errors: errors, spread: moves?.spread ?? [], owners: workers[0].owners)
@@ -69,11 +77,17 @@ extension PipelineHarness {
         if moves?.files.isEmpty == true { moves?.files = workers.map { _ in [] } }
         for (index, file) in files.enumerated() { moves?.files[index].insert(file.blocks, at: 0) }
         for undo in undos + later { undo.end() }
-        guard rng.chance(45) else { return try transfer() }
+        try advancePreparedState()
+        guard rng.chance(moves?.restartPercent ?? 0) else {
+            if rng.chance(moves?.transferPercent ?? 0) { try transfer() }
+            return
+        }
         // Nodes may come and go again before there is another snapshot.
         repeat {
-            undos = try move(to: rng.pick([1, 2, 3, 4, 7]), at: point, undos)
+            undos = try move(to: rng.pick(Self.workerCounts), at: point, undos)
+            advanceWarmUps()
             try runEpoch(records)
+            advanceWarmUps()
             for undo in undos { undo.end() }
         } while rng.chance(40)
         moves?.files = []
@@ -106,6 +120,7 @@ extension PipelineHarness {
     private func move(to count: Int, at point: Point, _ undos: [StateUndo]) throws -> [StateUndo] {
         guard var moves else { return [] }
         moves.spread = point.spread
+        moves.preparation.warmUps = []
         if Self.owners(count) != point.owners || count != moves.files.count {
             let move = StateMove(catalog.nodes)
             guard move.bound.isEmpty else { throw OracleError(message: "state that cannot move: \(move.bound)") }
@@ -120,9 +135,12 @@ extension PipelineHarness {
         (epoch, offsets, refusals, outlets[0].errors) = (point.epoch, point.offsets, point.refusals, point.errors)
         for (index, worker) in workers.enumerated() {
             try worker.install(catalog.nodes, spread: moves.spread, outlets: outlets[index])
+            let units = preparableUnits(
+                of: index, in: moves.preparation.state, own: Self.owners(count).map { $0 == index })
+            let opened = Set(units.flatMap(\.tableNames))
             let heritage = left.popFirst().map { former, views, undo in
-                var names = worker.inherit(former, undo)
-                for (name, place) in worker.heirs(after: names) {
+                var names = worker.inherit(former, undo, except: Set(units.compactMap(\.node)))
+                for (name, place) in worker.heirs(after: names) where !opened.contains("view \(name.rawValue)") {
                     guard let old = views[name.rawValue], let new = outlets[index].views[name.rawValue] else {
                         continue
                     }
@@ -132,7 +150,7 @@ extension PipelineHarness {
                 }
                 return (names, undo)
             }
-            let views = views(of: worker, index)
+            let views = views(of: worker, index).filter { !opened.contains($0.name) }
             // Cold state stays in its files, or is read into memory.
             let keepsFiles = spills && rng.chance(70)
             let hot = moves.files.map { $0.map { $0.filter { !keepsFiles || $0.kind != .cold } } }
@@ -140,8 +158,12 @@ extension PipelineHarness {
                 try worker.fillDerivedViews(
                     { name in views.first { $0.name == "view \(name.rawValue)" } }, inherited: heritage?.0 ?? []
                 ) {
-                    try load(hot, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
+                    let loaded = tables.filter { !opened.contains($0.name) } + views.filter { !$0.isDerived }
+                    try load(hot, former, loaded, index, count, heritage)
                 }
+            }
+            if let state = moves.preparation.state, !units.isEmpty {
+                moves.preparation.warmUps.append(open(units, from: state, on: index))
             }
             guard keepsFiles else { continue }
             let cold = moves.files.map { [$0[0].filter { $0.kind == .cold }] }
@@ -161,7 +183,7 @@ extension PipelineHarness {
         }
     }
 
-    private static func owners(_ count: Int) -> [Int32] {
+    static func owners(_ count: Int) -> [Int32] {
         (0..<VNode.count).map { Int32(Worker.owner(ofVNode: $0, workerCount: count)) }
     }
 
