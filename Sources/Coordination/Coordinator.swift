@@ -123,14 +123,12 @@ package import Logging
             do throws(CoordinationError) {
                 try await open()
                 if context.cluster != nil {
+                    let check = SelfCheck(context, control: control, seat: seat, generations: generations)
                     try await seat.take()
                     let loop = SeatLoop(control: control, seat: seat, served: served, move: move)
                     group.addTask { await loop.run() }
-                    let check = SelfCheck(context, control: control, seat: seat, generations: generations)
                     group.addTask { await check.run() }
-                    let standby = SnapshotStandby(
-                        context: context, control: control, seat: seat, served: served, store: snapshots.store)
-                    group.addTask { await standby.run() }
+                    group.addTask { await self.snapshots.preparation.run() }
                     group.addTask(priority: .high) { await self.seat.runClock() }
                 }
                 let phases = PhaseWriter(
@@ -391,6 +389,11 @@ package import Logging
     ///   replays, or what went wrong.
     package func makeSnapshot() async throws(CoordinationError) -> Epoch { Epoch(try await changes.ask(.snapshot)) }
 
+    /// Returns once the nodes of a cluster are prepared to recover from this snapshot, or after a minute.
+    package func waitForPreparation(of epoch: Epoch) async {
+        await snapshots.preparation.prepareAllNodes(.complete(epoch))
+    }
+
     /// Makes a snapshot before the node stops, if it drives the epochs. It takes a few seconds at most.
     package func makeLastSnapshot() async { await snapshots.makeLast() }
 
@@ -489,7 +492,7 @@ package import Logging
     package nonisolated func memberPort(in system: ClusterActorSystem) -> MemberPort {
         MemberPort(
             current: generation, generations: generations, changes: changes, reports: reports, turns: turns,
-            positions: sourcePositions, actorSystem: system)
+            positions: sourcePositions, preparation: snapshots.preparation, actorSystem: system)
     }
 
     /// The cluster's id. The first node creates it together with the log. Call this before ``run()``.

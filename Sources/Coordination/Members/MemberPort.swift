@@ -21,10 +21,11 @@ package distributed actor MemberPort {
     private let reports: Reports
     private let turns: Turns
     private let positions: SourcePositions
+    private let preparation: RecoveryPreparation
 
     init(
         current: CurrentGeneration, generations: Generations, changes: CatalogChanges, reports: Reports,
-        turns: Turns, positions: SourcePositions, actorSystem: ClusterActorSystem
+        turns: Turns, positions: SourcePositions, preparation: RecoveryPreparation, actorSystem: ClusterActorSystem
     ) {
         self.actorSystem = actorSystem
         self.current = current
@@ -33,6 +34,7 @@ package distributed actor MemberPort {
         self.reports = reports
         self.turns = turns
         self.positions = positions
+        self.preparation = preparation
     }
 
     /// Every method, by its name on the wire.
@@ -68,6 +70,7 @@ package distributed actor MemberPort {
                 SourceRequest(
                     source: "", task: 0, version: 0, taskCount: 1, topics: [], question: .mark(coveredBy: Frontier())))
         }
+        await table.method("member.prepareRecovery", of: Self.self) { try await $0.prepareRecovery(.complete(0)) }
         table.error("coordination", CoordinationError.self)
         return table
     }
@@ -136,6 +139,9 @@ package distributed actor MemberPort {
     package distributed func position(_ request: SourceRequest) async -> SourceAnswer {
         await positions.answer(request)
     }
+
+    /// Answers when the node is prepared to recover from a snapshot.
+    package distributed func prepareRecovery(_ request: PreparationRequest) async { await preparation.prepare(request) }
 
     package distributed func load() async -> NodeLoad { await generations.meter.own() }
 

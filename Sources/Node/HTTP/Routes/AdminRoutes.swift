@@ -235,7 +235,9 @@ struct AdminRoutes {
     private func createSnapshot(_ request: Request) async throws -> Response {
         try request.parameters.check(single: [])
         do throws(CoordinationError) {
-            return Response(["epoch": JSON(try await coordinator.makeSnapshot())])
+            let epoch: Epoch = try await coordinator.makeSnapshot()
+            await coordinator.waitForPreparation(of: epoch)
+            return Response(["epoch": JSON(epoch)])
         } catch {
             throw Failure(error)
         }
