@@ -124,7 +124,7 @@ def run(bucket, a, b):
     load.check(a, "after a node died while the bucket refused")
     check("the snapshot is taken when the bucket is back", count(a.log_path, "begins from a snapshot") > starts)
 
-    for setting, value in ("DATAPRISM_SNAPSHOTS", "none"), ("DATAPRISM_SNAPSHOTS", "s3://state/other"), ("AWS_SECRET_ACCESS_KEY", "wrong"):
+    for setting, value in ("DATAPRISM_SNAPSHOTS", "none"), ("DATAPRISM_SNAPSHOTS", "s3://state/other"):
         ends, right = count(b.log_path, "cannot read the cluster's snapshots"), dict(b.environment)
         b.environment[setting] = value
         b.start(join=a.listen)

@@ -124,6 +124,7 @@ package import Logging
                 try await open()
                 if context.cluster != nil {
                     let check = SelfCheck(context, control: control, seat: seat, generations: generations)
+                    await check.tryBeforeJoining()
                     try await seat.take()
                     let loop = SeatLoop(control: control, seat: seat, served: served, move: move)
                     group.addTask { await loop.run() }

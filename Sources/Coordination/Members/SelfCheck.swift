@@ -51,6 +51,17 @@ internal import Logging
                 && failedAt.map { .now - $0 > .microseconds(ClusterNode.outageTail) } != false
         }
 
+        /// Tries until it has worked once, or counts as failing.
+        func settle() async {
+            repeat {
+                endedAt = nil
+                advance(isWanted: true)
+                while runningSince != nil, !isFailing, !Task.isCancelled {
+                    await Doorbell().wait(atMost: .milliseconds(2))
+                }
+            } while failuresInRow == 1 && !isFailing && !Task.isCancelled
+        }
+
         func advance(isWanted: Bool) {
             if isFailing { failedAt = .now }
             guard isWanted || failuresInRow > 0, runningSince == nil, endedAt.map({ .now - $0 >= Self.pause }) != false
@@ -89,6 +100,13 @@ internal import Logging
                 })
         }
         self.trials = trials
+    }
+
+    /// Before the node joins others: tries the snapshots. A node that cannot reach them then gets no work, instead of
+    /// stopping the epochs for a recovery that must fail.
+    func tryBeforeJoining() async {
+        guard !control.state.cluster.lives.isEmpty else { return }
+        await trials.first { $0.duty == .snapshots }?.settle()
     }
 
     /// Runs until the task is cancelled.

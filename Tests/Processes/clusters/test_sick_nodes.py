@@ -82,6 +82,23 @@ def test_a_node_that_the_bucket_refuses_loses_its_work_until_that_ends(cluster: 
     until("a ready node", lambda: sick.request("GET", "/readyz")[0] == 200 and not troubles(b))
 
 
+@pytest.mark.seconds(15)
+def test_a_joining_node_that_the_bucket_refuses_disturbs_nobody(cluster: Cluster, bucket: Bucket) -> None:
+    a, _, _ = start(cluster, bucket)
+    a.sql(NOTES)
+    total(a, push(a, range(100)))
+    admin.order(a, "snapshots/create")
+    generation = a.cluster()["generation"]
+    new = cluster.add("--snapshots", "s3://b")
+    new.environment |= bucket.variables | {"AWS_ACCESS_KEY_ID": new.name}
+    new.start()
+    until("the cause", lambda: troubles(a) == {new.name: "it cannot reach the snapshots"})
+    assert total(a, push(a, range(200))) == 200
+    assert a.cluster()["generation"] == generation
+    bucket.keys[new.name] = ("secret", None)
+    until("work for the new node", lambda: new.name in workers(a))
+
+
 @pytest.mark.seconds(25)
 def test_a_recovery_goes_on_without_a_node_that_cannot_read_its_files(cluster: Cluster, bucket: Bucket) -> None:
     """That node passes its own check, which reads a small file."""
