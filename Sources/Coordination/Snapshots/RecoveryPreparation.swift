@@ -31,6 +31,8 @@ package enum PreparationRequest: Hashable, Sendable, Codable {
     private var preparedFor: (atOnce: Epoch, inFull: Epoch) = (.min, .min)
     /// An operator waits until the node has done all for the snapshot of this epoch.
     private var awaited: Epoch = .min
+    /// A conversion goes on while later snapshots add to its own. Otherwise, a long one would begin anew for ever.
+    private var isConverting: Bool = false
     /// When a snapshot last could not be converted, as for lack of room.
     private var failedAt: ContinuousClock.Instant?
 
@@ -40,6 +42,11 @@ package enum PreparationRequest: Hashable, Sendable, Codable {
         let newest: SnapshotManifest
         let owners: [Int]
         let nodes: [NodeID]
+
+        /// Whether the prepared state for an earlier need is a step towards this one.
+        func adds(to earlier: Need) -> Bool {
+            owners == earlier.owners && nodes == earlier.nodes && newest.files.contains(earlier.newest.epoch)
+        }
     }
 
     /// After a change of the nodes, it waits so long, or for the next snapshot. A node that has failed is often back by then.
@@ -92,7 +99,7 @@ package enum PreparationRequest: Hashable, Sendable, Codable {
         {
             let work: Task<Bool, Never> = Task { await meet(due, in: store) }
             let watch: Task<Void, Never> = Task {
-                _ = await News(.catalog, context).wait { need != due }
+                _ = await News(.catalog, context).wait { need != due && !(isConverting && need?.adds(to: due) == true) }
                 work.cancel()
             }
             if await withTaskCancellationHandler(operation: { await work.value }, onCancel: work.cancel) { met = due }
@@ -196,6 +203,8 @@ package enum PreparationRequest: Hashable, Sendable, Codable {
             await rest((context.configuration.snapshots?.interval ?? .zero) * 3)
         }
         guard !Task.isCancelled else { return }
+        isConverting = true
+        defer { isConverting = false }
         do throws(SnapshotError) {
             try await store.advancePreparedState(to: files, units: units, shares: shares)
             failedAt = nil
