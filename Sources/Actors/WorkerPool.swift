@@ -160,7 +160,6 @@ package final class WorkerPool: Sendable {
     /// Before the first step, once everything is installed: gives all workers what former ones kept.
     package func restore(_ source: SnapshotSource, from store: SnapshotStore) async throws(SnapshotError) {
         let files: SnapshotStore.Fetched = try await store.fetch(source)
-        let prepared: PreparedState? = store.preparedState(at: source.files)
         let coldBytes: Int = files.coldBytes / placement.workerCount * local.count
         defer { withExtendedLifetime(files) {} }
         var failures: [SnapshotError] = []
@@ -168,7 +167,7 @@ package final class WorkerPool: Sendable {
             for processor in processors {
                 group.addTask {
                     do throws(SnapshotError) {
-                        try await processor.restore(source, from: files, prepared: prepared, coldBytes: coldBytes)
+                        try await processor.restore(source, from: files, coldBytes: coldBytes)
                         return nil
                     } catch {
                         return error
@@ -187,17 +186,6 @@ package final class WorkerPool: Sendable {
     /// The same for a source that ``SnapshotSource/isInMemory``.
     package func takeOver(_ source: SnapshotSource) async throws(StateError) {
         for processor in processors { try await processor.takeOver(source) }
-    }
-
-    /// From now on, the workers bring state that they have opened from a ``PreparedState`` into memory.
-    package func allowWarmUp() async { for processor in processors { await processor.allowWarmUp() } }
-
-    /// The operators and views for which the node should keep a ``PreparedState``, and the memory that they take on it.
-    package func chooseUnitsToPrepare() async -> (units: [PreparedUnit], bytes: Int) {
-        var units: [PreparedUnit] = []
-        for processor in processors { units += await processor.chooseUnitsToPrepare() }
-        var seen: Set<[String]> = []
-        return (units.filter { seen.insert($0.tableNames).inserted }, units.reduce(0) { $0 + $1.bytes })
     }
 
     package func sizesOfBuilds() async -> [RelationID: ViewShard.Size] {

@@ -129,7 +129,9 @@ package import Logging
                     let loop = SeatLoop(control: control, seat: seat, served: served, move: move)
                     group.addTask { await loop.run() }
                     group.addTask { await check.run() }
-                    group.addTask { await self.snapshots.preparation.run() }
+                    let standby = SnapshotStandby(
+                        context: context, control: control, seat: seat, served: served, store: snapshots.store)
+                    group.addTask { await standby.run() }
                     group.addTask(priority: .high) { await self.seat.runClock() }
                 }
                 let phases = PhaseWriter(
@@ -390,11 +392,6 @@ package import Logging
     ///   replays, or what went wrong.
     package func makeSnapshot() async throws(CoordinationError) -> Epoch { Epoch(try await changes.ask(.snapshot)) }
 
-    /// Returns once the nodes of a cluster are prepared to recover from this snapshot, or after a minute.
-    package func waitForPreparation(of epoch: Epoch) async {
-        await snapshots.preparation.prepareAllNodes(.complete(epoch))
-    }
-
     /// Makes a snapshot before the node stops, if it drives the epochs. It takes a few seconds at most.
     package func makeLastSnapshot() async { await snapshots.makeLast() }
 
@@ -493,7 +490,7 @@ package import Logging
     package nonisolated func memberPort(in system: ClusterActorSystem) -> MemberPort {
         MemberPort(
             current: generation, generations: generations, changes: changes, reports: reports, turns: turns,
-            positions: sourcePositions, preparation: snapshots.preparation, actorSystem: system)
+            positions: sourcePositions, actorSystem: system)
     }
 
     /// The cluster's id. The first node creates it together with the log. Call this before ``run()``.

@@ -48,18 +48,14 @@ package struct SystemThread: ~Copyable {
         if let own: pthread_t = handle.take() { pthread_join(own, nil) }
     }
 
-    /// Names the thread that calls it. Linux keeps the first 15 bytes, and `top -H` and `perf` show them.
-    package static func name(_ name: String) {
-        let file: Int32 = open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
-        _ = write(file, name, name.utf8.count)
-        close(file)
-    }
-
     /// For a thread that the process cannot do without.
     package static func start(_ name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
         do {
             _ = try SystemThread(stackBytes: stackBytes) {
-                Self.name(name)
+                // Linux keeps the first 15 bytes, and `top -H` and `perf` show them.
+                let file: Int32 = open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
+                _ = write(file, name, name.utf8.count)
+                close(file)
                 body()
             }
         } catch {

@@ -161,16 +161,12 @@ enum GoldenCalls {
         let number = Self.generation
         var commit = plain("commit", []) { try await $0.commit(notice) }
         commit.arguments = [argument(notice, isStruct: true)]
-        let offer = PreparationRequest.offer(
-            SnapshotManifest(epoch: 7, frontier: "f1", clock: nil, controlVersion: 3, files: [7, 4]), in: 2)
         let handover = Handover(
             generation: number,
             manifest: SnapshotManifest(epoch: 7, frontier: "-", clock: nil, controlVersion: 3, files: []),
             content: SnapshotContent(reports: []), keepers: [try Golden.node("b", 4)])
         var hurry = plain("hurry", []) { try await $0.hurry() }
         hurry.arguments = []
-        var prepare = plain("prepareRecovery", []) { try await $0.prepareRecovery(offer) }
-        prepare.arguments = [argument(offer)]
         let goal = SourceGoal(positions: [.lsn(5)], includesEnd: true)
         let question = SourceRequest(
             source: "s", task: 1, version: 3, taskCount: 2, topics: ["t"],
@@ -181,7 +177,6 @@ enum GoldenCalls {
                 "position", [argument(question, isStruct: true)], SourceAnswer.mark(SourceMark(offsets: [5])),
                 isStruct: false
             ) { try await $0.position(question) },
-            prepare,
             plain("keepState", [argument(handover, isStruct: true)]) { try await $0.keepState(number, handover) },
             try asking(
                 "canTakeOver", [generation, argument(Set(["b"])), argument("f" as String?)], true, isStruct: false

@@ -18,13 +18,7 @@ extension PipelineHarness {
         var running: [StateSnapshot]?
         /// What has been spread by earlier moves.
         var spread: Set<OperatorID> = []
-        var preparation = Preparation()
-        /// How often a snapshot is followed by a restart, and how often otherwise by a move of vnodes.
-        var restartPercent = 45
-        var transferPercent = 100
     }
-
-    static let workerCounts = [1, 2, 3, 4, 7]
 
     /// What one snapshot has got so far.
     private final class File {
@@ -46,7 +40,6 @@ extension PipelineHarness {
         guard moves?.isNew == false else {
             moves?.isNew = false
             moves?.files = []
-            finishWarmUps()
             // What was written before lacks the new relations, so that all is written anew.
             for (index, worker) in workers.enumerated() {
                 for table in tables(of: worker, index) { table.forgetSnapshots() }
@@ -58,7 +51,6 @@ extension PipelineHarness {
                 { rng.pick(Array(0..<$0)) }, views: { views(of: workers[$0], $0, changingIn: epoch) },
                 epoch: { try runEpoch(records) })
         }
-        finishWarmUps()
         let point = Point(
             epoch: epoch, offsets: offsets, times: decoders.mapValues { $0.map(\.origins.watermark) },
             refusals: refusals, errors: errors, spread: moves?.spread ?? [], owners: workers[0].owners)
@@ -77,17 +69,11 @@ extension PipelineHarness {
         if moves?.files.isEmpty == true { moves?.files = workers.map { _ in [] } }
         for (index, file) in files.enumerated() { moves?.files[index].insert(file.blocks, at: 0) }
         for undo in undos + later { undo.end() }
-        try advancePreparedState()
-        guard rng.chance(moves?.restartPercent ?? 0) else {
-            if rng.chance(moves?.transferPercent ?? 0) { try transfer() }
-            return
-        }
+        guard rng.chance(45) else { return try transfer() }
         // Nodes may come and go again before there is another snapshot.
         repeat {
-            undos = try move(to: rng.pick(Self.workerCounts), at: point, undos)
-            advanceWarmUps()
+            undos = try move(to: rng.pick([1, 2, 3, 4, 7]), at: point, undos)
             try runEpoch(records)
-            advanceWarmUps()
             for undo in undos { undo.end() }
         } while rng.chance(40)
         moves?.files = []
@@ -120,7 +106,6 @@ extension PipelineHarness {
     private func move(to count: Int, at point: Point, _ undos: [StateUndo]) throws -> [StateUndo] {
         guard var moves else { return [] }
         moves.spread = point.spread
-        moves.preparation.warmUps = []
         if Self.owners(count) != point.owners || count != moves.files.count {
             let move = StateMove(catalog.nodes)
             guard move.bound.isEmpty else { throw OracleError(message: "state that cannot move: \(move.bound)") }
@@ -135,12 +120,9 @@ extension PipelineHarness {
         (epoch, offsets, refusals, outlets[0].errors) = (point.epoch, point.offsets, point.refusals, point.errors)
         for (index, worker) in workers.enumerated() {
             try worker.install(catalog.nodes, spread: moves.spread, outlets: outlets[index])
-            let units = preparableUnits(
-                of: index, in: moves.preparation.state, own: Self.owners(count).map { $0 == index })
-            let opened = Set(units.flatMap(\.tableNames))
             let heritage = left.popFirst().map { former, views, undo in
-                var names = worker.inherit(former, undo, except: Set(units.compactMap(\.node)))
-                for (name, place) in worker.heirs(after: names) where !opened.contains("view \(name.rawValue)") {
+                var names = worker.inherit(former, undo)
+                for (name, place) in worker.heirs(after: names) {
                     guard let old = views[name.rawValue], let new = outlets[index].views[name.rawValue] else {
                         continue
                     }
@@ -150,7 +132,7 @@ extension PipelineHarness {
                 }
                 return (names, undo)
             }
-            let views = views(of: worker, index).filter { !opened.contains($0.name) }
+            let views = views(of: worker, index)
             // Cold state stays in its files, or is read into memory.
             let keepsFiles = spills && rng.chance(70)
             let hot = moves.files.map { $0.map { $0.filter { !keepsFiles || $0.kind != .cold } } }
@@ -158,12 +140,8 @@ extension PipelineHarness {
                 try worker.fillDerivedViews(
                     { name in views.first { $0.name == "view \(name.rawValue)" } }, inherited: heritage?.0 ?? []
                 ) {
-                    let loaded = tables.filter { !opened.contains($0.name) } + views.filter { !$0.isDerived }
-                    try load(hot, former, loaded, index, count, heritage)
+                    try load(hot, former, tables + views.filter { !$0.isDerived }, index, count, heritage)
                 }
-            }
-            if let state = moves.preparation.state, !units.isEmpty {
-                moves.preparation.warmUps.append(open(units, from: state, on: index))
             }
             guard keepsFiles else { continue }
             let cold = moves.files.map { [$0[0].filter { $0.kind == .cold }] }
@@ -183,7 +161,7 @@ extension PipelineHarness {
         }
     }
 
-    static func owners(_ count: Int) -> [Int32] {
+    private static func owners(_ count: Int) -> [Int32] {
         (0..<VNode.count).map { Int32(Worker.owner(ofVNode: $0, workerCount: count)) }
     }
 

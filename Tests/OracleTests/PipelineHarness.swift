@@ -103,7 +103,6 @@ final class PipelineHarness {
             let hasClaims = checks != nil && epoch == 0 && !plansAsWritten && style == .standard
             let claims = !hasClaims ? [:] : try SQLCompiler.claims(of: statement, catalog: catalog)
             catalog.apply(deployment)
-            finishWarmUps()
             moves?.isNew = true
             note(deployment)
             for (worker, outlets) in zip(workers, outlets) {

@@ -20,7 +20,6 @@ ORDER = [
     "Numbering",  # on the driver: hands out the numbers of serial columns
     "Turns",  # asks the driver for these, and waits until all nodes see a commit
     "SnapshotHolds",  # keeps files and records while any process reads them
-    "RecoveryPreparation",  # prepares the parts of snapshots that a recovery would need
     "Snapshots",  # writes, finds, exports and deletes snapshots
     "SnapshotImport",  # takes an exported snapshot
     "Replays",  # holds what replays and scans read, and runs replays beside the pipeline
@@ -53,6 +52,7 @@ ORDER = [
     "LeftTopics",  # deletes the topics of dropped sinks and virtual topics, and writers that are gone
     "Generations",  # begins and ends generations, and carries out the driver's effects
     "SelfCheck",  # tries this node's duties when its work stalls
+    "SnapshotStandby",  # fetches the parts of snapshots that a recovery would need
     "TopicCheck",  # finds settings of topics that endanger records
     "ClockWatch",  # finds clocks that are wrong
     "RecordAges",  # finds the oldest record of each topic

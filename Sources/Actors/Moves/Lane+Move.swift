@@ -166,7 +166,6 @@ extension Lane {
         if let paused {
             try worker.takeOver(paused.worker)
             savedRows = paused.savedRows
-            cold.warmUp = paused.cold.warmUp
             let tables = Dictionary(sinkTables.map { ($0.name, $0) }) { $1 }
             for (name, rows) in paused.move.unwritten ?? [] { try tables[name]?.receive(rows, list: 0) }
         }

@@ -16,10 +16,6 @@ struct LaneDisk {
     var keepsFiles: Bool = false
     /// The last step in which some state has gone to disk.
     var spilledInStep: Int64?
-    /// The views that the next generation will probably open from a ``PreparedState``.
-    var preparedViews: Set<RelationID> = []
-    /// Set until the state that was opened from one is in memory.
-    var warmUp: WarmUp?
 }
 
 /// Decides which of a lane's operators and views go to disk.

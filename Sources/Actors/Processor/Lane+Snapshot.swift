@@ -55,7 +55,6 @@ extension Lane {
 
     /// Begins to write what is kept now, between two steps.
     func beginSnapshot(_ order: SnapshotOrder, to queue: SnapshotQueue) {
-        finishWarmUp()
         spillDerivedViews()
         let tables = stateTables
         snapshot?.state.giveUp()
@@ -79,9 +78,7 @@ extension Lane {
 
     /// Memory for the copies of all views that can go back to a snapshot.
     private func makeSpare() -> SpareMemory {
-        let copied = shards.views.filter { id, _ in
-            !cold.preparedViews.contains(id) && undos.contains { $0.covers(Self.table(ofView: id)) }
-        }
+        let copied = shards.views.filter { view in undos.contains { $0.covers(Self.table(ofView: view.key)) } }
         return SpareMemory(copied.values.flatMap { $0.assumeIsolated { $0.blockSizes } })
     }
 
@@ -99,13 +96,12 @@ extension Lane {
     }
 
     /// Takes over the former worker's tables, as far as they can go back to the snapshot.
-    private func inherit(_ state: FormerWorkers.State?, by undo: StateUndo?, except opened: [PreparedUnit])
-        -> (names: Set<String>, undo: StateUndo)?
-    {
-        guard let state, let undo else { return nil }
-        var names = worker.inherit(state.worker, undo, except: Set(opened.compactMap(\.node)))
-        let openedViews = Set<RelationID>(opened.flatMap(\.views.keys))
-        for (view, place) in worker.heirs(after: names) where !openedViews.contains(view) {
+    private func inherit(_ source: SnapshotSource) -> (names: Set<String>, undo: StateUndo)? {
+        guard let state = former?.take(), let undo = state.undos.first(where: { $0.name == source.name }) else {
+            return nil
+        }
+        var names = worker.inherit(state.worker, undo)
+        for (view, place) in worker.heirs(after: names) {
             let name = Self.table(ofView: view)
             guard let rows = state.views[view], let shard = shards.views[view] else { continue }
             if shard.inherit(rows, name: name, place: place, undo, on: worker, spare: state.spare) {
@@ -136,10 +132,7 @@ extension Lane {
     }
 
     /// Before the first step: takes back what the lane's operators and shards kept at the end of an epoch.
-    func restore(
-        _ source: SnapshotSource, from fetched: SnapshotStore.Fetched, prepared: PreparedState?,
-        isOver: @escaping @Sendable () -> Bool
-    )
+    func restore(_ source: SnapshotSource, from fetched: SnapshotStore.Fetched, isOver: @escaping @Sendable () -> Bool)
         throws(SnapshotError)
     {
         if let only = source.only {
@@ -151,23 +144,15 @@ extension Lane {
         guard tapTables.allSatisfy(\.place.isByVNode) else {
             throw SnapshotError("the rows that a view is built from name no vnode")
         }
-        var left: FormerWorkers.State? = former?.take()
-        let undo: StateUndo? = left?.undos.first { $0.name == source.name }
-        let units: [PreparedUnit] = unitsToOpen(source, from: prepared, after: undo)
-        let opened = Set<String>(units.flatMap(\.tableNames))
-        let inherited = inherit(left.take(), by: undo, except: units)
+        let inherited = inherit(source)
         for shard in shards.all { shard.assumeIsolated { $0.resume(at: source.epoch) } }
         // The rows of views are often half of the state, and no operator touches them now.
         let shardTables = shardTables
         let converted: Set<String> = convertedTables(source)
-        func isLoaded(_ table: StateTable) -> Bool {
-            !table.isDerived && !converted.contains(table.name) && !opened.contains(table.name)
-        }
+        func isLoaded(_ table: StateTable) -> Bool { !table.isDerived && !converted.contains(table.name) }
         let (views, others) = (Array(shardTables[..<shards.views.count]), shardTables[shards.views.count...])
         try worker.restore(clock: source.clock) { (operators) throws(SnapshotError) in
-            let tables = Dictionary(views.filter { !opened.contains($0.name) }.map { ($0.name, $0) }) { first, _ in
-                first
-            }
+            let tables = Dictionary(views.map { ($0.name, $0) }) { first, _ in first }
             try worker.fillDerivedViews({ tables[Self.table(ofView: $0)] }, inherited: inherited?.names ?? []) {
                 () throws(SnapshotError) in
                 try convert(source, from: fetched, isOver)
@@ -185,7 +170,6 @@ extension Lane {
             }
         }
         if cold.keepsFiles { _ = try attachCold(stateTables, source, from: fetched, inherited, isOver) }
-        open(units, from: prepared)
         try refill(source)
         try checkRowErrors(source)
         cutSinks(source)

@@ -648,7 +648,6 @@ final class Lane {
         if !watchedLenders.isEmpty { report.lendersWithErrors = findLendersWithErrors() }
         if taps.pausesAt.take() != nil { report.tapped = taps.tableRows }
         if taps.donorsErr { report.donorsErr = true }
-        if cold.warmUp != nil { report.isWarmingUp = true }
         if plan.move != nil { report.moved = move.report }
         if move.wantsLoad { measureLoad() }
         report.copied = copyFeed?.finish(plan, bytesRead: bytesRead.values.reduce(0, +), shards)

@@ -38,8 +38,6 @@ package actor Processor {
     /// The lanes that read a snapshot. Nothing may look at their state meanwhile.
     private var restoring: Set<LaneID> = []
     private var readable: [Lane] { restoring.isEmpty ? lanes : lanes.filter { !restoring.contains($0.id) } }
-    /// A warm-up waits for this, so that it takes no processor from a short recovery.
-    private var mayWarmUp: Bool = false
     private var countsAgainAt: Int64 = 0
     private var isSmallUntil: Int64 = 0
     private var wakesAt: Int64 = 0
@@ -83,9 +81,6 @@ package actor Processor {
         for lane in lanes where lanes.contains(where: { $0 === lane }) {
             lane.giveUpSlow()
             if !rests(lane), advance(lane) { isBusy = true }
-        }
-        if mayWarmUp, let main: Lane = readable.first, main.cold.warmUp != nil {
-            main.advanceWarmUp { [executor] in executor.wake() }
         }
         for lane in lanes where lane.writeOn(besideWork: isBusy) { isBusy = true }
         countMemory()
@@ -334,8 +329,7 @@ package actor Processor {
         // Between two steps, a limit may have been raised.
         let verdict = memory.note(
             lane.bytesByView, lastRows: lane.bytesOfLastRows,
-            // State that is on its way into memory must not exceed a limit that it keeps there.
-            onDisk: lane.limits.countsBytes && lane.cold.warmUp == nil ? lane.diskBytesByView : [:],
+            onDisk: lane.limits.countsBytes ? lane.diskBytesByView : [:],
             limits: lane.isRunning ? lane.limits.memory : [:], shares: lane.isRunning ? lane.limits.shares : [],
             at: place)
         lane.releaseLastRows(of: verdict.lastRows)
@@ -435,9 +429,6 @@ package actor Processor {
         if isClosed { return ShardSet() }
         let lane = lane(id)
         precondition(!lane.isRunning, "installing into lane \(id.rawValue) within a step")
-        if id == .main || setup.taps != nil || setup.splice != nil, !self.lane(.main).isRunning {
-            self.lane(.main).finishWarmUp()
-        }
         var inherited: [RelationID: ViewShard] = [:]
         for (sink, former) in setup.inherited ?? [:] {
             inherited[sink] = departed.removeValue(forKey: former)?.shard
@@ -529,9 +520,7 @@ package actor Processor {
 
     /// Before the first step of a lane, once everything is installed: takes back what former workers kept. Epochs go on
     /// meanwhile, if it is not the main lane.
-    func restore(
-        _ source: SnapshotSource, from fetched: SnapshotStore.Fetched, prepared: PreparedState?, coldBytes: Int
-    )
+    func restore(_ source: SnapshotSource, from fetched: SnapshotStore.Fetched, coldBytes: Int)
         async throws(SnapshotError)
     {
         // The main lane cannot go on while it is further down on this thread's stack.
@@ -543,7 +532,7 @@ package actor Processor {
         restoring.insert(id)
         defer { restoring.remove(id) }
         do throws(SnapshotError) {
-            try lane.restore(source, from: fetched, prepared: prepared) {
+            try lane.restore(source, from: fetched) {
                 self.isEnding.load(ordering: .relaxed)
             }
         } catch {
@@ -583,7 +572,6 @@ package actor Processor {
         let main = lane(.main)
         let other = lane(id)
         precondition(!main.isRunning && !other.isRunning, "adopting within a step")
-        main.finishWarmUp()
         // The main lane's snapshots do not have what this one's checkpoints have.
         for table in other.stateTables { table.forgetSnapshots() }
         main.worker.adopt(nodes, from: other.worker)
@@ -608,7 +596,6 @@ package actor Processor {
         var report: StepReport = StepReport(worker: index, sources: [], bytesRead: [:])
         guard !isClosed else { return report }
         precondition(!lane(.main).isRunning && !lane(id).isRunning, "splicing within a step")
-        lane(.main).finishWarmUp()
         lane(.main).copyFeed?.dropAll()
         report.spliced = try lane(.main).splice(splice, from: lane(id))
         return report
@@ -679,13 +666,6 @@ package actor Processor {
         }
         return sizes
     }
-
-    func allowWarmUp() {
-        mayWarmUp = true
-        executor.wake()
-    }
-
-    func chooseUnitsToPrepare() -> [PreparedUnit] { readable.first { $0.id == .main }?.chooseUnitsToPrepare() ?? [] }
 
     /// What all lanes keep.
     var viewBytes: Int { readable.reduce(0) { $0 + $1.bytes } }

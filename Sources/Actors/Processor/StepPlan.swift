@@ -187,9 +187,6 @@ package struct StepReport: Hashable, Sendable, Codable {
     /// The ``CopyOutbox/needed`` of the worker's node after the step. nil while that node has no copy.
     package var copied: Int64?
 
-    /// Whether state that a recovery has opened on disk is still on its way into memory. nil if not.
-    package var isWarmingUp: Bool?
-
     /// Only in the answer to a splice.
     package var spliced: SpliceReport?
     /// nil without a ``StepPlan/move``.

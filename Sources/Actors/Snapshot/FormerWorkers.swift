@@ -24,13 +24,10 @@ package final class FormerWorkers: Sendable {
     private let states = Mutex<[Int: State]>([:])
     /// How many tables were taken over since the process began.
     private let taken = Atomic(0)
-    /// The same for tables that were opened from a ``PreparedState``.
-    private let opened = Atomic<Int>(0)
 
     package init() {}
 
     package var tablesTaken: Int { taken.load(ordering: .relaxed) }
-    package var tablesOpened: Int { opened.load(ordering: .relaxed) }
 
     /// The node has no part in the next generation.
     package func removeAll() {
@@ -52,7 +49,5 @@ package final class FormerWorkers: Sendable {
         func takePaused() -> Paused? { all.paused.withLock { $0.removeValue(forKey: number) } }
 
         func count(tables: Int) { all.taken.add(tables, ordering: .relaxed) }
-
-        func count(opened tables: Int) { all.opened.add(tables, ordering: .relaxed) }
     }
 }

@@ -33,15 +33,12 @@ extension SnapshotStore {
         return copies
     }
 
-    /// From now on, the node keeps the blocks of these vnodes in these files of a snapshot, and nothing else of earlier ones.
+    /// From now on, the node keeps the blocks of these vnodes in these files of a snapshot, and nothing of earlier snapshots.
     ///
     /// - Parameters:
     ///   - cold: the snapshot's files of state on disk.
-    ///   - others: files whose copies stay as they are.
     ///   - vnodes: for each vnode, whether it is wanted.
-    package func keepAhead(
-        _ files: [String], cold: [String], of epoch: Epoch, beside others: Set<String>, vnodes: [Bool]
-    )
+    package func keepAhead(_ files: [String], cold: [String], of epoch: Epoch, vnodes: [Bool])
         async throws(SnapshotError)
     {
         guard let bucket else { return }
@@ -49,7 +46,7 @@ extension SnapshotStore {
         ahead.withLock { $0 = nil }
         let names: [String] = files + (files.count + cold.count <= Self.keptCopiesMax ? cold : [])
         keptCopies = keptCopies.filter {
-            names.contains($0.key) || others.contains($0.key) || SnapshotFile.Owner(file: $0.key)?.epoch ?? .min > epoch
+            names.contains($0.key) || SnapshotFile.Owner(file: $0.key)?.epoch ?? .min > epoch
         }
         vnodesAhead = vnodesAhead.filter { keptCopies[$0.key] != nil }
         guard files.count <= Self.keptCopiesMax else { return dropCopies() }
@@ -97,6 +94,5 @@ extension SnapshotStore {
         keptCopies = [:]
         vnodesAhead = [:]
         ahead.withLock { $0 = nil }
-        dropPreparedStates()
     }
 }

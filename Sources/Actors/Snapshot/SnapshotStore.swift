@@ -21,8 +21,6 @@ package actor SnapshotStore {
     /// The epoch of the snapshot whose parts it has all fetched ahead. nil for none. Asking does not wait for a file.
     package nonisolated var epochAhead: Epoch? { ahead.withLock { $0 } }
     nonisolated let ahead = Mutex<Epoch?>(nil)
-    /// Each with the ``SnapshotSource/name`` of its snapshot, the newest last.
-    nonisolated let preparedStates = Mutex<[(name: String, state: PreparedState)]>([])
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 

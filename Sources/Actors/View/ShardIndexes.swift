@@ -19,7 +19,7 @@ extension ViewShard {
         if left == nil { source.cold?.keep(indexes: indexing.orders) }
     }
 
-    /// It has taken the rows of another shard with that shard's indexes, or its rows have come from the disk into memory.
+    /// It has taken the rows of another shard, with that one's indexes.
     func takeOverIndexes() {
         guard !indexing.orders.isEmpty else { return }
         dropOtherIndexes()

@@ -215,12 +215,6 @@ package actor ViewShard {
     }
 
     var finalRows: Rows { Rows(table: table) }
-
-    /// On the shard's thread: the table of a view that is kept up to date, and neither lends nor borrows its rows.
-    nonisolated var ownTable: ViewTable? {
-        assumeIsolated { $0.lender == nil && $0.left == nil && $0.last == nil ? $0.finalRows : nil }?.table
-    }
-
     var blockSizes: [SpareMemory.Size] { table.blockSizes }
 
     /// On the shard's thread: see ``ViewTable/inherit(_:name:place:_:on:spare:)``.

@@ -53,7 +53,7 @@ package enum AssignmentPlanner {
     /// The assignment after a failure, for nodes that all have work in `previous`.
     ///
     /// Each worker keeps its vnodes, and takes lost ones in proportion to those. The plan needs no measurement, so each node
-    /// can compute it beforehand and prepare the state that it would get.
+    /// can compute it beforehand and fetch the state that it would get.
     package static func planRecovery(
         survivors: [Candidate], tasks: [String], previous: Assignment, start: StartingPoint
     ) -> Assignment {

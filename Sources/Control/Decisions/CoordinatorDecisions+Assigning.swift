@@ -97,7 +97,8 @@ extension CoordinatorDecisions {
             vnodes: facts.cluster.vnodeCount, load: watch.reason == nil ? watch.load?.withoutLightWork : watch.load)
     }
 
-    /// The nodes have prepared for the plan in which only the lost vnodes move. Nodes that wait for work need a new one.
+    /// Moves only the lost vnodes, because the nodes have fetched the state for that plan. During a move, or if a node has no work yet,
+    /// all vnodes are planned anew.
     private func planRecovery(for chosen: [ClusterState.Life], _ facts: Facts) -> Assignment {
         guard let previous: Assignment = facts.cluster.assignment, facts.cluster.move == nil,
             chosen.allSatisfy({ !previous.vnodes(of: $0.node).isEmpty })

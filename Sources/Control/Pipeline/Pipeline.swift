@@ -130,7 +130,6 @@ struct Pipeline: Sendable {
 
     /// The recovery has ended with these reports. Queries do not see its rows yet.
     mutating func review(_ recovery: Recovery, _ reports: [StepReport], _ lane: inout MainLane, _ pass: inout Pass) {
-        snapshots.note(reports)
         lane.holds = holds.review(
             reports, after: nil, lane, partial: [], isSwitching: changes.switches.isUnderway, pass.fold)
         lane.holds += failureHolds.review(reports, lane, isSwitching: changes.switches.isUnderway, pass.fold)
@@ -224,7 +223,6 @@ struct Pipeline: Sendable {
             reports, after: before, lane, partial: partial, isSwitching: changes.switches.isUnderway, pass.fold)
         lane.holds += failureHolds.review(reports, lane, isSwitching: changes.switches.isUnderway, pass.fold)
         slowViews.committed(lane, pass)
-        snapshots.note(reports)
         snapshots.save(lane, &pass) { unfit }
         // A snapshot may have waited for the move's step.
         if moves.displacesRows(lane), snapshots.isWanted { lane.isForced = true }

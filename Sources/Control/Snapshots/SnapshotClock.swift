@@ -34,8 +34,6 @@ package struct SnapshotClock: Sendable {
     /// When the snapshot begins that has made way for a release, even without input.
     private(set) var postponedUntil: Instant?
     private var failures: Int64 = 0
-    /// A snapshot would make these workers stop until their state is in memory. So only one that somebody waits for begins.
-    private var isWarmingUp: Bool = false
     /// How many relations had come when the last one began.
     private var activations: Int = 0
 
@@ -101,9 +99,6 @@ package struct SnapshotClock: Sendable {
         postponedUntil = soon
     }
 
-    /// The workers have finished a step of the main lane.
-    mutating func note(_ reports: [StepReport]) { isWarmingUp = reports.contains { $0.isWarmingUp == true } }
-
     mutating func noteDamage() {
         isDamaged = true
         isInDoubt = true
@@ -117,7 +112,6 @@ package struct SnapshotClock: Sendable {
             isDue = true
         }
         if let restsUntil, now < restsUntil { return nil }
-        if isWarmingUp, !isWanted { return nil }
         guard let interval, self.epoch == nil, isWanted || now >= next || isDue && now >= soon && failures == 0
         else { return nil }
         self.epoch = epoch

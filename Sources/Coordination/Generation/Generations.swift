@@ -212,7 +212,6 @@ internal import Synchronization
             if let sender: CopySender = part.member.copySender {
                 group.addTask { await self.keepCopies(of: part, sender) }
             }
-            if context.cluster != nil { group.addTask { await self.allowWarmUp(of: part) } }
             if seat.pluginPause != nil { group.addTask { await self.untilNoPluginIsLacked() } }
             group.addTask { await self.untilOver(part) }
             var effects = current.runsEpochs ? current.handle(.begin(with: part.remotes.map(\.node))) : []
@@ -268,15 +267,6 @@ internal import Synchronization
             served.serving?.group.placement.generation == part.generation
         }
         if serves { await sender.run(part.member.pool, beside: served.copies) }
-        return .background
-    }
-
-    /// State that a recovery opens on disk comes into memory once queries see the generation, or sooner if the recovery is long.
-    private func allowWarmUp(of part: Part) async -> Outcome {
-        await News(.epochs, context).wait(atMost: .seconds(1)) {
-            served.serving?.group.placement.generation == part.generation
-        }
-        await part.member.pool.allowWarmUp()
         return .background
     }
 

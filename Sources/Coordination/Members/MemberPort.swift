@@ -21,11 +21,10 @@ package distributed actor MemberPort {
     private let reports: Reports
     private let turns: Turns
     private let positions: SourcePositions
-    private let preparation: RecoveryPreparation
 
     init(
         current: CurrentGeneration, generations: Generations, changes: CatalogChanges, reports: Reports,
-        turns: Turns, positions: SourcePositions, preparation: RecoveryPreparation, actorSystem: ClusterActorSystem
+        turns: Turns, positions: SourcePositions, actorSystem: ClusterActorSystem
     ) {
         self.actorSystem = actorSystem
         self.current = current
@@ -34,7 +33,6 @@ package distributed actor MemberPort {
         self.reports = reports
         self.turns = turns
         self.positions = positions
-        self.preparation = preparation
     }
 
     /// Every method, by its name on the wire.
@@ -70,7 +68,6 @@ package distributed actor MemberPort {
                 SourceRequest(
                     source: "", task: 0, version: 0, taskCount: 1, topics: [], question: .mark(coveredBy: Frontier())))
         }
-        await table.method("member.prepareRecovery", of: Self.self) { try await $0.prepareRecovery(.complete(0)) }
         table.error("coordination", CoordinationError.self)
         return table
     }
@@ -139,9 +136,6 @@ package distributed actor MemberPort {
     package distributed func position(_ request: SourceRequest) async -> SourceAnswer {
         await positions.answer(request)
     }
-
-    /// Answers when the node is prepared to recover from a snapshot.
-    package distributed func prepareRecovery(_ request: PreparationRequest) async { await preparation.prepare(request) }
 
     package distributed func load() async -> NodeLoad { await generations.meter.own() }
 

@@ -44,7 +44,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     private let holds: SnapshotHolds
     /// nil if this node has no folder for snapshots.
     nonisolated let store: SnapshotStore?
-    nonisolated let preparation: RecoveryPreparation
     /// What the files of this node's present generation begin with, and the number of its writer of epochs.
     private var run: (name: String, term: Term) = ("", 0)
     /// Snapshots that could not be read. Another process may be able to, and an import mends them.
@@ -70,8 +69,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         self.served = served
         self.holds = holds
         store = context.configuration.snapshots.map { SnapshotStore(folder: $0.folder, bucket: $0.bucket) }
-        preparation = RecoveryPreparation(
-            context, control: control, seat: seat, generation: generation, served: served, store: store)
     }
 
     private var state: ControlState { control.state }
@@ -223,7 +220,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         do throws(CoordinationError) {
             let (manifest, bytes, grown) = try await write(draft, content, of: .main, part)
             await context.log.lendRoom(toSnapshotsIn: nil)
-            await offer(manifest, in: part)
             let gone: [Epoch] = await expired(after: manifest)
             let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: seat.own?.incarnation)
             _ = try await control.decide(.snapshot(record))
@@ -250,23 +246,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         }
     }
 
-    /// Lets the nodes prepare for a snapshot before it is recorded. Until then, a recovery begins with the one before, which they
-    /// have prepared. It ends early if somebody waits for a snapshot, or if the nodes change.
-    private func offer(_ manifest: SnapshotManifest, in part: Part) async {
-        guard !part.remotes.isEmpty, !isAwaited else { return }
-        await withTaskGroup(of: Void.self) { group in
-            group.addTask { await self.preparation.prepareAllNodes(.offer(manifest, in: part.generation)) }
-            group.addTask { await self.waitUntilAwaited() }
-            await group.next()
-            group.cancelAll()
-        }
-    }
-
-    private var isAwaited: Bool { !waiters.isEmpty || state.cluster.move != nil }
-
-    private func waitUntilAwaited() async { await News(.catalog, context).wait { isAwaited } }
-
-    /// Writes the checkpoint of a backfill. nil if that fails.
+    /// The same for a backfill. nil if that fails.
     func save(_ draft: Checkpoint, _ content: SnapshotContent, of lane: LaneID, _ part: Part) async -> Checkpoint? {
         var made = draft
         do throws(CoordinationError) {
@@ -393,7 +373,6 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         let after = generation.progress.begunSnapshot
         let result = await withCheckedContinuation { continuation in
             waiters.append((after, continuation))
-            context.news.announce(.catalog)
             generation.requestSnapshot()
         }
         return try result.get()

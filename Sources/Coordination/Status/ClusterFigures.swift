@@ -21,7 +21,4 @@ package struct ClusterFigures: Sendable {
     package var recovery: Int64?
     /// Tables of state that new generations took over in memory.
     package var tablesKept = 0
-    /// Tables of state that recoveries have opened from this node's prepared state, and the bytes that it takes on disk.
-    package var tablesOpened: Int = 0
-    package var preparedBytes: Int = 0
 }

@@ -57,8 +57,6 @@ extension Reports {
         }
         figures.exchange = generations.exchangeCounters.current
         figures.tablesKept = generations.formerWorkers.tablesTaken
-        figures.tablesOpened = generations.formerWorkers.tablesOpened
-        figures.preparedBytes = generations.snapshots.store?.preparedBytes ?? 0
         figures.recovery = generations.recovery
         return figures
     }

@@ -32,8 +32,6 @@ package final class ColdDisk: Sendable {
     private let cacheBytes: Int
     /// The last process met a damaged file, so a start reads all files whole.
     package let isSuspect: Bool
-    /// Whether each new file is synced at once. Otherwise many unwritten files pile up, and the log's syncs wait behind them.
-    let syncsFiles: Bool
     /// A file cannot be read, so no row can be trusted any more.
     let fail: @Sendable (StateError) -> Never
     private let whenFull: @Sendable (String) -> Void
@@ -54,21 +52,11 @@ package final class ColdDisk: Sendable {
 
     package init(
         folder: String, memoryMax: Int, diskMax: Int, cacheBytes: Int = .max, isSuspect: Bool = false,
-        syncsFiles: Bool = false,
         whenFull: @escaping @Sendable (String) -> Void = { _ in }, fail: @escaping @Sendable (StateError) -> Never
     ) {
         (self.folder, self.memoryMax, self.diskMax, self.isSuspect) = (folder, memoryMax, diskMax, isSuspect)
         (self.whenFull, self.fail) = (whenFull, fail)
         self.cacheBytes = cacheBytes
-        self.syncsFiles = syncsFiles
-    }
-
-    /// The same folder for a ``PreparedState``. It has counters of its own, and half of the budget, so that it never keeps the state
-    /// of running views from the disk.
-    package func forPreparedState() -> ColdDisk {
-        ColdDisk(
-            folder: folder, memoryMax: min(memoryMax / 4, 384 << 20), diskMax: diskMax / 2, cacheBytes: cacheBytes,
-            syncsFiles: true, fail: fail)
     }
 
     package var counters: Counters { state.withLock { $0 } }

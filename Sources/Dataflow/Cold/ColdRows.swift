@@ -145,12 +145,8 @@ package final class ColdRows {
         return index.rows(scan, first: count, of: version, type: types[key.column], needed: needed)
     }
 
-    func changes(from: Int64, to: Int64) -> [Delta] { sum(of: history.filter { $0.epoch > from && $0.epoch <= to }) }
-
-    /// The net change of each epoch that is not forgotten, the oldest first.
-    var changesByEpoch: [(epoch: Int64, rows: [Delta])] { history.map { ($0.epoch, sum(of: [$0])) } }
-
-    private func sum(of changes: [Change]) -> [Delta] {
+    func changes(from: Int64, to: Int64) -> [Delta] {
+        let changes: [Change] = history.filter { $0.epoch > from && $0.epoch <= to }
         guard changes.contains(where: { $0.others != nil }) else {
             return Consolidation.consolidate(changes.flatMap(\.rows), types: types)
         }

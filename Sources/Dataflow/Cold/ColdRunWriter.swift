@@ -121,7 +121,6 @@ final class ColdRunWriter {
         index.filter.shrink(to: index.keys)
         let footer: [UInt64] = [try index.write(put), ColdRun.magic]
         try footer.withUnsafeBufferPointer { (words) throws(StateError) in try put(UnsafeRawBufferPointer(words)) }
-        if disk.syncsFiles, let descriptor, fdatasync(descriptor) != 0 { throw StateError(number: errno) }
         if let file: Int32 = descriptor.take() { return ColdRun(.file(file), index, size: written, on: disk) }
         let memory: Memory = Memory(realloc(buffer.take(), used))
         return ColdRun(.memory(ColumnBuffer(memory.base, capacity: used, owner: memory)), index, size: used, on: disk)

@@ -24,8 +24,6 @@ package final class ColdStore {
     var copies: [ColdStore] = []
     /// A table cannot be suspended. So its rows rather exceed the disk's budget than memory.
     var isOfTable: Bool = false
-    /// Its rows at the last call of ``takeChanges()``, and the keys that have changed since.
-    private var watched: (version: ColdVersion, keys: [UInt64])?
 
     init(key: [Int], for use: Use = .state, on disk: ColdDisk) {
         (self.key, self.use, self.disk, files) = (key, use, disk, ColdFiles(on: disk))
@@ -87,13 +85,6 @@ package final class ColdStore {
         return ColdVersion(parts: files.parts + young, codec: codec, counts: counts, addsUp: use != .orderedQueue)
     }
 
-    /// What has changed since the last call. From the first call on, the store notes the keys that change.
-    func takeChanges() -> ColdChanges {
-        let now: ColdVersion = version
-        defer { watched = (now, []) }
-        return ColdChanges(before: watched?.version, after: now, keys: watched?.keys ?? [])
-    }
-
     // MARK: Writing
 
     func add(_ rows: Delta, list: Int = 0, hashes: [UInt64]? = nil) {
@@ -143,7 +134,6 @@ package final class ColdStore {
 
     /// Takes over the runs of a version, or of some of its vnodes. The store must not have reset any of their keys.
     func attach(_ version: ColdVersion, vnodes: [Bool]? = nil) {
-        watched = nil
         codec.join(version.codec)
         for vnode in counts.indices where vnodes?[vnode] != false { counts[vnode] += version.counts[vnode] }
         let parts: [ColdPart] = version.parts.map { part in
@@ -159,7 +149,6 @@ package final class ColdStore {
         guard !open.entries.isEmpty else { return }
         var batch: ColdBatch = exchange(&open, with: ColdBatch())
         batch.sort(addsUp: use != .orderedQueue)
-        watched?.keys += batch.keys
         do throws(StateError) {
             let writer: ColdRunWriter = writer(to: nil, keys: batch.entries.count, bytes: batch.byteCount)
             for entry in batch.entries { try writer.add(entry) }
@@ -204,19 +193,6 @@ package final class ColdStore {
             disk.noteWrite()
         } catch { disk.note(problem: error.message) }
         if use == .state || use == .queue && files.parts.count > 64 { files.compact() }
-    }
-
-    /// The last version of a store that is not used again. Its newest runs are merged, and only small ones stay in memory.
-    func settle() throws(StateError) -> ColdVersion {
-        files.close()
-        var settled: ColdVersion = version
-        let last: [ColdPart] = settled.parts.suffix(max(ColdFiles.alike(settled.parts[...]), young.count))
-        let isLarge: Bool = last.byteCount > disk.bufferBytes / 64
-        guard isLarge || last.count > 1 else { return settled }
-        if isLarge { try disk.checkRoom(for: last.byteCount) }
-        let merged: [ColdPart] = try merge(last, to: isLarge ? try disk.makeFile() : nil)
-        settled.parts = settled.parts.dropLast(last.count) + merged
-        return settled
     }
 
     /// The version for a snapshot. With `rewrites`, it will have none of the present files.

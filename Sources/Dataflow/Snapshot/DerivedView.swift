@@ -9,8 +9,7 @@ package struct DerivedView {
     let node: OperatorID
     package var source: String { "\(node.rawValue).0" }
     fileprivate let origin: Operator
-    /// The filters and projections between the operator and the view, in order.
-    let steps: [Worker.Node]
+    fileprivate let steps: [Operator]
     /// Each group has a row, unless it has an error.
     fileprivate let keepsAll: Bool
 
@@ -31,7 +30,7 @@ package struct DerivedView {
         }
         func pass(_ rows: Delta, from step: Int) {
             guard step < steps.count else { return put(rows) }
-            steps[step].operation.process(rows, port: 0) { pass($0, from: step + 1) }
+            steps[step].process(rows, port: 0) { pass($0, from: step + 1) }
         }
         func take(_ rows: Delta) { rows.forEachBatch { pass($0, from: 0) } }
         if !isInherited { origin.showAll(take) }
@@ -75,17 +74,16 @@ extension Worker {
             guard let outlet = nodes[id], case .view(let view) = outlet.spec.kind, !outlet.stop.isSet,
                 outlet.sieves.isEmpty, case .columns = places.place(of: outlet.spec.inputs[0])
             else { return nil }
-            var steps: [Node] = []
-            var input: OperatorID = outlet.spec.inputs[0]
+            var (steps, input): ([Operator], OperatorID) = ([], outlet.spec.inputs[0])
             while let node = nodes[input], !node.stop.isSet {
                 let operation: Operator = node.operation
                 if operation.showsWhatItReads, case .columns = places.place(ofTable: 0, node.spec) {
                     return DerivedView(
                         id: view.id, node: input, origin: operation, steps: steps.reversed(),
-                        keepsAll: !steps.contains { $0.operation is FilterOperator })
+                        keepsAll: !steps.contains { $0 is FilterOperator })
                 }
                 guard operation is FilterOperator || operation is ProjectOperator, node.sieves.isEmpty else { break }
-                steps.append(node)
+                steps.append(operation)
                 input = node.spec.inputs[0]
             }
             return nil

@@ -36,13 +36,6 @@ package final class StateUndo {
     /// Whether a table can still go back.
     package func covers(_ table: String) -> Bool { undos[table]?.isGivenUp == false }
 
-    /// Whether so many keys of a table have changed since the snapshot that replaying them on disk would take longer than
-    /// loading the table into memory.
-    package func hasManyChanges(in table: String) -> Bool {
-        guard let undo: KeyUndo = undos[table] else { return false }
-        return undo.isGivenUp || undo.slots.count > max((undo.table.keys?.count ?? 0) / 32, Delta.rowsMax)
-    }
-
     /// Whether a table of the former worker can go back, and then take the place of a new one.
     func restores(_ former: StateTable, as new: StateTable) -> Bool {
         guard let undo = undos[new.name] else { return false }

@@ -101,13 +101,6 @@ package final class TableRows: ShardRows {
     /// Some rows are about to get other numbers in an epoch that has ended, so a scan that is under way must begin again.
     func willRenumber() { moves += 1 }
 
-    /// The changes that `body` makes count as those of an earlier epoch.
-    func changing(in epoch: Int64, _ body: () -> Void) {
-        let usual: () -> Int64 = exchange(&epochOfChange, with: { epoch })
-        body()
-        epochOfChange = usual
-    }
-
     func willChangeCold() { cold?.willChange(in: epochOfChange()) }
 
     /// The operator has flushed. The `removed` rows are now this object's to remove from the store.

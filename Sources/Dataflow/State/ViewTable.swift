@@ -57,20 +57,6 @@ package final class ViewTable: ShardRows {
     /// nil unless the rows have gone to disk.
     package var diskBytes: Int? { cold?.store.diskBytes }
 
-    /// The columns by which the rows are found on disk.
-    var storeKey: [Int] { key.isEmpty ? Array(types.indices) : key }
-
-    /// Goes on with the rows of a table in memory, which are the same as the newest ones on disk. Earlier epochs stay readable.
-    func leaveDisk(for loaded: ViewTable) {
-        let past: [(epoch: Int64, rows: [Delta])] = cold.take()?.changesByEpoch ?? []
-        swap(&rows, &loaded.rows)
-        swap(&weights, &loaded.weights)
-        rowTotal = loaded.rowTotal
-        negativeCount = loaded.negativeCount
-        for (_, changes) in past.reversed() { for delta in changes { adopt(delta.negated()) } }
-        for (epoch, changes) in past { for delta in changes { apply(delta, epoch: epoch) } }
-    }
-
     /// Moves the rows of a view to disk, also within an epoch. A sink's changes must not go there.
     ///
     /// - Parameter pause: called between parts of the work. Nothing may read or change the rows meanwhile.
@@ -78,7 +64,7 @@ package final class ViewTable: ShardRows {
         guard cold == nil else { return }
         rows.willChangeAll()
         indexes.clear()
-        let store = ColdStore(key: storeKey, on: disk)
+        let store: ColdStore = ColdStore(key: key.isEmpty ? Array(types.indices) : key, on: disk)
         stateTable(name: "", place: .unmovable).forEachList { list, rows in
             store.add(rows, list: list)
             pause()

@@ -19,12 +19,10 @@ extension Worker {
 
     /// Before the state is restored: takes over the operators of a former worker that `undo` can take back to the
     /// snapshot. That worker may have stopped within an epoch, but not within a batch. Returns the names of their tables.
-    ///
-    /// - Parameter excepted: operators that get their state in another way.
-    package func inherit(_ former: Worker, _ undo: StateUndo, except excepted: Set<OperatorID> = []) -> Set<String> {
+    package func inherit(_ former: Worker, _ undo: StateUndo) -> Set<String> {
         let (places, own) = (places, ownVNodes)
         var operators: [OperatorID: Operator] = [:]
-        for (spec, operation) in former.installed where !excepted.contains(spec.id) { operators[spec.id] = operation }
+        for (spec, operation) in former.installed { operators[spec.id] = operation }
         var names: Set<String> = []
         for (spec, fresh) in installed {
             let tables = Self.tables(of: fresh, spec, places)

@@ -24,8 +24,6 @@ struct SnapshotCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "create", abstract: "Makes a snapshot now.",
             discussion: """
-                In a cluster, it returns once all nodes are prepared to recover from the snapshot, or after a minute.
-
                 Example:
                   dataprism snapshot create
                 """)

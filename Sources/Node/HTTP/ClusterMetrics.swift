@@ -26,13 +26,6 @@ enum ClusterMetrics {
             "coordination_tables_kept_total", "counter",
             "Tables of state that stayed in memory when work moved, instead of being read from a snapshot.",
             [("", "\(figures.tablesKept)")])
-        metrics.family(
-            "coordination_tables_opened_total", "counter",
-            "Tables of state that recoveries have opened from this node's prepared state, instead of loading them first.",
-            [("", "\(figures.tablesOpened)")])
-        metrics.gauge(
-            "prepared_state_bytes", "The state that this node keeps on disk for the failure of another node.",
-            figures.preparedBytes)
         metrics.gauge("coordination_vnodes", "Vnodes that this node owns.", figures.vnodes)
         metrics.gauge("coordination_leads", "1 if this node is the coordinator.", figures.isCoordinator ? 1 : 0)
         metrics.family(

@@ -235,9 +235,7 @@ struct AdminRoutes {
     private func createSnapshot(_ request: Request) async throws -> Response {
         try request.parameters.check(single: [])
         do throws(CoordinationError) {
-            let epoch: Epoch = try await coordinator.makeSnapshot()
-            await coordinator.waitForPreparation(of: epoch)
-            return Response(["epoch": JSON(epoch)])
+            return Response(["epoch": JSON(try await coordinator.makeSnapshot())])
         } catch {
             throw Failure(error)
         }
