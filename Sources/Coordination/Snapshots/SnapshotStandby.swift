@@ -41,7 +41,9 @@ internal import Logging
     func run() async {
         guard let store, store.bucket != nil else { return }
         var met: Need?
-        while await News(.catalog, context).wait(until: { need != nil && need != met }), let due: Need = need {
+        while !Task.isCancelled, await News(.catalog, context).wait(until: { need != nil && need != met }),
+            let due: Need = need
+        {
             let delay: Duration = due.files == met?.files ? Self.settleTime : .zero
             let work: Task<Bool, Never> = Task { await fetch(due, into: store, after: delay) }
             let watch: Task<Void, Never> = Task {

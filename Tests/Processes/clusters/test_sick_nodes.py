@@ -15,6 +15,7 @@ from testbed.cluster import PIPELINE, Member, Pusher, check
 from testbed.events import Events
 from testbed.node import binary
 from testbed.node_proxy import Proxy
+from testbed.pace import PATIENCE_SECONDS
 from testbed.postgres_client import connect
 from testbed.stand_ins import Bucket, refusal
 from testbed.support import Cluster, succeed, until
@@ -274,3 +275,15 @@ def test_a_recovery_fetches_no_state_and_subscribers_go_on(cluster: Cluster, buc
         assert events.resets == resets
     # The files of workers have one number more than the file with the catalog.
     assert not [request.path for request in bucket.requests if request.method == "GET" and re.search(r"/\d+-\w+-\d+-\d+\.|\.cold", request.path.partition("?")[0])]
+
+
+@pytest.mark.seconds(10)
+def test_a_node_that_waits_to_fetch_ahead_ends_when_it_is_told_to(cluster: Cluster, bucket: Bucket) -> None:
+    """After a change of the nodes, each waits half a minute for a new snapshot. A cluster without tables makes none."""
+    a, b, c = start(cluster, bucket)
+    admin.order(a, "snapshots/create")
+    c.kill()
+    until("the recovery", lambda: admin.shared([a, b]))
+    for member in b, a:
+        member.process.terminate()
+        assert member.process.wait(PATIENCE_SECONDS) == 0
