@@ -2,21 +2,27 @@ internal import Glibc
 internal import Synchronization
 
 /// A local copy of one of a bucket's snapshot files. It has only the pieces that were asked for, and no name.
-final class BucketCopy: Sendable {
+///
+/// No piece is downloaded twice. A request goes on when its caller is cancelled, and a later caller waits for that request.
+/// So a recovery that interrupts the fetch ahead uses what is already on its way.
+package final class BucketCopy: Sendable {
     let name: String
     let size: Int
-    let descriptor: Int32
+    package let descriptor: Int32
     private let bucket: any SnapshotBucket
-    /// For each piece, whether it is here.
-    private let pieces: Mutex<[Bool]>
+    private let pieces: Mutex<[Piece]>
+
+    private enum Piece { case missing, requested, here }
 
     private static let pieceBytes: Int = 32 << 10
     /// One request has so many neighbouring pieces at most, and so many requests run at once.
     private static let piecesPerRequest: Int = 128
     private static let requestsMax: Int = 8
+    /// How often a caller looks whether the request of another caller has ended.
+    private static let pollInterval: Duration = .milliseconds(1)
 
     /// Begins without any piece.
-    init(_ name: String, size: Int, from bucket: any SnapshotBucket, in folder: String) throws(SnapshotError) {
+    package init(_ name: String, size: Int, from bucket: any SnapshotBucket, in folder: String) throws(SnapshotError) {
         var path: [CChar] = Array("\(folder)/fetch-XXXXXX".utf8CString)
         let file: Int32 = mkstemp(&path)
         guard file >= 0 else { throw SnapshotError("\(folder)/\(name)", "cannot be made", errno) }
@@ -25,7 +31,7 @@ final class BucketCopy: Sendable {
         self.size = size
         self.bucket = bucket
         descriptor = file
-        pieces = Mutex(Array(repeating: false, count: Self.pieces(of: 0..<size).count))
+        pieces = Mutex(Array(repeating: .missing, count: Self.pieces(of: 0..<size).count))
     }
 
     /// Keeps a whole file that this node has written.
@@ -36,7 +42,7 @@ final class BucketCopy: Sendable {
         self.bucket = bucket
         size = file.size
         descriptor = own
-        pieces = Mutex(Array(repeating: true, count: Self.pieces(of: 0..<file.size).count))
+        pieces = Mutex(Array(repeating: .here, count: Self.pieces(of: 0..<file.size).count))
     }
 
     deinit { close(descriptor) }
@@ -49,42 +55,76 @@ final class BucketCopy: Sendable {
     var address: String { bucket.address + name }
 
     func has(_ bytes: Range<Int>) -> Bool {
-        pieces.withLock { !$0[Self.pieces(of: bytes.clamped(to: 0..<size))].contains(false) }
+        pieces.withLock { $0[Self.pieces(of: bytes.clamped(to: 0..<size))].allSatisfy { $0 == .here } }
     }
 
-    /// The ranges of bytes to ask the bucket for.
-    private func missing(of ranges: [Range<Int>]) -> [Range<Int>] {
-        let wanted: [Int] = pieces.withLock { here in
-            Set(ranges.flatMap { Self.pieces(of: $0.clamped(to: 0..<size)).filter { !here[$0] } }).sorted()
-        }
-        var runs: [Range<Int>] = []
-        for piece in wanted {
-            if let last: Range<Int> = runs.last, last.upperBound == piece, last.count < Self.piecesPerRequest {
-                runs[runs.count - 1] = last.lowerBound..<piece + 1
-            } else {
-                runs.append(piece..<piece + 1)
+    /// Marks the first missing ones of these pieces as requested, and returns them. They are neighbours, and fit into one request.
+    private func claimRun(among wanted: inout ArraySlice<Int>) -> Range<Int>? {
+        pieces.withLock { states in
+            wanted = wanted.drop { states[$0] != .missing }
+            guard let first: Int = wanted.first else { return nil }
+            var end: Int = first
+            while wanted.first == end, states[end] == .missing, end - first < Self.piecesPerRequest {
+                states[wanted.removeFirst()] = .requested
+                end += 1
             }
+            return first..<end
         }
-        return runs.map { $0.lowerBound * Self.pieceBytes..<min($0.upperBound * Self.pieceBytes, size) }
     }
 
-    @concurrent func fetch(_ ranges: [Range<Int>]) async throws(SnapshotError) {
+    @concurrent package func fetch(_ ranges: [Range<Int>]) async throws(SnapshotError) {
+        let wanted: [Int] = Set(ranges.flatMap { Self.pieces(of: $0.clamped(to: 0..<size)) }).sorted()
         do {
-            try await withThrowingTaskGroup(of: Void.self) { group in
-                for (number, bytes) in missing(of: ranges).enumerated() {
-                    if number >= Self.requestsMax { try await group.next() }
-                    group.addTask { try self.write(try await self.bucket.read(self.name, bytes), at: bytes) }
-                }
-                for try await _ in group {}
+            try await requestMissing(wanted[...])
+            // The request of another caller may still be running, or may have failed.
+            while !ranges.allSatisfy(has) {
+                try await Task.sleep(for: Self.pollInterval)
+                try await requestMissing(wanted[...])
             }
         } catch {
             throw error as? SnapshotError ?? SnapshotError("\(error)", isTemporary: true)
         }
     }
 
+    private func requestMissing(_ wanted: ArraySlice<Int>) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            var rest: ArraySlice<Int> = wanted
+            var count: Int = 0
+            while !rest.isEmpty {
+                if count >= Self.requestsMax { try await group.next() }
+                try Task.checkCancellation()
+                guard let run: Range<Int> = claimRun(among: &rest) else { break }
+                group.addTask { try await self.request(run) }
+                count += 1
+            }
+            for try await _ in group {}
+        }
+    }
+
+    /// Downloads claimed pieces. A cancellation ends only the wait.
+    private func request(_ run: Range<Int>) async throws {
+        let outcome = Outcome()
+        let bell = Doorbell()
+        Task {
+            let bytes: Range<Int> = run.lowerBound * Self.pieceBytes..<min(run.upperBound * Self.pieceBytes, size)
+            var state: Piece = .here
+            do throws(SnapshotError) {
+                try write(try await bucket.read(name, bytes), at: bytes)
+            } catch {
+                state = .missing
+                outcome.result.withLock { $0 = .failure(error) }
+            }
+            pieces.withLock { for piece in run { $0[piece] = state } }
+            bell.ring()
+        }
+        await bell.wait()
+        try Task.checkCancellation()
+        try outcome.result.withLock { $0 }?.get()
+    }
+
     /// The same for a thread that may block.
     func waitFor(_ ranges: [Range<Int>], isOver: () -> Bool) throws(SnapshotError) {
-        guard !missing(of: ranges).isEmpty else { return }
+        guard !ranges.allSatisfy(has) else { return }
         let outcome = Outcome()
         let task: Task<Void, Never> = Task {
             do throws(SnapshotError) {
@@ -110,7 +150,6 @@ final class BucketCopy: Sendable {
             let reason = String(cString: strerror(count < 0 ? errno : ENOSPC))
             throw SnapshotError("the copy of snapshot file \"\(name)\" cannot be written: \(reason)", isTemporary: true)
         }
-        pieces.withLock { for piece in Self.pieces(of: bytes) { $0[piece] = true } }
     }
 
     /// Fetches what a ``SnapshotFile`` reads when it is opened: the two ends, and the index that the footer names.

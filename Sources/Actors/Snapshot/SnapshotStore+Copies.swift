@@ -10,15 +10,19 @@ extension SnapshotStore {
     private static let keptCopiesMax = Int(getdtablesize()) / 8
 
     /// Copies of these files. Those of workers' files have their indexes, and the kept ones may have more.
-    func copies(of files: [String], from bucket: any SnapshotBucket) async throws(SnapshotError) -> [String: BucketCopy]
+    ///
+    /// - Parameter keeps: whether new copies are kept from the start, so that a recovery finds what has been fetched of them.
+    func copies(of files: [String], from bucket: any SnapshotBucket, keeps: Bool = false) async throws(SnapshotError)
+        -> [String: BucketCopy]
     {
+        let sizes: [String: Int] = files.contains { keptCopies[$0] == nil } ? try await bucket.sizes(prefix: "") : [:]
         var copies: [String: BucketCopy] = keptCopies.filter { files.contains($0.key) }
-        let sizes: [String: Int] = copies.count < Set(files).count ? try await bucket.sizes(prefix: "") : [:]
         try makeFolder()
         for name in files where copies[name] == nil {
             guard let size: Int = sizes[name] else { throw SnapshotError(bucket.address + name, "is missing") }
             copies[name] = try BucketCopy(name, size: size, from: bucket, in: folder)
         }
+        if keeps { keptCopies.merge(copies) { first, _ in first } }
         do {
             try await withThrowingTaskGroup(of: Void.self) { [copies] group in
                 for (number, copy) in copies.values.filter({ !SnapshotFile.isCold($0.name) }).enumerated() {
@@ -50,8 +54,7 @@ extension SnapshotStore {
         }
         vnodesAhead = vnodesAhead.filter { keptCopies[$0.key] != nil }
         guard files.count <= Self.keptCopiesMax else { return dropCopies() }
-        let all: [String: BucketCopy] = try await copies(of: names, from: bucket)
-        keptCopies.merge(all) { first, _ in first }
+        let all: [String: BucketCopy] = try await copies(of: names, from: bucket, keeps: true)
         for case let copy? in names.map({ all[$0] }) where vnodesAhead[copy.name] != vnodes {
             let wanted: [Range<Int>] = try await Self.bytes(of: vnodes, in: copy).filter { !copy.has($0) }
             try makeFolder(for: wanted.reduce(0) { $0 + $1.count })

@@ -41,10 +41,12 @@ internal import Logging
     func run() async {
         guard let store, store.bucket != nil else { return }
         var met: Need?
+        var begun: Need?
         while !Task.isCancelled, await News(.catalog, context).wait(until: { need != nil && need != met }),
             let due: Need = need
         {
-            let delay: Duration = due.files == met?.files ? Self.settleTime : .zero
+            let delay: Duration = due.files == begun?.files && due != begun ? Self.settleTime : .zero
+            begun = due
             let work: Task<Bool, Never> = Task { await fetch(due, into: store, after: delay) }
             let watch: Task<Void, Never> = Task {
                 _ = await News(.catalog, context).wait { need != due }
