@@ -54,10 +54,16 @@ internal import Log
             version: version, notice: generation.leads ? generation.notice : served.notice ?? generation.notice)
     }
 
+    /// So long a change waits for the end of a recovery, before it is refused.
+    private static let recoveryWaitMax: Duration = .seconds(10)
+
     /// Lets the driver decide, wherever it is. Returns the new catalog version, or the epoch of a snapshot.
     @discardableResult
     func ask(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
         var request: DriverRequest = request
+        if case .change(let change) = request, !change.operations.onlyDrop {
+            await News(.epochs, context).wait(atMost: Self.recoveryWaitMax) { !served.isRecovering }
+        }
         // All members must read a table's records alike.
         if case .change(var change) = request, state.member(below: WireVersions.safeDefaults) != nil {
             change.operations = withoutNeedlessStyles(change.operations.withFormerRules)

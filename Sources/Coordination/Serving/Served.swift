@@ -246,10 +246,13 @@ internal import Synchronization
     /// Whether something was committed in this life that queries may see.
     var isServing: Bool { serving != nil && !isOutlived }
 
+    /// Whether queries get the last rows of a former generation, while the present one catches up.
+    var isRecovering: Bool { ageOfRows != nil && isServing }
+
     /// Why the node does not serve requests yet.
     var catchingUp: CoordinationError {
         if let pause = seat.pause { return CoordinationError(.notReady, pause) }
-        if ageOfRows != nil, isServing {
+        if isRecovering {
             return CoordinationError(
                 .notReady, "the cluster is recovering after a change of its nodes; try again in a moment")
         }

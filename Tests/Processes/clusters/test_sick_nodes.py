@@ -5,6 +5,7 @@ import json
 import os
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -247,7 +248,12 @@ def test_copies_answer_while_a_recovery_cannot_end(cluster: Cluster, bucket: Buc
         assert session.execute("SELECT times FROM seen WHERE id = %s", [10_000_000], prepare=True).fetchall() == [(1,)]
     assert "the cluster is recovering" in notices[0]
     assert door.sql("SELECT rows FROM dataprism.views WHERE name = 'totals'") == [{"rows": None}]
-    bucket.keys = keys
+    with ThreadPoolExecutor() as pool:
+        # A change of definitions waits for the recovery.
+        created = pool.submit(others[1].sql, "CREATE TABLE later (n int)")
+        assert not wait([created], timeout=0.5).done
+        bucket.keys = keys
+        created.result()
     cluster.settle()
     check(others, pusher.acknowledged, "after the recovery")
     until("new copies", lambda: door.sql("SELECT min(copied) AS share FROM dataprism.views") == [{"share": 1}])
