@@ -1,4 +1,4 @@
-package import Actors
+internal import Actors
 package import Coordination
 package import Dataflow
 internal import Glibc
@@ -82,18 +82,24 @@ package final class QueryRoom: Sendable {
 
     /// Runs a query over its rows. Returns the answer and what its operators did. It ends at its deadline, or when it
     /// or its task is cancelled.
+    ///
+    /// - Parameter mayUseDisk: whether an answer that exceeds memory is sorted on disk. Its rows are then a stream.
     package func run(
-        _ query: RunningQuery, _ plan: QueryPlan, _ scans: [RelationID: [Delta]], logs: [RelationID: TableScan] = [:]
+        _ query: RunningQuery, _ plan: QueryPlan, _ scans: [RelationID: [Delta]],
+        pages: [RelationID: any RowPages] = [:],
+        mayUseDisk: Bool = false
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
-        if logs.isEmpty, isBrief(plan, scans) { return try query.run(plan, scans, longFrom: nil).get() }
+        if pages.isEmpty, isBrief(plan, scans) { return try query.run(plan, scans, longFrom: nil).get() }
         try query.hold(scans)
         try await takePlace(query)
         let longFrom = ContinuousClock.now + limits.shortTime
+        // A role's limit of memory also limits its answers.
+        let disk: ColdDisk? = mayUseDisk && query.share == nil ? ColdDisk.shared : nil
         let outcome = await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 do {
                     _ = try SystemThread(stackBytes: WorkerExecutor.stackBytes) {
-                        continuation.resume(returning: query.run(plan, scans, logs, longFrom: longFrom))
+                        continuation.resume(returning: query.run(plan, scans, pages, disk: disk, longFrom: longFrom))
                     }
                 } catch {
                     continuation.resume(
@@ -265,15 +271,16 @@ package final class RunningQuery: Sendable {
 
     /// `longFrom` is nil if the query has no thread of its own. Then it never becomes a long one.
     fileprivate func run(
-        _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ logs: [RelationID: TableScan] = [:],
-        longFrom: ContinuousClock.Instant?
+        _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ pages: [RelationID: any RowPages] = [:],
+        disk: ColdDisk? = nil, longFrom: ContinuousClock.Instant?
     ) -> Result<(rows: Rows, statistics: [OperatorStatistics]), SessionError> {
         var statistics: [OperatorStatistics] = []
         do throws(QueryError) {
             let result = try QueryRunner.run(
                 plan, scans: scans,
-                more: { (table) throws(QueryError) in try logs[table]?.waitForNext { self.isOver(longFrom: longFrom) }
+                more: { (table) throws(QueryError) in try pages[table]?.waitForNext { self.isOver(longFrom: longFrom) }
                 },
+                disk: disk,
                 hold: { self.hold(bytes: $0) },
                 isCancelled: {
                     if longFrom != nil { self.rest() }

@@ -25,7 +25,7 @@ package final class Rows: Sendable {
         _ result: QueryResult, _ memory: MemoryBudget.Share? = nil, endless: (any EndlessRows)? = nil,
         then stream: (@Sendable () async throws(SessionError) -> Delta?)? = nil
     ) {
-        self.stream = stream
+        self.stream = stream ?? result.onDisk.map { Self.stream(of: $0.file, $0.places) }
         self.endless = endless
         columns = result.columns
         count = result.rowCount
@@ -33,6 +33,16 @@ package final class Rows: Sendable {
         rest = Mutex((result.batches.reversed(), bytes))
         self.memory = memory
         memory?.set(bytes)
+    }
+
+    private static func stream(of file: RowFile, _ places: [Range<Int>])
+        -> @Sendable () async throws(SessionError) -> Delta?
+    {
+        let unread: Mutex<ArraySlice<Range<Int>>> = Mutex(places[...])
+        return { () async throws(SessionError) in
+            guard let place: Range<Int> = unread.withLock({ $0.popFirst() }) else { return nil }
+            do throws(QueryError) { return try file.rows(at: place) } catch { throw SessionError(error) }
+        }
     }
 
     /// Rows that are known at once, such as those of SHOW.

@@ -129,10 +129,10 @@ extension SQLSession {
         _ query: RunningQuery, _ plan: QueryPlan, _ read: ViewRead, of relations: [RelationID]
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
         // The errors of a stream go to the client as they are.
-        guard let (id, scan) = read.scans.first,
+        guard let (id, pages) = read.scans.first, let scan = pages as? TableScan,
             await !platform.sessions.policiesCanFail(on: relations, for: platform.caller.client, rights),
             let stream: TableStream = TableStream(scan, then: plan, own: read.rows[id] ?? [])
-        else { return try await queries.run(query, plan, read.rows, logs: read.scans) }
+        else { return try await queries.run(query, plan, read.rows, pages: read.scans, mayUseDisk: true) }
         return (try await stream.rows(query, queries.memory.share(.answers), timeout: settings.statementLimit), [])
     }
 }

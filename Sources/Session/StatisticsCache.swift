@@ -76,7 +76,7 @@ package final class StatisticsCache: Sendable {
         if let failure: QueryError = read.failure { throw failure }
         var parts: [Delta] = read.rows[relation.id] ?? []
         var count: Int = parts.reduce(0) { sum, rows in (0..<rows.count).reduce(sum) { $0 + Int(rows.weight(at: $1)) } }
-        if let scan: TableScan = read.scans[relation.id] {
+        if let scan = read.scans[relation.id] as? TableScan {
             count = scan.recordCount
             while parts.reduce(0, { $0 + $1.byteCount }) < 1 << 20, let more: [Delta] = try await scan.next() {
                 parts += more

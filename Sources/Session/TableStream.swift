@@ -69,7 +69,7 @@ actor TableStream {
     }
 }
 
-extension TableScan {
+extension RowPages {
     /// ``next()`` for a query's own thread, which waits for it.
     func waitForNext(isCancelled: () -> Bool) throws(QueryError) -> [Delta]? {
         let slot: ResultSlot<Result<[Delta]?, QueryError>> = ResultSlot()

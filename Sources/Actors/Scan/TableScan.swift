@@ -8,7 +8,7 @@ internal import Synchronization
 ///
 /// It works only while somebody waits for its next results, and holds a few batches for each partition that it reads.
 /// Use either ``next()`` or ``next(inOrder:)``, by one task at a time.
-package final class TableScan: Sendable {
+package final class TableScan: RowPages {
     fileprivate let table: TableLog
     package let fragment: QueryFragment
     package var schema: TableSchema { table.schema }

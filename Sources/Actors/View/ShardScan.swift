@@ -82,6 +82,8 @@ extension ViewShard {
         return [rows]
     }
 
+    private func slots(of wanted: VNodeRows) -> Range<Int32>? { source.cold?.slots(of: wanted) }
+
     /// Takes the rows from the shard part by part, and runs the fragment over them on the caller's thread.
     fileprivate nonisolated func scan(
         asOf epoch: Epoch, _ fragment: QueryFragment, _ access: RowAccess, in room: MemoryBudget.Share,
@@ -124,7 +126,9 @@ extension ViewShard {
         let (slotEnd, layout, bytes): (Int32, Int, Int) = await extent
         let fitting: Int = bytes > Self.bytesPerPart ? Self.bytesPerPart * Int(slotEnd) / bytes : .max
         let step: Int32 = max(min(Int32(clamping: fitting), Self.slotsPerPart), 1)
-        var starts: [Int32] = Array(stride(from: 0, to: max(slotEnd, 1), by: Int(step)))
+        var all: Range<Int32> = 0..<max(slotEnd, 1)
+        if let wanted: VNodeRows = fragment.vnodes, let own: Range<Int32> = await slots(of: wanted) { all = own }
+        var starts: [Int32] = Array(stride(from: all.lowerBound, to: all.upperBound, by: Int(step)))
         // Later rows tend to have greater values. The sooner the first rows are found, the more the sieve leaves out.
         if access.order.first?.descending == true { starts.reverse() }
         var yielded: Int64 = MonotonicClock.nanoseconds

@@ -1,4 +1,5 @@
-package import Actors
+internal import Actors
+internal import Cluster
 package import Dataflow
 package import Log
 internal import Logging
@@ -20,8 +21,9 @@ package struct ViewRead: Sendable {
     package var stoppedTables: [String]
     /// The parts of the query that `query` leaves out.
     package var fragments: [RelationID: QueryFragment] = [:]
-    /// With ``QueryPlan/scansLogs``: these give the results for tables without a key, and `rows` has none.
-    package var scans: [RelationID: TableScan] = [:]
+    /// With ``QueryPlan/scansLogs``: these give the results for tables without a key, and `rows` has none. They also
+    /// give those for another relation, if the query only sorts them and they exceed memory.
+    package var scans: [RelationID: any RowPages] = [:]
     /// Set if the rows are those of the epoch at which an expectation holds them.
     package var hold: ViewHold?
     /// The views that lacked failed rows at this epoch, each with the nearest view that had dead letters. It names only those
@@ -225,10 +227,17 @@ package struct ViewRead: Sendable {
         var failure: QueryError?
         let links: JoinLinks = split.map { JoinLinks($0.rest) } ?? JoinLinks()
         var rows = try await rows(of: relations, fragments, links, &failure, at: serving)
+        var scans: [RelationID: any RowPages] = [:]
+        if scansLogs, tables.isEmpty, split?.rest.graph.nodes.count == 1, let (id, fragment) = fragments.first,
+            let own: RelationPages = pages(of: id, fragment, inPlaceOf: rows[id] ?? [], failure, at: serving)
+        {
+            scans[id] = own
+            rows[id] = []
+            failure = nil
+        }
         // Sinks add to their dead letters later.
         let known: [RelationID: [Delta]] = failure == nil ? rows.filter { fragments[$0.key] != nil } : [:]
         if !replayed.isEmpty { rows.merge(try await replay(replayed, at: serving.moment)) { $1 } }
-        var scans: [RelationID: TableScan] = [:]
         for table in tables where !replayed.contains(table) {
             rows[table] = []
             guard let fragment: QueryFragment = fragments[table] else { continue }
@@ -245,6 +254,22 @@ package struct ViewRead: Sendable {
         return ViewRead(
             epoch: serving.epoch, frontier: serving.frontier, clock: serving.clock, rows: rows, query: split?.rest,
             failure: failure, stoppedTables: stopped, fragments: fragments, scans: scans)
+    }
+
+    /// nil unless a fragment's results exceed memory, or leave too little of it for a sort.
+    private func pages(
+        of id: RelationID, _ fragment: QueryFragment, inPlaceOf rows: [Delta], _ failure: QueryError?,
+        at serving: Serving
+    ) -> RelationPages? {
+        let memory: Int = context.configuration.memory.others
+        guard failure.map({ $0.code == .outOfMemory }) ?? (rows.reduce(0) { $0 + $1.byteCount } > memory / 2),
+            let relation: Relation = catalog[id], relation.hasShards, fragment.top == nil, fragment.isAnalyzed != true,
+            fragment.isSample != true,
+            // Nodes of release 0.6.0 may leave out the columns that choose a page.
+            state.member(below: WireVersions.safeDefaults) == nil
+        else { return nil }
+        ProbeLog.current?.add([ShardProbe(id)], of: id)
+        return RelationPages(relation, fragment, at: serving, served, pageBytesMax: memory / 8)
     }
 
     private func staleTables(under relations: [RelationID], at serving: Serving) -> [String] {

@@ -98,6 +98,13 @@ package final class ColdRows {
         return 1 << Int32(slotBits)
     }
 
+    /// The slots that have these rows. nil if they may be in any slot.
+    package func slots(of wanted: VNodeRows) -> Range<Int32>? {
+        let slotsPerVNode: Int = Int(slotEnd) / VNode.count
+        guard wanted.columns == store.key, slotsPerVNode > 0 else { return nil }
+        return Int32(wanted.vnodes.lowerBound * slotsPerVNode)..<Int32(wanted.vnodes.upperBound * slotsPerVNode)
+    }
+
     /// Many rows count against the budget of backlogs.
     func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?) -> [Delta] {
         let (slots, shift): (Range<Int32>, Int) = (slots.clamped(to: 0..<1 << Int32(slotBits)), 64 - slotBits)

@@ -16,7 +16,7 @@ package struct QueryFragment: Hashable, Sendable, Codable {
     package var isSample: Bool?
     /// See ``QueryPlan/shares``.
     package var shares: [RoleShare]?
-    /// If only these rows count. It must read all columns then.
+    /// If only these rows count.
     package var vnodes: VNodeRows?
 
     /// The most rows for which each worker finds the first rows of an order itself.
@@ -29,7 +29,7 @@ package struct QueryFragment: Hashable, Sendable, Codable {
 
     /// The columns of the relation that are read; nil means all.
     package var needed: Set<Int>? {
-        var needed: Set<Int> = []
+        var needed: Set<Int> = Set(vnodes?.columns ?? [])
         for node in nodes.dropFirst() {
             switch node.kind {
             case .filter(let condition): needed.formUnion(condition.columns)

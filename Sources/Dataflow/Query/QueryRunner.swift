@@ -19,6 +19,8 @@ package struct QueryResult: Sendable {
     package var columns: [ColumnSchema]
     /// All weights are +1. Each batch has at most ``Delta/rowsMax`` rows.
     package var batches: [Delta]
+    /// Has the batches instead, if the query was given a disk and its answer exceeds memory.
+    package var onDisk: (file: RowFile, places: [Range<Int>])?
 
     package init(columns: [ColumnSchema], batches: [Delta]) {
         self.columns = columns
@@ -28,11 +30,18 @@ package struct QueryResult: Sendable {
     package var rowCount: Int { batches.reduce(0) { $0 + $1.count } }
 }
 
+/// Rows of a relation that a query takes a part at a time, because all of them may exceed memory.
+package protocol RowPages: Sendable {
+    /// More rows, in no order. nil after the last.
+    func next() async throws(QueryError) -> [Delta]?
+}
+
 /// Runs an ad-hoc query over given rows, on one worker, with the same engine as maintained views.
 package struct QueryRunner {
     /// The most rows that an answer may have before LIMIT; more gives error 54000.
     package static let rowsMax = 50_000_000
-    /// The most memory that a query's operators and its answer before LIMIT may take; more gives error 53200.
+    /// The most memory that a query's operators and its answer before LIMIT may take. More gives error 53200, unless the answer
+    /// can go to disk.
     package static let memoryMax = 2 << 30
     /// How many batches to pass on between two checks of the memory.
     private static let batchesPerLook = 64
@@ -42,9 +51,10 @@ package struct QueryRunner {
 
     /// `scans` and `more` have the rows of each relation that the plan scans, all of one epoch. A row error becomes the query's
     /// error. `hold` is told how much memory the query takes, and may end it. `observe` gets the statistics of the
-    /// operators, timed by `clock` in nanoseconds. However the query ends, it keeps no memory.
+    /// operators, timed by `clock` in nanoseconds. However the query ends, it keeps no memory. With a `disk`, an answer
+    /// that `hold` refuses is sorted there.
     package static func run(
-        _ plan: QueryPlan, scans: [RelationID: [Delta]], more: MoreRows? = nil,
+        _ plan: QueryPlan, scans: [RelationID: [Delta]], more: MoreRows? = nil, disk: ColdDisk? = nil,
         hold: (Int) -> QueryError? = { tooMuchMemory($0, limit: memoryMax) },
         isCancelled: () -> Bool = { false },
         clock: (() -> Int64)? = nil,
@@ -63,6 +73,22 @@ package struct QueryRunner {
             if case .join(let join) = $0.kind { join.kind != .inner } else { false }
         }
         worker.clock = clock
+        var sort: DiskSort?
+        /// Moves the collected rows to disk if there is no room to sort them in memory, beside so many other bytes.
+        func spillIfNeeded(beside bytes: Int, _ hold: (Int) -> QueryError?, _ isCancelled: () -> Bool)
+            throws(QueryError)
+        {
+            guard let disk, collector.bytes >= sort?.runBytes ?? DiskSort.bytesMin,
+                sort != nil || hold(bytes + 2 * collector.bytes) != nil
+            else { return }
+            let runs: DiskSort =
+                if let sort { sort } else {
+                    try DiskSort(by: plan.orderBy, types: types, memoryBytes: collector.bytes, on: disk)
+                }
+            sort = runs
+            try runs.add(collector.take(), isCancelled: isCancelled)
+            if runs.rowCount > rowsMax { throw tooManyRows }
+        }
         try withoutActuallyEscaping(isCancelled) { (isCancelled) throws(QueryError) in
             try withoutActuallyEscaping(hold) { (hold) throws(QueryError) in
                 // An error or too many rows end the work as quickly as a cancellation does.
@@ -73,8 +99,12 @@ package struct QueryRunner {
                     if looks % batchesPerLook == 0 || max(large.byteCount, collector.bytes) > held
                         || ProcessMemory.isShort, collector.error == nil
                     {
-                        held = max(worker.stateBytes + collector.bytes + collector.errorBytes, large.byteCount)
-                        collector.error = hold(given + held)
+                        let state: Int = worker.stateBytes + collector.errorBytes
+                        do throws(QueryError) {
+                            try spillIfNeeded(beside: given + state, hold, isCancelled)
+                            held = max(state + collector.bytes, large.byteCount)
+                            collector.error = hold(given + held)
+                        } catch { collector.error = error }
                     }
                     if collector.error != nil || isCancelled() { worker.end() }
                 }
@@ -86,6 +116,11 @@ package struct QueryRunner {
         if isCancelled() { throw .cancelled }
         if let error = collector.finalError { throw error }
         observe(worker.statistics())
+        try spillIfNeeded(beside: given, hold, isCancelled)
+        if let sort, let disk {
+            try sort.add(collector.take(), isCancelled: isCancelled)
+            return try arrange(sort, on: disk, plan, isCancelled) { hold(given + $0) }
+        }
         // The rows in order are made beside those that were found.
         if let error = hold(given + 2 * collector.bytes) { throw error }
         let found = collector.bytes
@@ -127,53 +162,41 @@ package struct QueryRunner {
         worker.finishSources()
     }
 
-    /// Sorts, applies OFFSET and LIMIT, repeats rows by their weights, and drops the columns that are only for
-    /// ordering. `hold` is told the size of the answer while it grows.
+    /// Sorts the rows in memory, and makes the answer. `hold` is told the size of the answer while it grows.
     static func arrange(
         _ deltas: [Delta], _ plan: QueryPlan, _ isCancelled: () -> Bool, hold: (Int) -> QueryError?
     ) throws(QueryError) -> QueryResult {
-        let count = deltas.reduce(0) { $0 + $1.count }
-        guard count > 0 else { return QueryResult(columns: plan.columns, batches: []) }
+        var result = QueryResult(columns: plan.columns, batches: [])
+        guard deltas.contains(where: { $0.count > 0 }) else { return result }
         let sorted: SortedRows = SortedRows(deltas, by: plan.orderBy, isCancelled: isCancelled)
         if isCancelled() { throw .cancelled }
-        let shown = sorted.rows.columns.prefix(plan.columns.count)
-        var (batches, bytes, total) = ([Delta](), 0, 0)
-        var picked: [Int32] = []
-        var pickedBytes: Int = 0
-        let hasLongRows: Bool = sorted.rows.longestText > Pieces.bytesMax / Delta.rowsMax
-        func endBatch() throws(QueryError) {
-            let batch = picked.withUnsafeBufferPointer { rows in
-                Delta(columns: shown.map { $0.gather(rows) }, count: rows.count)
-            }
-            picked.removeAll(keepingCapacity: true)
-            pickedBytes = 0
-            batches.append(batch)
+        var builder = AnswerBuilder(plan)
+        var bytes: Int = 0
+        _ = try builder.add(sorted) { (batch: Delta) throws(QueryError) in
+            result.batches.append(batch)
             bytes += batch.byteCount
             if let error = hold(bytes) { throw error }
             if isCancelled() { throw .cancelled }
         }
-        var skip = Int64(plan.offset)
-        let limit = plan.limit ?? rowsMax
-        for row in sorted.order {
-            let copies: Int64 = sorted.rows.weight(at: Int(row))
-            guard copies > 0 else {
-                throw QueryError(
-                    code: .internalError,
-                    message: "a row of the answer has weight \(copies); this is a defect")
+        return result
+    }
+
+    /// Merges the runs into a file with the answer. So every error comes before the first row.
+    private static func arrange(
+        _ sort: DiskSort, on disk: ColdDisk, _ plan: QueryPlan, _ isCancelled: () -> Bool, hold: (Int) -> QueryError?
+    ) throws(QueryError) -> QueryResult {
+        let file = try RowFile(on: disk)
+        var places: [Range<Int>] = []
+        var builder = AnswerBuilder(plan)
+        try sort.merge(hold: hold) { (sorted: SortedRows) throws(QueryError) in
+            if isCancelled() { throw .cancelled }
+            return try builder.add(sorted) { (batch: Delta) throws(QueryError) in
+                places.append(try file.append(batch))
+                if isCancelled() { throw .cancelled }
             }
-            let skipped = min(skip, copies)
-            skip -= skipped
-            let taken = Int(min(copies - skipped, Int64(limit - total)))
-            total += taken
-            if plan.limit == nil, total >= rowsMax { throw tooManyRows }
-            for _ in 0..<taken {
-                picked.append(row)
-                if hasLongRows { pickedBytes += sorted.rows.textBytes(at: Int(row)) }
-                if picked.count == Delta.rowsMax || pickedBytes >= Pieces.bytesMax { try endBatch() }
-            }
-            if total >= limit { break }
         }
-        if !picked.isEmpty { try endBatch() }
-        return QueryResult(columns: plan.columns, batches: batches)
+        var result = QueryResult(columns: plan.columns, batches: [])
+        result.onDisk = (file, places)
+        return result
     }
 }

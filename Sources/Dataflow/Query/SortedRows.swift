@@ -1,3 +1,5 @@
+internal import Glibc
+
 /// Rows in an order. All columns break ties, so the result does not depend on how the rows came.
 package struct SortedRows {
     /// All rows, as they came.
@@ -16,12 +18,11 @@ package struct SortedRows {
             ? deltas[0].columns
             : deltas[0].columns.indices.map { index in Column.concatenating(deltas.map { $0.columns[index] }) }
         rows = Delta(columns: columns, weights: weights, count: deltas.reduce(0) { $0 + $1.count })
-        let keys: [SortKey] =
-            orderBy + columns.indices.map { SortKey(column: $0, descending: false, nullsFirst: false) }
+        let keys: [SortKey] = Self.breakingTies(orderBy, width: columns.count)
         var order: [Int32] = RowSieve.all(0..<Int32(rows.count))
         var (comparisons, isOver): (Int, Bool) = (0, false)
         let (ranks, width): ([Int64], Int) = Self.ranks(of: columns, by: keys.prefix(min(max(orderBy.count, 1), 4)))
-        let rest: [SortKey] = Array(keys.dropFirst(width))
+        let rest: [KeyValues] = keys.dropFirst(width).map { KeyValues($0, of: columns[$0.column]) }
         order.sort { first, second in
             if isOver { return false }
             comparisons += 1
@@ -31,16 +32,65 @@ package struct SortedRows {
                 let other: Int64 = ranks[Int(second) * width + place]
                 if own != other { return own < other }
             }
-            let result: Int = Self.compare(columns, Int(first), columns, Int(second), by: rest)
-            if result != 0 { return result < 0 }
-            // Of values that SQL calls equal but prints differently, the least encoding comes first.
-            for column in columns where !column.isNull(Int(first)) && !column.isNull(Int(second)) {
-                let result: Int = RowOrder.compareEncodings(column, Int(first), column, Int(second))
+            for key in rest {
+                let result: Int =
+                    key.compare(Int(first), Int(second))
+                    ?? Self.compare(columns, Int(first), columns, Int(second), by: key.key)
                 if result != 0 { return result < 0 }
             }
-            return false
+            return Self.compareEncodings(columns, Int(first), columns, Int(second)) < 0
         }
         self.order = order
+    }
+
+    /// The memory of a key's column. Comparing through it takes no reference to the column, which would cost more than the comparison.
+    private struct KeyValues {
+        private enum Layout { case int32, int64, text, other }
+
+        let key: SortKey
+        private let layout: Layout
+        private let values: UnsafeRawPointer
+        private let bytes: UnsafeRawPointer
+
+        /// The column must outlive it.
+        init(_ key: SortKey, of column: Column) {
+            self.key = key
+            layout =
+                switch column.type.storage {
+                case _ where column.validity != nil: .other
+                case .int32: .int32
+                case .int64: .int64
+                default: column.type == .text ? .text : .other
+                }
+            values = UnsafeRawPointer(column.values.base)
+            bytes = UnsafeRawPointer((column.bytes ?? column.values).base)
+        }
+
+        /// Negative if the first row comes before the second. nil if the column has NULLs, or another type.
+        @inline(__always)
+        func compare(_ i: Int, _ j: Int) -> Int? {
+            let result: Int
+            switch layout {
+            case .int32: result = Int(value(i, Int32.self)) - Int(value(j, Int32.self))
+            case .int64:
+                result =
+                    value(i, Int64.self) < value(j, Int64.self)
+                    ? -1 : value(i, Int64.self) > value(j, Int64.self) ? 1 : 0
+            case .text:
+                let first: Range<Int> = Int(value(i, UInt32.self))..<Int(value(i + 1, UInt32.self))
+                let second: Range<Int> = Int(value(j, UInt32.self))..<Int(value(j + 1, UInt32.self))
+                let order: Int32 = memcmp(
+                    bytes + first.lowerBound, bytes + second.lowerBound, min(first.count, second.count))
+                result = order != 0 ? Int(order) : first.count - second.count
+            case .other: return nil
+            }
+            return key.descending ? -result : result
+        }
+
+        @inline(__always)
+        private func value<Value: BitwiseCopyable>(_ row: Int, _: Value.Type) -> Value {
+            values.load(fromByteOffset: row * MemoryLayout<Value>.stride, as: Value.self)
+        }
     }
 
     /// For each row, `width` numbers that sort as its first keys do, and are quicker to compare. They stand for the keys up to
@@ -67,13 +117,29 @@ package struct SortedRows {
     /// Negative if the first row comes before the second.
     package static func compare(_ a: [Column], _ i: Int, _ b: [Column], _ j: Int, by keys: [SortKey]) -> Int {
         for key in keys {
-            let (isFirstNull, isSecondNull): (Bool, Bool) = (a[key.column].isNull(i), b[key.column].isNull(j))
-            if isFirstNull || isSecondNull {
-                if isFirstNull == isSecondNull { continue }
-                return isFirstNull == key.nullsFirst ? -1 : 1
-            }
-            let result: Int = RowOrder.compareValues(a[key.column], i, b[key.column], j)
-            if result != 0 { return key.descending ? -result : result }
+            let result: Int = compare(a, i, b, j, by: key)
+            if result != 0 { return result }
+        }
+        return 0
+    }
+
+    private static func compare(_ a: [Column], _ i: Int, _ b: [Column], _ j: Int, by key: SortKey) -> Int {
+        let isFirstNull: Bool = a[key.column].isNull(i)
+        guard isFirstNull == b[key.column].isNull(j) else { return isFirstNull == key.nullsFirst ? -1 : 1 }
+        let result: Int = isFirstNull ? 0 : RowOrder.compareValues(a[key.column], i, b[key.column], j)
+        return key.descending ? -result : result
+    }
+
+    /// An order, followed by all columns.
+    static func breakingTies(_ order: [SortKey], width: Int) -> [SortKey] {
+        order + (0..<width).map { SortKey(column: $0, descending: false, nullsFirst: false) }
+    }
+
+    /// Of rows that SQL calls equal but prints differently, the one with the least encoding comes first.
+    static func compareEncodings(_ a: [Column], _ i: Int, _ b: [Column], _ j: Int) -> Int {
+        for column in a.indices where !a[column].isNull(i) && !b[column].isNull(j) {
+            let result: Int = RowOrder.compareEncodings(a[column], i, b[column], j)
+            if result != 0 { return result }
         }
         return 0
     }

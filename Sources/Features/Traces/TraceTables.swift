@@ -62,7 +62,7 @@ struct TraceReads: Sendable {
             at: point)
         if let failure: QueryError = read.failure { throw failure }
         let rest: QueryPlan = read.query ?? plan.at(clock: read.clock)
-        let rows: [Delta] = try await room.run(query, rest, read.rows, logs: read.scans).rows.all()
+        let rows: [Delta] = try await room.run(query, rest, read.rows, pages: read.scans).rows.all()
         (read.rows, read.scans) = ([:], [:])
         try budget.take(rows.reduce(0) { $0 + $1.byteCount })
         return (rows, read)
