@@ -68,7 +68,7 @@ enum GoldenCalls {
             id: OperatorID(2),
             kind: .filter(.literal(.numeric(wide), type: .numeric)), inputs: [OperatorID(1)],
             types: table.relation.columns.map(\.type), owner: "v")
-        return LaneSetup(
+        var setup = LaneSetup(
             nodes: table.graph.nodes + [filter],
             sources: [
                 LaneSetup.Source(
@@ -77,6 +77,8 @@ enum GoldenCalls {
                         LaneSetup.Table(schema: schema, node: OperatorID(1), start: [1: 5], keepsDeadLetters: true)
                     ])
             ])
+        setup.looksUpCountedRows = false
+        return setup
     }
 
     private static func facts() throws -> MemberFacts {

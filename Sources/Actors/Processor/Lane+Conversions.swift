@@ -46,7 +46,8 @@ extension Lane {
     func refill(_ source: SnapshotSource) throws(SnapshotError) {
         for conversion in source.conversions {
             let heirs: [StateTable] = tables(of: conversion.heir)
-            for case .refill(let port, let origin) in conversion.steps where !heirs.isEmpty {
+            // The right side comes first, because rows on the left may count their partners there.
+            for case .refill(let port, let origin) in conversion.steps.reversed() where !heirs.isEmpty {
                 try converting { () throws(StateError) in
                     try worker.refill(heirs[port], port: port, of: conversion.heir, from: origin)
                 }

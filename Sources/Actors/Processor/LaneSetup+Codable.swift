@@ -19,6 +19,7 @@ extension LaneSetup: Codable {
         var cut: VNodeCut?
         var takesOver: Bool?
         var hasCheckpoints: Bool?
+        var looksUpCountedRows: Bool?
 
         var kind: Kind {
             if let handover { return .handover(handover) }
@@ -42,6 +43,7 @@ extension LaneSetup: Codable {
         self.init(nodes: message.nodes, sources: message.sources, message.kind)
         spread = message.spread
         suspects = message.suspects
+        looksUpCountedRows = message.looksUpCountedRows == true
     }
 
     package func encode(to encoder: any Encoder) throws {
@@ -50,7 +52,8 @@ extension LaneSetup: Codable {
             baseline: baseline,
             inherited: inherited, handover: handover, lending: lending, splice: splice, taps: taps, donors: donors,
             cut: cut,
-            takesOver: kind == .takeover ? true : nil, hasCheckpoints: replay?.hasCheckpoints == true ? true : nil
+            takesOver: kind == .takeover ? true : nil, hasCheckpoints: replay?.hasCheckpoints == true ? true : nil,
+            looksUpCountedRows: looksUpCountedRows ? true : nil
         ).encode(to: encoder)
     }
 }

@@ -11,6 +11,8 @@ package struct LaneSetup: Hashable, Sendable {
     /// Records among which one has ended a process. nil for none.
     package var suspects: [Trap.Records]?
     package var kind: Kind
+    /// False while nodes of release 0.6.0 may take over the lane's state. See ``Worker/looksUpCountedRows``.
+    package var looksUpCountedRows: Bool = true
 
     package enum Kind: Hashable, Sendable {
         /// They run in the main lane. Some sinks go on with the changes that another lane has left.

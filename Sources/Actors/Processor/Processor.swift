@@ -438,6 +438,7 @@ package actor Processor {
         let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.id } else { nil } })
         departed = departed.filter { !names.contains($0.value.sink) }
         lane.copies = setup.copies
+        lane.worker.looksUpCountedRows = setup.looksUpCountedRows
         lane.copyFeed?.needsReview = true
         let outlets = LaneOutlets(
             worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)

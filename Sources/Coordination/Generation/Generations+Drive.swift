@@ -144,6 +144,7 @@ extension Generations {
             return reports.sorted { $0.worker < $1.worker }
         case .install(var setup, let isNew):
             if !state.traps.isEmpty { setup.suspects = state.traps.values.joined().compactMap(\.records) }
+            setup.looksUpCountedRows = state.wire >= WireVersions.safeDefaults
             if isNew { try await group.perform(OpenLane(lane: lane)) }
             let start: SnapshotSource? =
                 lane == .main

@@ -5,6 +5,7 @@ extension ColdOperator {
     func join(_ input: Input, _ kind: OperatorKind.Join.Kind, _ emit: (Delta) -> Void) -> Int {
         let (own, other): (Int, Int) = (input.port, 1 - input.port)
         let isTallied: [Bool] = [kind.tracksLeft, kind.tracksRight]
+        if own == 1, kind.tracksLeft, lookup?.port == 0 { return count(input, emit) }
         /// `partners` passes on rows of the other side.
         func meet(_ rows: Input, keepsOwn: Bool, _ partners: ((ColdBatch) -> Void) -> Void) {
             let operation: Operator = shape.make()
@@ -33,5 +34,17 @@ extension ColdOperator {
         let (found, done): (ColdBatch, Set<UInt64>) = (version.read(keys.without(large), on: disk), Set(large))
         meet(done.isEmpty ? input : input.kept { !done.contains($0) }, keepsOwn: true) { $0(found) }
         return found.byteCount
+    }
+
+    /// A join that looks up its left rows has nothing but the counts of its right side, so it must read these.
+    private func count(_ input: Input, _ emit: (Delta) -> Void) -> Int {
+        let operation: Operator = shape.make()
+        operation.lookup = lookup
+        let counts: ColdBatch = versions[1].read(input.batch.keys, on: disk)
+        load(counts, 1, into: operation)
+        run(operation, input, emit)
+        stores[1].remove(counts)
+        stores[1].add(all: operation.tables[1])
+        return counts.byteCount
     }
 }

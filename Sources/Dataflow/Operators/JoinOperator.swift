@@ -6,6 +6,9 @@
 /// epoch does not seem to disappear. Until then a row shows what it did after its last change; see
 /// ``Arrangement/Tally``. But an outer join does not wait while a side only gains rows: in a chain of such joins, each
 /// would double the rows that are still to be taken back.
+///
+/// A plain `EXISTS` or `NOT EXISTS` keeps only a count for each key of its right side. If it can look up its left rows in a
+/// table, it keeps nothing else.
 final class JoinOperator: Operator {
     private let spec: OperatorKind.Join
     private var left: Arrangement
@@ -53,7 +56,7 @@ final class JoinOperator: Operator {
             isTallied: spec.kind.tracksLeft, spans: spans?.left)
         self.right = Arrangement(
             types: right, key: spec.rightKeys, strict: strict.map { spec.rightKeys[$0] }, expiry: spec.rightExpiry,
-            isTallied: spec.kind.tracksRight, spans: spans?.right)
+            isTallied: spec.kind.tracksRight, isCounting: spec.onlyCountsRows(of: right), spans: spans?.right)
     }
 
     /// Whether it finds a row's partners in a large key without reading all.
@@ -85,6 +88,7 @@ final class JoinOperator: Operator {
         let rows = mine.withoutNullKeys(delta)
         if mine.isTallied, rows.count < delta.count { show(mine.withNullKeys(delta), hasPartner: false, port, emit) }
         guard rows.count > 0 else { return }
+        if port == 1, right.isCounting, let lookup, lookup.port == 0 { return count(rows, showing: lookup, emit) }
         defer { if other.isTallied, spec.kind.isWide { settleIfGrowing(rows, port, emit) } }
         mine.encode(rows)
         // Equal rows are about to be merged, so they must show the same first.
@@ -116,6 +120,37 @@ final class JoinOperator: Operator {
                 }
             }
         }
+    }
+
+    /// Counts rows of the right side. Emits the table's rows whose keys get their first partner, or lose their last one.
+    private func count(_ rows: Delta, showing table: TableLookup, _ emit: (Delta) -> Void) {
+        var crossing: [Int32] = []
+        var signs: [Int64] = []
+        right.encode(rows)
+        right.addCounts(rows) { row, hasPartner in
+            crossing.append(row)
+            signs.append(hasPartner == (spec.kind == .semi) ? 1 : -1)
+        }
+        guard !crossing.isEmpty else { return }
+        right.encode(crossing.withUnsafeBufferPointer { rows.gather($0) })
+        table.match(right.encoded) { pairs in
+            let changes = Delta(
+                columns: left.types.indices.map { pairs.gather(column: $0) },
+                weights: Column.bigints(pairs.batch.map { signs[Int($0)] }), count: pairs.batch.count)
+            // A partner that is replaced within the batch changes nothing.
+            guard signs.contains(1), signs.contains(-1) else { return emit(changes) }
+            Consolidation.consolidate([changes], types: left.types).forEach(emit)
+        }
+    }
+
+    /// Rows of the left side as its state has them: each with the number of its partners as a last column.
+    func withPartnerCounts(_ all: Delta) -> Delta {
+        var rows: Delta = left.withoutNullKeys(all)
+        var partners: [Int64] = Array(repeating: 0, count: rows.count)
+        left.encode(rows)
+        partners.withUnsafeMutableBufferPointer { meet(rows, left, right, 0, $0.baseAddress) { _ in } }
+        rows.columns.append(Column.bigints(partners))
+        return rows
     }
 
     private func takeEarly(_ emit: (Delta) -> Void) {

@@ -103,10 +103,17 @@ extension Worker {
         guard case let all = ways(to: input), !all.isEmpty else {
             throw StateError("the rows of operator \(source.rawValue) would have to go to other workers")
         }
+        var counting: JoinOperator?
+        if port == 0, case .join(let join)? = nodes[id]?.spec.kind, join.kind.tracksLeft {
+            counting = nodes[id]?.operation as? JoinOperator
+            if counting == nil { throw StateError("the partners of operator \(id.rawValue) are on disk") }
+        }
         var failure: StateError?
         func pass(_ rows: Delta, through steps: ArraySlice<Operator>) {
             guard let step: Operator = steps.first else {
-                do throws(StateError) { try target.read(rows, 0) } catch { failure = error }
+                do throws(StateError) { try target.read(counting?.withPartnerCounts(rows) ?? rows, 0) } catch {
+                    failure = error
+                }
                 return
             }
             // The errors of these rows have been reported before.

@@ -39,6 +39,9 @@ final class Arrangement {
     /// nil once a stored row has changed or gone, or if rows expire.
     private(set) var growth: Growth?
 
+    /// Whether its rows have nothing but their key. Each key then has one row, whose weight is the key's count.
+    let isCounting: Bool
+
     /// Whether each row's partners on the other side of a join are counted.
     let isTallied: Bool
     private(set) var tallies: UnsafeMutablePointer<Tally>
@@ -76,7 +79,7 @@ final class Arrangement {
     }
 
     init(
-        types: [DataType], key: [Int], strict: [Int], expiry: Expiry?, isTallied: Bool,
+        types: [DataType], key: [Int], strict: [Int], expiry: Expiry?, isTallied: Bool, isCounting: Bool = false,
         spans: JoinSpans? = nil, journal: RowJournal? = nil
     ) {
         ranges = spans.map { SpanIndex($0) }
@@ -85,7 +88,8 @@ final class Arrangement {
         self.strict = strict
         self.expiry = expiry
         self.isTallied = isTallied
-        growth = expiry == nil ? Growth() : nil
+        self.isCounting = isCounting
+        growth = expiry == nil && !isCounting ? Growth() : nil
         tallies = StateMemory.allocate(isTallied ? 64 : 0)
         rows = RowStore(types: types)
         heads = StateMemory.allocate(64)
@@ -113,8 +117,8 @@ final class Arrangement {
     /// A new arrangement without rows.
     func renewed() -> Arrangement {
         Arrangement(
-            types: types, key: key, strict: strict, expiry: expiry, isTallied: isTallied, spans: ranges?.spans,
-            journal: notes.journal)
+            types: types, key: key, strict: strict, expiry: expiry, isTallied: isTallied, isCounting: isCounting,
+            spans: ranges?.spans, journal: notes.journal)
     }
 
     /// Makes room for all slots and row numbers in use.
@@ -286,6 +290,7 @@ final class Arrangement {
     func add(
         _ delta: Delta, partners: UnsafeMutablePointer<Int64>? = nil, shown: UnsafeMutablePointer<UInt8>? = nil
     ) {
+        guard !isCounting else { return addCounts(delta) { _, _ in } }
         if let expiry {
             pace.note(delta.columns[expiry.column])
         }
@@ -320,6 +325,47 @@ final class Arrangement {
                 return
             }
             merge(delta, slots, indices, numbers, partners, shown)
+        }
+        removeEmptied()
+    }
+
+    /// ``add(_:partners:shown:)`` for an arrangement that ``isCounting``.
+    ///
+    /// - Parameter crossed: gets each row of the batch with which a count becomes positive (true), or ceases to be.
+    func addCounts(_ delta: Delta, crossed: (_ row: Int32, _ isPositive: Bool) -> Void) {
+        withUnsafeTemporaryAllocation(of: Int32.self, capacity: delta.count * 3) { memory in
+            guard let slots: UnsafeMutablePointer<Int32> = memory.baseAddress else { return }
+            let firsts: UnsafeMutablePointer<Int32> = slots + delta.count
+            let numbers: UnsafeMutablePointer<Int32> = firsts + delta.count
+            keys.findOrInsert(encoded, slots)
+            grow()
+            var newKeys: Int = 0
+            for row in 0..<delta.count where heads[Int(slots[row])] < 0 {
+                // Any number of a row keeps the key's further rows of this batch from counting as new.
+                heads[Int(slots[row])] = 0
+                firsts[newKeys] = Int32(row)
+                newKeys += 1
+            }
+            rows.insert(delta.columns, rows: UnsafeBufferPointer(start: firsts, count: newKeys), numbers: numbers)
+            grow()
+            for place in 0..<newKeys {
+                let slot: Int32 = slots[Int(firsts[place])]
+                heads[Int(slot)] = -1
+                link(numbers[place], to: slot, weight: 0)
+            }
+            for row in 0..<delta.count {
+                let number: Int32 = heads[Int(slots[row])]
+                let wasPositive: Bool = links[Int(number)].weight > 0
+                links[Int(number)].weight += delta.weight(at: row)
+                note(number, weight: delta.weight(at: row))
+                if (links[Int(number)].weight > 0) != wasPositive { crossed(Int32(row), !wasPositive) }
+            }
+            for row in 0..<delta.count where delta.weights != nil {
+                let number: Int32 = heads[Int(slots[row])]
+                guard number >= 0, links[Int(number)].weight == 0 else { continue }
+                unlink(number)
+                drop(number)
+            }
         }
         removeEmptied()
     }
@@ -557,7 +603,8 @@ final class Arrangement {
 
     // MARK: changes and removals
 
-    private func endGrowth() {
+    /// From now on, snapshots write it key by key.
+    func endGrowth() {
         growth?.writeRest?()
         growth = nil
     }

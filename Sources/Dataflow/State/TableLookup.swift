@@ -91,10 +91,12 @@ extension Worker {
         }
         guard case .join(let join) = node.spec.kind, join.constant == nil, join.range == nil, join.nullSafe.isEmpty
         else { return }
-        // A side whose rows count their partners, or expire, needs its own.
+        // A side whose rows expire needs its own. So does one whose rows count their partners, unless the other side has the counts.
+        let leftKeepsCounts: Bool =
+            join.kind.tracksLeft && !(looksUpCountedRows && join.onlyCountsRows(of: node.inputs[1]))
         var found: TableLookup?
         if !join.kind.tracksRight, join.rightExpiry == nil { found = lookup(1, by: join.rightKeys, of: node) }
-        if found == nil, !join.kind.tracksLeft, join.leftExpiry == nil, !isStandIn(behind: node.spec.inputs[1]) {
+        if found == nil, !leftKeepsCounts, join.leftExpiry == nil, !isStandIn(behind: node.spec.inputs[1]) {
             found = lookup(0, by: join.leftKeys, of: node)
         }
         // A table may be dropped while the drop of the join's view waits for a backfill.

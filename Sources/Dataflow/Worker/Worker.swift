@@ -66,6 +66,12 @@ package final class Worker {
     package var sign: WorkSign?
     /// Before this time, small batches need no ``pause``.
     var pausesAt: Int64 = .min
+    /// Whether semi and anti joins may look up their left rows in tables. Release 0.6.0 expects these rows in snapshots and moves.
+    ///
+    /// Once a worker has operators, it may only go from false to true, between two epochs.
+    package var looksUpCountedRows: Bool = true {
+        didSet { if looksUpCountedRows, !oldValue { nodes.values.forEach(bindLookup) } }
+    }
     /// A query's error has only its message.
     var showsFailedRows: Bool = true
     var phase: Phase = .complete
@@ -357,6 +363,7 @@ package final class Worker {
         let ids = other.withExchanges(ids)
         let moved = other.order.filter { ids.contains($0) }.compactMap { other.nodes[$0] }
         other.remove(ids)
+        if other.looksUpCountedRows { looksUpCountedRows = true }
         for node in moved {
             // An exchange sends its messages through the outbox that it was made with.
             let operation = node.spec.kind.isExchange ? makeExchange(node.spec) : node.operation

@@ -38,6 +38,15 @@ extension OperatorKind {
         /// Without it, the operator finds inequalities in `condition`, and uses them for large keys.
         package var range: Range?
 
+        /// Whether this is a semi or an anti join that needs to know only how many right rows each key has.
+        ///
+        /// - Parameter right: the types of the right side's columns.
+        package func onlyCountsRows(of right: [DataType]) -> Bool {
+            !kind.isWide && condition == nil && constant == nil && range == nil && leftExpiry == nil
+                && rightExpiry == nil && !right.isEmpty && Set(rightKeys).count == right.count
+                && !right.contains(where: \.hasSeveralEncodings)
+        }
+
         package enum Side: String, Hashable, Sendable, Codable {
             case left, right
         }

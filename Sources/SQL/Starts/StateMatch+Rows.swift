@@ -88,7 +88,8 @@ extension StateMatch {
 
     /// nil unless the input is the rows of a table with a key, on the workers that have them, and the operator merely keeps them.
     private func tablePort(_ port: Int, of node: GraphNode, _ input: Flow) -> Port? {
-        guard node.kind.keepsOnlyRows(of: port), input.count == 1, input[0].placement == .asAtOrigin,
+        guard node.kind.canRefill(port, inputs: inputTypes(of: node)), input.count == 1,
+            input[0].placement == .asAtOrigin,
             case .upsert? = nodes[input[0].origin]?.kind
         else { return nil }
         func shifted(_ value: Expression) -> Expression { value.mappingColumns { $0 + 2 * Self.spacing } }
@@ -168,9 +169,10 @@ extension OperatorKind {
         }
     }
 
-    /// Whether the state of this input is its rows, without a count of their partners.
-    fileprivate func keepsOnlyRows(of port: Int) -> Bool {
+    /// Whether the state of this input follows from its rows, and at most from the counts that the other input has.
+    fileprivate func canRefill(_ port: Int, inputs: [[DataType]]) -> Bool {
         switch self {
+        case .join(let join) where join.onlyCountsRows(of: inputs[1]): true
         case .join(let join): join.constant == nil && !(port == 0 ? join.kind.tracksLeft : join.kind.tracksRight)
         case .index: true
         default: false

@@ -39,3 +39,38 @@ def test_a_join_does_not_grow_when_its_rows_are_replaced(bare):
     bare.sql("INSERT INTO shops SELECT generate_series(0, 499); SELECT count(*) FROM joined")
     for relation in ("accounts", "joined"):
         assert sorted(repr(tuple(row.values())) for row in bare.sql(f"SELECT shop, note FROM {relation}")) == sorted(map(repr, rows.values()))
+
+
+UNANSWERED = "SELECT id, {} AS topic FROM tickets t WHERE {} EXISTS (SELECT FROM replies r WHERE r.ticket = t.id)"
+
+
+@pytest.mark.seconds(8)
+@pytest.mark.parametrize("negation", ["NOT", ""])
+def test_exists_keeps_only_a_count_for_each_key(bare, negation):
+    query = UNANSWERED.format("topic", negation)
+    bare.start().sql(f"""CREATE TABLE tickets (id int PRIMARY KEY, topic text); CREATE TABLE replies (id int PRIMARY KEY, ticket int);
+        CREATE MATERIALIZED VIEW waiting AS {query}""")
+    dice, tickets, replies = random.Random(3), {}, {}
+
+    def change():
+        new_tickets = {dice.randrange(300): dice.choice("abc") for _ in range(100)}
+        new_replies = {dice.randrange(2000): dice.choice([None, dice.randrange(20), dice.randrange(20), dice.randrange(310)]) for _ in range(500)}
+        tokens = [bare.append("tickets", [{"id": key, "topic": topic} for key, topic in new_tickets.items()])["token"],
+                  bare.append("replies", [{"id": key, "ticket": ticket} for key, ticket in new_replies.items()])["token"]]
+        tickets.update(new_tickets)
+        replies.update(new_replies)
+        gone = dice.randrange(10)
+        bare.sql(f"DELETE FROM tickets WHERE id % 10 = {gone}; SELECT count(*) FROM waiting", after=tokens)
+        for key in [key for key in tickets if key % 10 == gone]:
+            del tickets[key]
+        assert bare.sql("SELECT id, lower(topic) AS topic FROM waiting ORDER BY id") == [
+            {"id": key, "topic": topic} for key, topic in sorted(tickets.items()) if (key in replies.values()) != bool(negation)]
+
+    for _ in range(6):
+        change()
+    entries = int(re.search(r"join: [^']*?(\d+) entries", str(bare.sql("EXPLAIN ANALYZE TABLE waiting")))[1])
+    assert entries == len(set(replies.values()) - {None})
+    # This version computes a column of its left side, so it must keep those rows, and find their counts.
+    bare.sql(f"SET accept = 'from-now:waiting'; CREATE OR REPLACE MATERIALIZED VIEW waiting AS {UNANSWERED.format('upper(topic)', negation)}")
+    for _ in range(3):
+        change()
