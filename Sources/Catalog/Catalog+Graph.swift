@@ -56,10 +56,15 @@ extension GraphNode: Listed {
         case owner(RelationID)
         /// It is a view or a sink with a ``FailureHold``.
         case failureHold
+        /// It keeps the versions of a table's rows.
+        case versions
     }
 
     package var traits: [Trait] {
-        inputs.map(Trait.reads) + [.owner(owner)] + (kind.failureHold == nil ? [] : [.failureHold])
+        var all: [Trait] = inputs.map(Trait.reads) + [.owner(owner)]
+        if kind.failureHold != nil { all.append(.failureHold) }
+        if case .versions = kind { all.append(.versions) }
+        return all
     }
 }
 
@@ -79,6 +84,9 @@ extension CatalogState {
         while let id: RelationID = open.popLast() { open += readers(of: id).filter { found.insert($0).inserted } }
         return found
     }
+
+    /// See ``Swift/Sequence/lookedUpTables``.
+    package var lookedUpTables: Set<RelationID> { nodes(upTo: Set(nodes(with: .versions).map(\.id))).lookedUpTables }
 
     package func node(_ id: OperatorID?) -> GraphNode? { id.flatMap { graph[$0] } }
 

@@ -19,7 +19,7 @@ struct Lookups: Sendable {
 
     mutating func follow(_ fold: ControlState) {
         guard exchange(&version, with: fold.version) != fold.version else { return }
-        topics = Set(fold.topics(of: Array(fold.nodes.lookedUpTables)).map(\.frontierName))
+        topics = Set(fold.topics(of: Array(fold.catalog.lookedUpTables)).map(\.frontierName))
     }
 
     /// Whether the last epoch has events without the rows that they look up. It began before the view was there.

@@ -7,6 +7,8 @@ package final class TappedRows {
     package private(set) var backlogBytes: Int = 0
     /// Whether the operator has them on disk.
     package fileprivate(set) var isCold: Bool = false
+    /// The node whose output it gets.
+    fileprivate weak var source: Worker.Node?
     private var waiting: [(epoch: Int64, rows: Delta?)] = []
     /// The rows of a table are read only when their turn comes.
     fileprivate var table: TableCursor?
@@ -101,7 +103,8 @@ extension Worker {
             node.operation.showAll { held.append($0) }
         }
         (rows ?? held.all).forEach(tapped.add)
-        nodes[tap.port.map { node.spec.inputs[$0] } ?? tap.node]?.taps.append(tapped)
+        tapped.source = nodes[tap.port.map { node.spec.inputs[$0] } ?? tap.node]
+        tapped.source?.taps.append(tapped)
         forgetDemands()
         return tapped
     }
@@ -115,7 +118,7 @@ extension Worker {
     package func place(ofRowsOf id: OperatorID) -> StatePlace { places.place(of: id) }
 
     package func close(_ tapped: [TappedRows]) {
-        for node in nodes.values { node.taps.removeAll { own in tapped.contains { $0 === own } } }
+        for rows in tapped { rows.source?.taps.removeAll { $0 === rows } }
         forgetDemands()
     }
 }
