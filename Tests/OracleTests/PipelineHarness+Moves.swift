@@ -71,12 +71,16 @@ extension PipelineHarness {
         for undo in undos + later { undo.end() }
         guard rng.chance(45) else { return try transfer() }
         // Nodes may come and go again before there is another snapshot.
+        var isRestart: Bool
         repeat {
-            undos = try move(to: rng.pick([1, 2, 3, 4, 7]), at: point, undos)
+            isRestart = rng.chance(40)
+            let count = isRestart ? files.count : rng.pick([1, 2, 3, 4, 7])
+            undos = try move(
+                to: count, owners: isRestart ? point.owners : Self.owners(count), at: point, undos, isRestart)
             try runEpoch(records)
             for undo in undos { undo.end() }
         } while rng.chance(40)
-        moves?.files = []
+        if !isRestart { moves?.files = [] }
     }
 
     /// Moves random vnodes among the running workers. The next snapshot adds to those before.
@@ -103,19 +107,24 @@ extension PipelineHarness {
     }
 
     /// Returns the new workers' ways back to the same snapshot.
-    private func move(to count: Int, at point: Point, _ undos: [StateUndo]) throws -> [StateUndo] {
+    /// After a restart, the next snapshot adds to that one.
+    private func move(to count: Int, owners: [Int32], at point: Point, _ undos: [StateUndo], _ isRestart: Bool) throws
+        -> [StateUndo]
+    {
         guard var moves else { return [] }
         moves.spread = point.spread
-        if Self.owners(count) != point.owners || count != moves.files.count {
+        if owners != point.owners || count != moves.files.count {
             let move = StateMove(catalog.nodes)
             guard move.bound.isEmpty else { throw OracleError(message: "state that cannot move: \(move.bound)") }
             moves.spread.formUnion(move.spread)
         }
         let former = point.owners
         // Any of them may have died. The others leave their tables to new workers.
-        var left = workers.indices.filter { _ in rng.chance(70) }.map { (workers[$0], outlets[$0].views, undos[$0]) }[
+        var left = workers.indices.filter { _ in !isRestart && rng.chance(70) }.map {
+            (workers[$0], outlets[$0].views, undos[$0])
+        }[
             ...]
-        workers = (0..<count).map { Worker(index: $0, workerCount: count) }
+        workers = (0..<count).map { Worker(index: $0, workerCount: count, owners: owners) }
         outlets = workers.map { _ in Outlets() }
         (epoch, offsets, refusals, outlets[0].errors) = (point.epoch, point.offsets, point.refusals, point.errors)
         for (index, worker) in workers.enumerated() {
@@ -156,6 +165,7 @@ extension PipelineHarness {
         }
         self.moves = moves
         return workers.enumerated().map { index, worker in
+            if isRestart { for table in tables(of: worker, index) { _ = table.continueLoadedFiles() } }
             let moved = worker.tablesMoved(since: point.spread) { "view \($0.rawValue)" }
             return StateUndo(tables(of: worker, index).filter { !moved.contains($0.name) }, of: worker)
         }
@@ -169,7 +179,7 @@ extension PipelineHarness {
         _ files: [[[StateBlock]]], _ former: [Int32], _ tables: [StateTable], _ worker: Int, _ count: Int,
         _ heritage: (Set<String>, StateUndo)?
     ) throws {
-        let loader = StateLoader(tables, worker: worker, workerCount: count, owners: Self.owners(count))
+        let loader = StateLoader(tables, worker: worker, workerCount: count, owners: workers[worker].owners)
         if let (names, undo) = heritage { loader.skip(names, restoredBy: undo) }
         for (number, files) in files.enumerated() {
             loader.begin(former: number, owners: former)

@@ -179,6 +179,8 @@ extension Lane {
             for shard in shards.sinks.values { shard.assumeIsolated { $0.forgetVersions() } }
             // The main lane's next snapshot adds to others, which do not have these tables.
             for table in stateTables { table.forgetSnapshots() }
+        } else if source.heirs == nil {
+            savedRows = stateTables.reduce(0) { $0 + $1.continueLoadedFiles() }
         }
         guard former != nil else { return }
         let moved = worker.tablesMoved(since: Set(source.spread ?? []), table: Self.table)

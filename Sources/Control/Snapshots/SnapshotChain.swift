@@ -29,6 +29,21 @@ struct SnapshotChain: Hashable, Sendable, Codable {
     }
 }
 
+extension SnapshotChain {
+    /// The files of a snapshot that the workers have read, each with the same vnodes as the worker that wrote them.
+    init(continuing manifest: SnapshotManifest, _ fold: ControlState) {
+        guard let whole: Int = manifest.wholeBytesBefore, let more: Int = manifest.moreBytesBefore else {
+            self.init()
+            return
+        }
+        let new: Int = manifest.files.count == 1 ? manifest.bytes : 0
+        self = SnapshotChain(
+            files: manifest.files, earlier: manifest.earlier ?? [], coldSince: manifest.coldSince,
+            wholeBytes: whole + new, moreBytes: more + manifest.bytes - new
+        ).handedOver(to: Array(0..<manifest.workers), fold)
+    }
+}
+
 extension SnapshotManifest {
     /// An earlier generation, whose files it adds to.
     package struct Run: Hashable, Sendable, Codable {

@@ -41,7 +41,8 @@ package struct SnapshotClock: Sendable {
     private static let rewriteInterval: Int64 = 86_400_000_000
     /// So many files of a worker at most. A start reads them all.
     private static let filesMax = 64
-    /// Microseconds after which another change has a snapshot of its own.
+    /// Microseconds after which another change has a snapshot of its own. It is at least `pausePerRelation` for each relation,
+    /// so that such snapshots take the same small share of the time beside any number of views.
     private static let changeInterval: Int64 = 1_000_000
     /// After failures, the interval grows up to 2 to the power of this many times.
     private static let delayMost: Int64 = 5
@@ -63,6 +64,9 @@ package struct SnapshotClock: Sendable {
         (next, nextRewrite) = (pass.now + interval, pass.now + Self.rewriteInterval)
         isDue = start == nil || start?.handover != nil
         chain = start?.handover?.chain ?? SnapshotChain()
+        if let start, start.handover == nil, start.hasSameWorkers {
+            chain = SnapshotChain(continuing: start.manifest, pass.fold)
+        }
         // After a long replay, there is one even without input, so that the next start is short.
         let (reached, restored) = (lane.catchUp.reached, lane.catchUp.restored)
         let replayed: Int64 = reached.offsets.reduce(0) { $0 + $1.value - restored[$1.key] }
@@ -120,7 +124,7 @@ package struct SnapshotClock: Sendable {
         activations = lane.activations.count
         let pause: Int64 = Int64(max(0, lane.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
         next = now + (pause + interval << min(failures, Self.delayMost))
-        soon = now + (pause + Self.changeInterval)
+        soon = now + max(Self.changeInterval, Int64(lane.activeSince.count) * Self.pausePerRelation)
         // So that at most twice the state is written, and read by a start.
         if chain.files.count >= Self.filesMax || chain.moreBytes > chain.wholeBytes || isDamaged {
             chain = SnapshotChain(coldSince: chain.coldSince)
@@ -155,6 +159,11 @@ package struct SnapshotClock: Sendable {
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
             controlVersion: fold.version, without: (without + stopped).map(\.sequence), files: chain.files)
         manifest.coldSince = chain.coldSince
+        // Nodes of release 0.6.0 do not read a record with fields that they do not know.
+        if fold.wire >= WireVersions.safeDefaults {
+            manifest.wholeBytesBefore = chain.wholeBytes
+            manifest.moreBytesBefore = chain.moreBytes
+        }
         let loans: [RelationID: Inheritance] = StateLoans(lane: lane, fold: fold).inheritances(
             fromSnapshotThat: manifest.has)
         if !loans.isEmpty { manifest.loans = loans }

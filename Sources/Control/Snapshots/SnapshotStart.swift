@@ -11,6 +11,8 @@ package struct SnapshotStart: Sendable {
     package let reports: [SourceReport]
     package private(set) var spread: Set<OperatorID>
     package private(set) var source: SnapshotSource
+    /// Whether each worker has the same vnodes as the worker with its number had in the snapshot.
+    let hasSameWorkers: Bool
     /// nil unless the state is in the memory of workers that have paused.
     package private(set) var handover: Handover?
 
@@ -36,7 +38,8 @@ package struct SnapshotStart: Sendable {
         var spread = Set(content.spread)
         // The owners do not show whether the last workers are still there, if these had no vnodes.
         let hadIdleWorkers: Bool = manifest.workers > Int(content.owners.max() ?? 0) + 1
-        if content.owners != owners || hadIdleWorkers {
+        hasSameWorkers = content.owners == owners && !hadIdleWorkers
+        if !hasSameWorkers {
             let move = StateMove(fold.nodes)
             spread.formUnion(move.spread)
             if !move.bound.isEmpty { missing.formUnion(fold.readers { move.bound.contains($0.id) }) }

@@ -192,6 +192,9 @@ package final class StateLoader {
 
     private func take(converted block: StateBlock) throws(StateError) {
         guard let entry = entries[block.table], wants(block.table, block.vnodes) else { return }
+        if isSame, !placesAnew, entry.missing == nil, origins == nil {
+            entry.table.keys?.loadedKinds.insert(block.kind)
+        }
         switch block.kind {
         case .whole: entry.isWholeHere = true
         case .derived: throw StateError("it leaves out the rows of \(block.table), and this build cannot compute them")

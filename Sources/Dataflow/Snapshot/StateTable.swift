@@ -117,6 +117,24 @@ package struct StateTable: @unchecked Sendable {
         }
     }
 
+    /// After a restore: the next snapshot may add to the files that the table was read from, if it has exactly their rows.
+    ///
+    /// Returns how many rows need not be written again. A table whose files have another form than it would write stays unsaved.
+    package func continueLoadedFiles() -> Int {
+        guard let keys else { return 0 }
+        let kinds: Set<StateBlock.Kind> = exchange(&keys.loadedKinds, with: []).subtracting([.whole, .left])
+        if kinds == [.added], let side: Arrangement = growing {
+            _ = side.growth?.beginSnapshot(end: side.rows.rowEnd)
+        } else if !kinds.isEmpty, kinds.isSubset(of: [.rows, .changed, .gone]) {
+            growing?.endGrowth()
+            _ = journal?.beginSnapshot(largeRows: StateSnapshot.largeRows)
+            keys.countAsSaved()
+        } else {
+            return 0
+        }
+        return store?.count ?? keys.count
+    }
+
     /// Nothing of it counts as written any more.
     package func forgetSnapshots() {
         keys?.forgetSnapshots()

@@ -82,6 +82,8 @@ package final class KeyTable {
     var isReferredTo = false
     /// The vnodes that have gone to other workers since the last snapshot.
     var leftVNodes: [Int] = []
+    /// The kinds of blocks that a restore has read unchanged from the files of this worker's number.
+    var loadedKinds: Set<StateBlock.Kind> = []
     var parts = KeyParts()
     /// See ``StateTable/prepareMove(isLeaving:)``.
     var isLeaving: Bool = false
@@ -547,6 +549,15 @@ package final class KeyTable {
         guard chain == 0 else { return }
         chain = 1
         for slot in 0..<Int(slotEnd) { entries[slot].savedIn = 0 }
+    }
+
+    /// Snapshots have all keys as they are now.
+    func countAsSaved() {
+        _ = beginSnapshot { _ in }
+        for start in Swift.stride(from: 0, to: slotEnd, by: Delta.rowsMax) {
+            _ = take(unwrittenSlots(in: start..<start + Int32(Delta.rowsMax)))
+        }
+        endSnapshot()
     }
 
     /// Begins a new number for changes and returns it.
