@@ -32,6 +32,7 @@ ORDER = [
     "SourcePositions",  # translates between the positions of other systems and frontiers of the log
     "Floors",  # lets watermarks go on without idle origins and quiet partitions
     "BoundedSources",  # waits for sources that end
+    "RelationPages",  # reads a relation that exceeds memory, a range of vnodes at a time
     "Reads",  # the rows of one committed epoch
     "PastReads",  # the rows of earlier epochs, and pinned epochs
     "Verifications",  # computes views anew, and compares their rows

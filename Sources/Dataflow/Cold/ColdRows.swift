@@ -100,7 +100,7 @@ package final class ColdRows {
 
     /// The slots that have these rows. nil if they may be in any slot.
     package func slots(of wanted: VNodeRows) -> Range<Int32>? {
-        let slotsPerVNode: Int = Int(slotEnd) / VNode.count
+        let slotsPerVNode = Int(slotEnd) / VNode.count
         guard wanted.columns == store.key, slotsPerVNode > 0 else { return nil }
         return Int32(wanted.vnodes.lowerBound * slotsPerVNode)..<Int32(wanted.vnodes.upperBound * slotsPerVNode)
     }
