@@ -127,7 +127,7 @@ package struct QueryRunner {
         var rows: [Delta] = collector.take()
         // Only rows with weights can cancel each other.
         if rows.contains(where: { $0.weights != nil }) { rows = Consolidation.consolidate(rows, types: types) }
-        return try arrange(rows, plan, isCancelled) {
+        return try arrange(rows, plan, disk: disk, isCancelled) {
             hold(given + found + max(found, $0))
         }
     }
@@ -163,8 +163,11 @@ package struct QueryRunner {
     }
 
     /// Sorts the rows in memory, and makes the answer. `hold` is told the size of the answer while it grows.
+    ///
+    /// Rows that have many copies may fit into memory although their answer does not. With a `disk`, that answer goes there.
     static func arrange(
-        _ deltas: [Delta], _ plan: QueryPlan, _ isCancelled: () -> Bool, hold: (Int) -> QueryError?
+        _ deltas: [Delta], _ plan: QueryPlan, disk: ColdDisk? = nil, _ isCancelled: () -> Bool,
+        hold: (Int) -> QueryError?
     ) throws(QueryError) -> QueryResult {
         var result = QueryResult(columns: plan.columns, batches: [])
         guard deltas.contains(where: { $0.count > 0 }) else { return result }
@@ -173,9 +176,13 @@ package struct QueryRunner {
         var builder = AnswerBuilder(plan)
         var bytes: Int = 0
         _ = try builder.add(sorted) { (batch: Delta) throws(QueryError) in
-            result.batches.append(batch)
+            try result.append(batch)
             bytes += batch.byteCount
-            if let error = hold(bytes) { throw error }
+            if result.onDisk == nil, let error: QueryError = hold(bytes) {
+                guard let disk, bytes >= DiskSort.bytesMin else { throw error }
+                try result.move(to: disk)
+                if let error: QueryError = hold(0) { throw error }
+            }
             if isCancelled() { throw .cancelled }
         }
         return result
@@ -185,18 +192,30 @@ package struct QueryRunner {
     private static func arrange(
         _ sort: DiskSort, on disk: ColdDisk, _ plan: QueryPlan, _ isCancelled: () -> Bool, hold: (Int) -> QueryError?
     ) throws(QueryError) -> QueryResult {
-        let file = try RowFile(on: disk)
-        var places: [Range<Int>] = []
+        var result = QueryResult(columns: plan.columns, batches: [])
+        try result.move(to: disk)
         var builder = AnswerBuilder(plan)
         try sort.merge(hold: hold) { (sorted: SortedRows) throws(QueryError) in
             if isCancelled() { throw .cancelled }
             return try builder.add(sorted) { (batch: Delta) throws(QueryError) in
-                places.append(try file.append(batch))
+                try result.append(batch)
                 if isCancelled() { throw .cancelled }
             }
         }
-        var result = QueryResult(columns: plan.columns, batches: [])
-        result.onDisk = (file, places)
         return result
+    }
+}
+
+extension QueryResult {
+    fileprivate mutating func append(_ batch: Delta) throws(QueryError) {
+        guard let file: RowFile = onDisk?.file else { return batches.append(batch) }
+        let place: Range<Int> = try file.append(batch)
+        onDisk?.places.append(place)
+    }
+
+    /// Its batches so far, and all later ones, go to a file.
+    fileprivate mutating func move(to disk: ColdDisk) throws(QueryError) {
+        onDisk = (try RowFile(on: disk), [])
+        for batch in exchange(&batches, with: []) { try append(batch) }
     }
 }

@@ -50,3 +50,11 @@ def test_a_sort_that_exceeds_memory_goes_to_disk(caged: Caged, key: str) -> None
             session.execute(f"DECLARE c{number} CURSOR FOR SELECT * FROM notes ORDER BY note DESC")
             assert session.execute(f"FETCH 3 FROM c{number}").fetchall() == expected[:3]
     until("the end of the cursors' files", lambda: len(list(descriptors.iterdir())) <= before)
+
+
+@pytest.mark.seconds(5)
+def test_few_rows_with_many_copies_go_to_disk(caged: Caged) -> None:
+    with connect(caged) as session:
+        session.execute(f"""CREATE TABLE numbers (id int PRIMARY KEY); INSERT INTO numbers SELECT generate_series(1, {ROWS})""")
+        session.execute("CREATE MATERIALIZED VIEW rests AS SELECT id % 100 AS id FROM numbers")
+        assert session.execute(f"SELECT {NOTE} FROM rests ORDER BY id").fetchall() == [(note(number * 100 // ROWS),) for number in range(ROWS)]
