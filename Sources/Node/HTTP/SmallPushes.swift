@@ -5,6 +5,7 @@ internal import Dataflow
 internal import Log
 internal import NIOCore
 internal import Reading
+internal import Postgres
 internal import Session
 internal import Synchronization
 
@@ -145,17 +146,5 @@ final class SmallPushes: Sendable {
         for same in Dictionary(grouping: answers, by: { ObjectIdentifier($0.push.loop) }).values {
             same[0].push.loop.execute { for (push, answer) in same { push.answer(answer) } }
         }
-    }
-}
-
-/// Runs a task on an event loop, with its calls of actors that have no thread of their own.
-private final class LoopExecutor: TaskExecutor {
-    private let loop: any EventLoop
-
-    init(_ loop: any EventLoop) { self.loop = loop }
-
-    func enqueue(_ job: consuming ExecutorJob) {
-        let job = UnownedJob(job)
-        loop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 }

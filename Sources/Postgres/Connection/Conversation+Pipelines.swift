@@ -20,6 +20,9 @@ struct WritePipeline {
 
     /// With so many runs, or so many bytes of arguments, it waits for no more.
     var isFull: Bool { runs.count >= Delta.rowsMax || bytes >= 1 << 20 }
+
+    /// Whether it is so little work that the other connections of its event loop can wait for all of it.
+    var isSmall: Bool { runs.count <= 16 && bytes <= 16 << 10 && statement.statement.writesOneRow }
 }
 
 /// Lets the runs of a pipeline become one statement. The protocol owes a client no answer before its Sync or Flush.

@@ -75,7 +75,12 @@ final class Conversation {
             }
             exchange(&idleTimer, with: nil)?.cancel()
             isBusy = true
-            await handle(message)
+            if pipeline?.isSmall == true {
+                // Switching between threads would take a third of the time of a small write.
+                await withTaskExecutorPreference(LoopExecutor(link.channel.eventLoop)) { await handle(message) }
+            } else {
+                await handle(message)
+            }
             isBusy = subscription != nil
             if link.out.isFull || !link.channel.isWritable { await link.drain() }
         }

@@ -169,4 +169,9 @@ extension PreparedStatement {
     package var isWriteWithParameters: Bool {
         plan != nil && !parameters.isEmpty && statement?.isWrite == true && transfer == nil
     }
+
+    /// Whether each run writes at most one row, without a query. False until the statement has a plan for all arguments.
+    package var writesOneRow: Bool {
+        if case .write(let write)? = plan?.entry?.bound { RepeatedWrite(write) != nil } else { false }
+    }
 }
