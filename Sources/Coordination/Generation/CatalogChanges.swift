@@ -60,9 +60,15 @@ internal import Log
     /// Lets the driver decide, wherever it is. Returns the new catalog version, or the epoch of a snapshot.
     @discardableResult
     func ask(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
-        var request: DriverRequest = request
+        try await ask(request, waitingUntil: .now + Self.recoveryWaitMax)
+    }
+
+    private func ask(_ given: DriverRequest, waitingUntil end: ContinuousClock.Instant) async throws(CoordinationError)
+        -> Int64
+    {
+        var request: DriverRequest = given
         if case .change(let change) = request, !change.operations.onlyDrop {
-            await News(.epochs, context).wait(atMost: Self.recoveryWaitMax) { !served.isRecovering }
+            await News(.epochs, context).wait(atMost: end - .now) { !served.isRecovering }
         }
         // All members must read a table's records alike.
         if case .change(var change) = request, state.member(below: WireVersions.safeDefaults) != nil {
@@ -74,7 +80,12 @@ internal import Log
         if case .change(let change) = request, !change.operations.onlyDrop {
             // The call has limits, too, but would not say what to do.
             _ = try ControlCodec.encode(checking: .change(record(of: change)))
-            try await checkReads(driver, record(of: change))
+            do throws(CoordinationError) { try await checkReads(driver, record(of: change)) } catch {
+                // The driver does not answer, and has not got the change. Another node is about to take its place.
+                guard error.code == .notReady, .now < end, await News(.epochs, context).next(within: .milliseconds(100))
+                else { throw error }
+                return try await ask(given, waitingUntil: end)
+            }
         }
         let answer = try await cluster.actors.callPort(
             of: driver, within: context.configuration.changeLimit, unanswered: .indefinite

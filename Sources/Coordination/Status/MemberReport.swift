@@ -1,6 +1,7 @@
 internal import Actors
 internal import Cluster
 internal import Log
+internal import Synchronization
 
 /// A node's answer when it is asked for its report.
 struct MemberReport: Sendable {
@@ -21,20 +22,35 @@ extension ClusterActorSystem {
     /// The reports of other nodes in order of name. All are asked at once.
     func reports(of nodes: [NodeID]) async -> [MemberReport] {
         await withTaskGroup(of: MemberReport.self) { group in
-            for node in nodes {
-                group.addTask {
-                    do throws(CoordinationError) {
-                        let answer = try await self.callPort(of: node, within: Self.reportLimit) {
-                            try await $0.report()
-                        }
-                        let ahead = answer.time.map { $0 - WallClock.microseconds }
-                        return MemberReport(node: node, answer: .success(answer), clockAhead: ahead)
-                    } catch {
-                        return MemberReport(node: node, answer: .failure(error))
-                    }
-                }
-            }
+            for node in nodes { group.addTask { await self.report(of: node) } }
             return await group.reduce(into: []) { $0.append($1) }.sorted(by: MemberReport.byName)
         }
     }
+
+    /// The limit of a call begins only once there is a connection, and a frozen node takes seconds to refuse one.
+    private func report(of node: NodeID) async -> MemberReport {
+        let silence = CoordinationError(.timeout, "\(node): no answer within \(Self.reportLimit)")
+        let slot = ReportSlot(MemberReport(node: node, answer: .failure(silence)))
+        let bell = Doorbell()
+        Task {
+            var report: MemberReport
+            do throws(CoordinationError) {
+                let answer: NodeReport = try await callPort(of: node, within: Self.reportLimit) {
+                    try await $0.report()
+                }
+                report = MemberReport(node: node, answer: .success(answer))
+                report.clockAhead = answer.time.map { $0 - WallClock.microseconds }
+            } catch { report = MemberReport(node: node, answer: .failure(error)) }
+            slot.report.withLock { [report] in $0 = report }
+            bell.ring()
+        }
+        await bell.wait(atMost: Self.reportLimit)
+        return slot.report.withLock { $0 }
+    }
+}
+
+private final class ReportSlot: Sendable {
+    let report: Mutex<MemberReport>
+
+    init(_ first: MemberReport) { report = Mutex(first) }
 }

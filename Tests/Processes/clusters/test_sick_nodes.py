@@ -293,3 +293,11 @@ def test_a_node_that_waits_to_fetch_ahead_ends_when_it_is_told_to(cluster: Clust
     for member in b, a:
         member.process.terminate()
         assert member.process.wait(PATIENCE_SECONDS) == 0
+
+
+@pytest.mark.seconds(12)
+def test_a_definition_waits_for_the_successor_of_a_frozen_coordinator(cluster: Cluster, bucket: Bucket) -> None:
+    a, b, _ = start(cluster, bucket)
+    cluster.freeze(a)
+    b.sql(NOTES)
+    assert total(b, push(b, range(10))) == 10
