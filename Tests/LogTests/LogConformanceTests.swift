@@ -218,6 +218,25 @@ struct LogConformanceTests {
         }
     }
 
+    @Test("a repeated key does not keep the appends beside it from being taken", arguments: backends)
+    func repeatedKeyAmongOthers(_ backend: Backend) async throws {
+        try await with(backend) { log, _ in
+            try await log.createTopic("t", TopicConfiguration(partitions: 1))
+            let writer = try await log.openWriter("w")
+            let append = [PartitionAppend(partition: .init("t", 0), records: records(0..<1))]
+            let keys = (0..<40).map { Idempotency(topic: "t", key: "k\($0)", bodyHash: 7) { _ in [1] } }
+            _ = try await writer.append(append, idempotency: keys[20])
+            let taken = await withTaskGroup(of: Int.self) { group in
+                for key in keys {
+                    group.addTask { (try? await writer.append(append, idempotency: key)) == nil ? 0 : 1 }
+                }
+                return await group.reduce(0, +)
+            }
+            #expect(taken == 39)
+            #expect(values(try await log.last(99, of: .init("t", 0))).count == 40)
+        }
+    }
+
     @Test("append times find their offsets", arguments: backends)
     func timesFindOffsets(_ backend: Backend) async throws {
         try await with(backend) { log, clock in

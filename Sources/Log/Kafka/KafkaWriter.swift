@@ -127,10 +127,14 @@ final class KafkaWriter: LogWriter {
             hasWaited = true
         }
         defer { state.withLock { _ = $0.keys.remove(key) } }
-        if hasWaited, try await log.storedAnswer(topic: idempotency.topic, key: idempotency.key) != nil {
-            throw LogError(.idempotencyConflict, "idempotency key \"\(idempotency.key)\" is in use")
-        }
+        if hasWaited { try await checkIsFree(idempotency) }
         return try await write(appends, idempotency: idempotency)
+    }
+
+    /// Also forgets the key's claims of aborted transactions. Each of these would abort the next transaction with that key.
+    private func checkIsFree(_ idempotency: Idempotency) async throws(LogError) {
+        guard try await log.storedAnswer(topic: idempotency.topic, key: idempotency.key) != nil else { return }
+        throw LogError(.idempotencyConflict, "idempotency key \"\(idempotency.key)\" is in use")
     }
 
     private func write(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult {
@@ -164,6 +168,7 @@ final class KafkaWriter: LogWriter {
         while true {
             tries += 1
             let producer = try await producer()
+            if tries > 1, let idempotency { try await checkIsFree(idempotency) }
             do throws(LogError) {
                 let places = try await run(records, on: producer, following: following)
 
