@@ -27,12 +27,12 @@ extension ClusterActorSystem {
         }
     }
 
-    /// The limit of a call begins only once there is a connection, and a frozen node takes seconds to refuse one.
+    /// Waits for `reportLimit` in all. The call's own limit does not cover connecting, which takes seconds to fail with a frozen node.
     private func report(of node: NodeID) async -> MemberReport {
         let silence = CoordinationError(.timeout, "\(node): no answer within \(Self.reportLimit)")
-        let slot = ReportSlot(MemberReport(node: node, answer: .failure(silence)))
+        let latest: Mutex<MemberReport> = Mutex(MemberReport(node: node, answer: .failure(silence)))
         let bell = Doorbell()
-        Task {
+        Task { @Sendable in
             var report: MemberReport
             do throws(CoordinationError) {
                 let answer: NodeReport = try await callPort(of: node, within: Self.reportLimit) {
@@ -41,16 +41,10 @@ extension ClusterActorSystem {
                 report = MemberReport(node: node, answer: .success(answer))
                 report.clockAhead = answer.time.map { $0 - WallClock.microseconds }
             } catch { report = MemberReport(node: node, answer: .failure(error)) }
-            slot.report.withLock { [report] in $0 = report }
+            latest.withLock { [report] in $0 = report }
             bell.ring()
         }
         await bell.wait(atMost: Self.reportLimit)
-        return slot.report.withLock { $0 }
+        return latest.withLock { $0 }
     }
-}
-
-private final class ReportSlot: Sendable {
-    let report: Mutex<MemberReport>
-
-    init(_ first: MemberReport) { report = Mutex(first) }
 }
