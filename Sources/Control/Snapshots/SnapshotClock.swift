@@ -41,8 +41,8 @@ package struct SnapshotClock: Sendable {
     private static let rewriteInterval: Int64 = 86_400_000_000
     /// So many files of a worker at most. A start reads them all.
     private static let filesMax = 64
-    /// Microseconds after which another change has a snapshot of its own. It is at least `pausePerRelation` for each relation,
-    /// so that such snapshots take the same small share of the time beside any number of views.
+    /// The fewest microseconds from one snapshot to the next one that a change causes. Beside many relations, the pause is
+    /// `pausePerRelation` for each of them instead, because a snapshot visits all relations.
     private static let changeInterval: Int64 = 1_000_000
     /// After failures, the interval grows up to 2 to the power of this many times.
     private static let delayMost: Int64 = 5

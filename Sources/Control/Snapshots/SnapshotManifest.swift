@@ -19,8 +19,8 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var without: [Int64]
     /// The epochs whose files it needs, its own first. Each adds to the one behind it.
     package var files: [Epoch]
-    /// About what a whole snapshot would take of the files that it adds to, and what these have beyond that. With nil, as from
-    /// release 0.6.0, the first snapshot after a start from this one is whole.
+    /// ``SnapshotChain/wholeBytes`` and ``SnapshotChain/moreBytes`` before this snapshot was written. A start needs them to add
+    /// to this snapshot. They are nil in snapshots of release 0.6.0, so the first snapshot after a start from such a one is whole.
     package var wholeBytesBefore: Int?
     package var moreBytesBefore: Int?
     /// The files of cold state have nothing of rows that had gone by this epoch. nil if that is not known.

@@ -54,7 +54,7 @@ internal import Log
             version: version, notice: generation.leads ? generation.notice : served.notice ?? generation.notice)
     }
 
-    /// So long a change waits for the end of a recovery, before it is refused.
+    /// How long a change waits for the end of a recovery before it is refused.
     private static let recoveryWaitMax: Duration = .seconds(10)
 
     /// Lets the driver decide, wherever it is. Returns the new catalog version, or the epoch of a snapshot.

@@ -131,7 +131,8 @@ final class KafkaWriter: LogWriter {
         return try await write(appends, idempotency: idempotency)
     }
 
-    /// Also forgets the key's claims of aborted transactions. Each of these would abort the next transaction with that key.
+    /// Throws if an append with this key has been committed. The look-up also forgets the claims that aborted transactions have
+    /// left for the key. Such a claim would abort the next transaction that has the key.
     private func checkIsFree(_ idempotency: Idempotency) async throws(LogError) {
         guard try await log.storedAnswer(topic: idempotency.topic, key: idempotency.key) != nil else { return }
         throw LogError(.idempotencyConflict, "idempotency key \"\(idempotency.key)\" is in use")

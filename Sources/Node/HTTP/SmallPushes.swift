@@ -4,8 +4,8 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 internal import NIOCore
-internal import Reading
 internal import Postgres
+internal import Reading
 internal import Session
 internal import Synchronization
 
