@@ -6,6 +6,7 @@ Like the clients, they only record.
 import contextlib
 import json
 import random
+import re
 import shutil
 import subprocess
 import threading
@@ -88,7 +89,7 @@ class Chores:
                 return
             try:
                 self.command("verify", self.place)
-                self.command("restore", self.place, "--data", self.drill_folder, "--drill")
+                self.restore_as_test()
                 self.history.add("restore", floor=floor, **self.read_drill(floor))
             except (OSError, Refused, RuntimeError) as error:
                 self.history.add("restore", "fail", error=str(error)[-800:])
@@ -96,6 +97,15 @@ class Chores:
                 if self.drill.process:
                     self.drill.kill()
                 shutil.rmtree(self.drill_folder, ignore_errors=True)
+
+    def restore_as_test(self) -> None:
+        """A test restore fails if any view cannot be read. That is expected of the one view that `tend_view` gets suspended."""
+        try:
+            self.command("restore", self.place, "--data", self.drill_folder, "--test")
+        except Refused as refusal:
+            failures: list[str] = re.findall(r'view "\w+" cannot be read: "\w+" is suspended|cannot be read|has stopped', refusal.body.decode())
+            if failures != [f'view "{model.GREEDY}" cannot be read: "{model.GREEDY}" is suspended']:
+                raise RuntimeError(refusal.body.decode()) from refusal
 
     def read_drill(self, floor: str) -> dict[str, Any]:
         node = self.drill
