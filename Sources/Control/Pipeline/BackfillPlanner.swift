@@ -393,6 +393,11 @@ struct BackfillPlanner {
         where spread.contains(OperatorID(old)) && !lane.nodes.contains(OperatorID(new)) {
             spread.insert(OperatorID(new))
         }
+        // A refill cannot pass through an exchange, and needs none. The new nodes behind it may then need their own.
+        let refilled: Set<OperatorID> = replay.setup.refilledNodes.intersection(spread).subtracting(lane.nodes)
+        if !refilled.isEmpty, case let move = StateMove(replay.setup.nodes), move.bound.isEmpty {
+            spread = spread.union(move.spread.subtracting(lane.nodes)).subtracting(refilled)
+        }
         replay.setup.place(asIn: spread)
         return .backfill(
             Backfill(
@@ -404,6 +409,13 @@ struct BackfillPlanner {
 }
 
 extension LaneSetup {
+    /// The nodes that get their rows from other operators of the same worker, and not from the snapshot.
+    var refilledNodes: Set<OperatorID> {
+        let conversions: [StateConversion] = (baseline?.heirs ?? [:]).values.flatMap { $0.conversions ?? [] }
+        let refilling = conversions.filter { $0.steps.contains { if case .refill = $0 { true } else { false } } }
+        return Set(refilling.map(\.heir)).intersection(nodes.map(\.id))
+    }
+
     /// Rows must lie where the main lane has them.
     mutating func place(asIn moved: Set<OperatorID>) {
         let own: Set<OperatorID> = moved.intersection(nodes.map(\.id))

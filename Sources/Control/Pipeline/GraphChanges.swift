@@ -126,6 +126,7 @@ struct GraphChanges: Sendable {
             endLoans(of: tables, &lane, fold)
             return nil
         case .twinsFirst(let backfill):
+            lane.spread.subtract(backfill.setup.refilledNodes)
             lane.spread.formUnion(backfill.setup.spread ?? [])
             lane.begin(backfill, &pass)
             return nil
@@ -144,7 +145,7 @@ struct GraphChanges: Sendable {
             lane.install(setup, &pass)
             return .changing
         case .backfill(let backfill):
-            if !backfill.hasCopies { lane.spread.subtract(backfill.nodes) }
+            lane.spread.subtract(backfill.hasCopies ? backfill.setup.refilledNodes : backfill.nodes)
             lane.spread.formUnion(backfill.setup.spread ?? [])
             lane.begin(backfill, &pass)
             if backfill.setup.taps != nil { return .tapping(backfill.lane) }

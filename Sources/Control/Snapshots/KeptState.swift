@@ -141,7 +141,7 @@ extension LaneSetup {
         for (id, heir) in baseline?.heirs ?? [:] { content.add(heir, as: id) }
         let before = Set(content.spread).intersection(nodes.map(\.id))
         let move = content.owners == owners ? StateMove([]) : StateMove(nodes)
-        let needed = before.union(move.spread)
+        let needed = before.union(move.spread).subtracting(move.bound.isEmpty ? refilledNodes : [])
         // Nothing of a departure stays but the sink's changes, which are netted.
         if copies?.departure != nil { spread = needed }
         guard move.bound.isEmpty, needed.isSubset(of: spread ?? []) else {

@@ -349,6 +349,41 @@ def test_a_replay_of_the_whole_log_gives_the_same_rows(bare: Bare, kind: str) ->
     shop.write_and_check()
 
 
+SMALL_FEES = "FROM customers c JOIN orders o ON o.fee < c.tier + 1"
+
+
+def with_small_fees(order: Record, shop: Shop) -> list[Record]:
+    return [extended(order, name=customer.name) for customer in shop.customers.values() if order.fee < customer.tier + 1]
+
+
+# The columns of these rows do not say which worker has them.
+UNPLACED = {
+    "sums": [
+        Version("SELECT customer, sum(amount) AS total FROM orders GROUP BY 1", {"customer": first("customer"), "total": total}, key=CUSTOMER),
+        Version("SELECT sum(amount) AS total FROM orders GROUP BY customer", {"total": total}, key=CUSTOMER),
+        Version("SELECT sum(amount) AS total, 1 AS one FROM orders GROUP BY customer", {"total": total, "one": lambda _: 1}, key=CUSTOMER),
+    ],
+    "large": [Version("SELECT total FROM sums WHERE total > 100", {"total": TOTAL}, lambda row: row.total > 100, table=rows_of("sums"))],
+    "cheap": [
+        Version(f"SELECT c.name, o.id {SMALL_FEES}", {"name": NAME, "id": ID}, rows=with_small_fees),
+        Version(f"SELECT c.name, o.id, o.amount {SMALL_FEES}", {"name": NAME, "id": ID, "amount": AMOUNT}, rows=with_small_fees),
+    ],
+}
+
+
+def test_a_change_is_carried_over_by_other_workers_than_those_of_its_snapshot(bare: Bare) -> None:
+    """The node is killed before a snapshot has the new versions, so other workers must convert the former ones again."""
+    shop = Shop(bare, UNPLACED)
+    for workers in (3, 2):
+        shop.trim()
+        shop.change()
+        shop.restart(workers)
+        shop.write_and_check()
+    shop.snapshot()
+    shop.restart(4)
+    shop.write_and_check()
+
+
 def test_corrections_reach_a_start_over_a_view(db: psycopg.Connection) -> None:
     """A group is an earlier one again when its only later record is erased."""
     for statement in (
