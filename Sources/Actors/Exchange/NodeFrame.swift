@@ -63,10 +63,10 @@ package struct NodeFrame: Sendable {
         func begin(_ kind: Kind, _ edge: BarrierTally.Edge, _ numbers: [Int]) {
             if bytes.count >= Self.fullBytes { frames.append(exchange(&bytes, with: [Self.version])) }
             bytes.append(kind.rawValue)
-            Self.append(Int64(edge.lane.rawValue), to: &bytes)
-            Self.append(edge.step, to: &bytes)
-            Self.append(Int64(edge.number), to: &bytes)
-            for number in numbers { Self.append(UInt32(number), to: &bytes) }
+            bytes.append(little: Int64(edge.lane.rawValue))
+            bytes.append(little: edge.step)
+            bytes.append(little: Int64(edge.number))
+            for number in numbers { bytes.append(little: UInt32(number)) }
         }
         for batch in rows {
             for part in Self.parts(of: batch.delta) {
@@ -85,10 +85,6 @@ package struct NodeFrame: Sendable {
         }
         frames.append(bytes)
         return frames
-    }
-
-    private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {
-        withUnsafeBytes(of: number.littleEndian) { bytes.append(contentsOf: $0) }
     }
 
     /// - Throws: an error if the bytes are no frame. None of its messages count then.

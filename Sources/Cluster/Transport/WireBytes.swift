@@ -6,9 +6,7 @@ struct WireWriter {
 
     mutating func raw(_ bytes: [UInt8]) { output.append(contentsOf: bytes) }
 
-    mutating func integer<Value: FixedWidthInteger>(_ value: Value) {
-        withUnsafeBytes(of: value.littleEndian) { output.append(contentsOf: $0) }
-    }
+    mutating func integer<Value: FixedWidthInteger>(_ value: Value) { output.append(little: value) }
 
     mutating func bytes(_ bytes: [UInt8]) {
         precondition(bytes.count <= UInt16.max, "a handshake field of \(bytes.count) bytes")

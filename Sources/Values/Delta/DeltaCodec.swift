@@ -28,8 +28,8 @@ package enum DeltaCodec {
         if needed > bytes.capacity { bytes.reserveCapacity(max(needed, 2 * bytes.capacity)) }
         bytes.append(packs ? packedVersion : version)
         bytes.append(delta.weights == nil ? 0 : 1)
-        append(UInt16(delta.columns.count), to: &bytes)
-        append(UInt32(delta.count), to: &bytes)
+        bytes.append(little: UInt16(delta.columns.count))
+        bytes.append(little: UInt32(delta.count))
         if let weights = delta.weights { append(weights.values.base, delta.count * 8, to: &bytes) }
         for column in delta.columns { encode(column, width: packs ? packedWidth(column) : nil, to: &bytes) }
     }
@@ -72,23 +72,19 @@ package enum DeltaCodec {
         case .decimal:
             column.withValues(as: Decimal.self) { values in
                 for value in values {
-                    append(value.isWide ? 0 : value.mantissa, to: &bytes)
-                    append(value.scale, to: &bytes)
+                    bytes.append(little: value.isWide ? 0 : value.mantissa)
+                    bytes.append(little: value.scale)
                 }
                 guard column.wides != nil else { return }
                 for row in 0..<column.count where values[row].isWide {
                     let block = column.isNull(row) ? UnsafeRawBufferPointer(start: nil, count: 0) : values[row].block
-                    append(UInt32(block.count), to: &bytes)
+                    bytes.append(little: UInt32(block.count))
                     bytes.append(contentsOf: block)
                 }
             }
         default:
             append(column.values.base, column.count * column.type.storage.stride, to: &bytes)
         }
-    }
-
-    private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {
-        withUnsafeBytes(of: number.littleEndian) { bytes.append(contentsOf: $0) }
     }
 
     private static func append(_ base: UnsafeRawPointer, _ count: Int, to bytes: inout [UInt8]) {

@@ -1,0 +1,6 @@
+extension [UInt8] {
+    /// Appends the bytes of a number, the lowest first. ``ByteCursor/little(_:)`` reads them back.
+    @inlinable package mutating func append(little number: some FixedWidthInteger) {
+        Swift.withUnsafeBytes(of: number.littleEndian) { append(contentsOf: $0) }
+    }
+}
