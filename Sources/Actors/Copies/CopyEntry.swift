@@ -1,10 +1,10 @@
-package import Dataflow
-package import Log
+internal import Dataflow
+internal import Log
 internal import Synchronization
 
 /// One step by which another node's copy follows the shards of a relation. See docs/decisions/0140-copies-of-shards.md.
-package struct CopyEntry: Sendable, Codable {
-    package enum Action: Sendable, Codable {
+struct CopyEntry: Sendable {
+    enum Action: Sendable {
         /// The copy drops all relations.
         case reset
         /// A shard begins. Its `rows` are those of this epoch, and its `changes` those of later ones.
@@ -16,14 +16,11 @@ package struct CopyEntry: Sendable, Codable {
         case drop
     }
 
-    package var action: Action
-    package var relation: RelationID = ""
-    package var worker: Int = 0
-    package var kind: ShardSet.Kind = .views
-    /// They are sent behind the entries, in their own encoding.
-    package var deltas: [Delta] = []
-
-    private enum CodingKeys: CodingKey { case action, relation, worker, kind }
+    var action: Action
+    var relation: RelationID = ""
+    var worker: Int = 0
+    var kind: ShardSet.Kind = .views
+    var deltas: [Delta] = []
 
     /// Whether a copy that lacks it would give wrong rows.
     var changesAnswers: Bool {
@@ -83,11 +80,12 @@ package final class CopyOutbox: Sendable {
         if isOverfull { reset() } else { news.ring() }
     }
 
-    /// The waiting entries, and the number of the last.
-    package func take() -> (entries: [CopyEntry], last: Int64) {
-        state.withLock { state in
+    /// Removes all waiting entries, and returns them for sending.
+    package func take() -> CopyBatch {
+        let (entries, last): ([CopyEntry], Int64) = state.withLock { state in
             state.bytes = 0
             return (exchange(&state.entries, with: []), state.count)
         }
+        return CopyBatch(entries, last: last)
     }
 }

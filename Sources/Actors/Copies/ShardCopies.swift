@@ -1,8 +1,12 @@
 package import Dataflow
 internal import Log
+internal import Synchronization
 
 /// Read-only copies of the shards of another node's workers. They have a thread of their own, so they answer while this node's
 /// workers recover.
+///
+/// Copies change with every epoch, but are read only after a failure. So batches wait in an inbox, and are applied many at a time,
+/// or when a read comes. That spares most epochs the switch to this thread.
 package actor ShardCopies {
     /// The other node's workers.
     package nonisolated let workers: Range<Int>
@@ -11,8 +15,18 @@ package actor ShardCopies {
     /// For each worker, all its shards, and the relations whose shards have all rows.
     private var sets: [ShardSet] = []
     private var complete: [Set<RelationID>] = []
-    /// The number of the last entry. nil while only a reset is accepted.
-    private var last: Int64?
+    private nonisolated let inbox = Mutex(Inbox())
+
+    private struct Inbox {
+        /// The batches that were accepted and are not applied yet, and their size.
+        var batches: [CopyBatch] = []
+        var bytes: Int = 0
+        /// The number of the last accepted entry. nil while only a reset is accepted.
+        var last: Int64?
+    }
+
+    /// The inbox is applied when it has this size. The sender's epoch waits meanwhile, so a larger inbox would show as a delay.
+    private static let inboxBytesMax: Int = 64 << 10
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -22,33 +36,57 @@ package actor ShardCopies {
 
     /// Drops all rows, until the other node begins anew.
     package func removeAll() {
-        sets = Array(repeating: ShardSet(), count: workers.count)
-        complete = Array(repeating: [], count: workers.count)
-        last = nil
+        inbox.withLock { $0 = Inbox() }
+        removeShards()
     }
 
-    /// Returns false if earlier entries are missing, or if these do not fit. The other node must then begin anew.
-    ///
-    /// - Parameter number: that of the last entry.
-    package func apply(_ entries: [CopyEntry], upTo number: Int64) -> Bool {
-        // A call is repeated if its connection breaks.
-        if let last, number <= last { return true }
-        if case .reset? = entries.first?.action {
-            removeAll()
-        } else if last != number - Int64(entries.count) {
-            removeAll()
+    private func removeShards() {
+        sets = Array(repeating: ShardSet(), count: workers.count)
+        complete = Array(repeating: [], count: workers.count)
+    }
+
+    /// Returns false if earlier entries are missing, or did not fit their shards. The other node must then begin anew.
+    package nonisolated func accept(_ batch: CopyBatch) async -> Bool {
+        let waitingBytes: Int? = inbox.withLock { inbox in
+            // A call is repeated if its connection breaks.
+            if let last: Int64 = inbox.last, batch.last <= last { return inbox.bytes }
+            guard batch.previous == nil || batch.previous == inbox.last else { return nil }
+            inbox.batches.append(batch)
+            inbox.bytes += batch.bytes.count
+            inbox.last = batch.last
+            return inbox.bytes
+        }
+        guard let waitingBytes else {
+            await removeAll()
             return false
         }
-        guard entries.allSatisfy(apply) else {
-            removeAll()
-            return false
+        // A sender without changes sends an empty batch now and then, so a dropped relation does not keep its memory.
+        guard waitingBytes >= Self.inboxBytesMax || batch.bytes.isEmpty else { return true }
+        return await applyInbox() != nil
+    }
+
+    /// Returns the number of the last entry that the shards have now, or nil if there is no copy.
+    private func applyInbox() -> Int64? {
+        let taken: Inbox = inbox.withLock { inbox in
+            defer { inbox = Inbox(last: inbox.last) }
+            return inbox
         }
-        last = number
-        return true
+        do throws(DeltaCodecError) {
+            for batch in taken.batches where try !batch.entries().allSatisfy(apply) {
+                throw DeltaCodecError("an entry does not fit its shard")
+            }
+        } catch {
+            removeAll()
+            return nil
+        }
+        return taken.last
     }
 
     private func apply(_ entry: CopyEntry) -> Bool {
-        if case .reset = entry.action { return true }
+        if case .reset = entry.action {
+            removeShards()
+            return true
+        }
         guard workers.contains(entry.worker) else { return false }
         let place: Int = entry.worker - workers.lowerBound
         let id: RelationID = entry.relation
@@ -90,7 +128,9 @@ package actor ShardCopies {
 
     /// The shards of all workers, if they have the whole relation and all entries up to that number. Otherwise nil.
     package func shards(having relation: RelationID, upTo number: Int64) -> [ShardSet]? {
-        guard let last, last >= number, complete.allSatisfy({ $0.contains(relation) }) else { return nil }
+        guard let last: Int64 = applyInbox(), last >= number, complete.allSatisfy({ $0.contains(relation) }) else {
+            return nil
+        }
         return sets.map { all in
             var own = ShardSet()
             own.views[relation] = all.views[relation]

@@ -5,17 +5,17 @@ internal import Log
 
 /// What nodes send each other about copies of shards, on the path of requests for rows.
 ///
-/// It is the byte ``mark``, the length of a head as four bytes with the lowest first, the head in CBOR, and a body.
+/// A message is the byte ``mark``, a byte for its kind, some little-endian numbers, and a body.
 enum CopyMessage {
     /// Asks only for an answer.
     case ping
     /// The next entries of a node's ``CopyOutbox``. The answer is a ``Receipt``.
-    case entries(Origin, [CopyEntry], last: Int64)
+    case entries(Origin, CopyBatch)
     /// A ``ShardRequest`` for the member with this place in the generation. The copy must have the entries up to that number.
     case read(place: Int, needed: Int64, request: [UInt8])
 
     /// Whose shards are copied.
-    struct Origin: Sendable, Codable {
+    struct Origin: Sendable {
         var generation: Generation
         var place: Int
         var workers: Range<Int>
@@ -32,61 +32,58 @@ enum CopyMessage {
         var bytes: [UInt8] { room.map { Array(String($0).utf8) } ?? [] }
     }
 
-    private enum Head: Codable {
-        case ping
-        case entries(Origin, [CopyEntry], deltaCounts: [Int], last: Int64)
-        case read(place: Int, needed: Int64)
-    }
+    private enum Kind: UInt8 { case ping, entries, read }
 
     /// No CBOR begins with this byte, and no ``ProgramRequest``.
     private static let mark: UInt8 = 0xFE
-    private static let headStart: Int = 5
 
-    func encoded() throws(CoordinationError) -> [UInt8] {
-        let head: Head =
-            switch self {
-            case .ping: .ping
-            case .entries(let origin, let entries, let last):
-                .entries(origin, entries, deltaCounts: entries.map(\.deltas.count), last: last)
-            case .read(let place, let needed, _): .read(place: place, needed: needed)
-            }
-        var bytes: [UInt8]
-        do { bytes = try CBOREncoder().encode(head) } catch {
-            throw CoordinationError(.refused, "a message about copies cannot be written: \(error)")
-        }
-        bytes = [Self.mark] + withUnsafeBytes(of: UInt32(bytes.count).littleEndian) { Array($0) } + bytes
+    func encoded() -> [UInt8] {
+        var bytes: [UInt8] = [Self.mark]
         switch self {
-        case .ping: break
-        case .entries(_, let entries, _):
-            for delta in entries.lazy.flatMap(\.deltas) { DeltaCodec.encode(delta, to: &bytes) }
-        case .read(_, _, let request): bytes += request
+        case .ping: bytes.append(Kind.ping.rawValue)
+        case .entries(let origin, let batch):
+            bytes.append(Kind.entries.rawValue)
+            bytes.append(little: origin.generation.rawValue)
+            for number in [origin.place, origin.workers.lowerBound, origin.workers.count] {
+                bytes.append(little: UInt32(number))
+            }
+            bytes.append(little: batch.previous ?? -1)
+            bytes.append(little: batch.last)
+            bytes += batch.bytes
+        case .read(let place, let needed, let request):
+            bytes.append(Kind.read.rawValue)
+            bytes.append(little: UInt32(place))
+            bytes.append(little: needed)
+            bytes += request
         }
         return bytes
     }
 
     /// nil if the bytes are another message.
     init?(_ bytes: [UInt8]) throws(CoordinationError) {
-        guard bytes.first == Self.mark, bytes.count >= Self.headStart else { return nil }
-        let length: UInt32 = bytes.withUnsafeBytes {
-            UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: 1, as: UInt32.self))
-        }
-        let head: ArraySlice<UInt8> = bytes.dropFirst(Self.headStart).prefix(Int(length))
-        do {
-            switch try CBORDecoder().decode(Head.self, from: Array(head)) {
+        guard bytes.first == Self.mark else { return nil }
+        var reader = ByteCursor<[UInt8], DeltaCodecError>(bytes, at: 1)
+        func number() throws(DeltaCodecError) -> Int { Int(try reader.little(UInt32.self)) }
+        do throws(DeltaCodecError) {
+            switch Kind(rawValue: try reader.byte()) {
+            case nil: throw DeltaCodecError("its kind is unknown")
             case .ping: self = .ping
-            case .read(let place, let needed):
-                self = .read(place: place, needed: needed, request: Array(bytes[head.endIndex...]))
-            case .entries(let origin, var entries, let counts, let last):
-                var deltas: ArraySlice<Delta> = try DeltaCodec.decodeAll(Array(bytes[head.endIndex...]))[...]
-                for (place, count) in zip(entries.indices, counts) {
-                    guard (0...deltas.count).contains(count) else { throw DeltaCodecError("rows are missing") }
-                    entries[place].deltas = Array(deltas.prefix(count))
-                    deltas.removeFirst(count)
-                }
-                self = .entries(origin, entries, last: last)
+            case .read:
+                self = .read(
+                    place: try number(), needed: try reader.little(), request: try reader.array(reader.remaining))
+            case .entries:
+                let generation = Generation(try reader.little())
+                let place: Int = try number()
+                let firstWorker: Int = try number()
+                let workers: Range<Int> = try firstWorker..<firstWorker + number()
+                let previous: Int64 = try reader.little()
+                let batch = CopyBatch(
+                    previous: previous < 0 ? nil : previous, last: try reader.little(),
+                    bytes: try reader.array(reader.remaining))
+                self = .entries(Origin(generation: generation, place: place, workers: workers), batch)
             }
         } catch {
-            throw CoordinationError(.refused, "a message about copies cannot be read: \(error)")
+            throw CoordinationError(.refused, "a message about copies cannot be read: \(error.message)")
         }
     }
 }

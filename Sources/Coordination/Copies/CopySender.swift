@@ -69,15 +69,15 @@ package final class CopySender: Sendable {
         var backoff = Backoff(first: .milliseconds(200), most: .seconds(30))
         var sentAt: ContinuousClock.Instant = .now
         while !Task.isCancelled {
-            let (entries, last): ([CopyEntry], Int64) = outbox.take()
-            guard !entries.isEmpty || .now - sentAt >= Self.roomInterval else {
+            let batch: CopyBatch = outbox.take()
+            guard !batch.bytes.isEmpty || .now - sentAt >= Self.roomInterval else {
                 await outbox.news.wait(atMost: Self.roomInterval)
                 continue
             }
             sentAt = .now
-            let spare: Int? = await send(.entries(origin, entries, last: last)).room
+            let spare: Int? = await send(.entries(origin, batch)).room
             room.store(spare ?? 0, ordering: .relaxed)
-            if spare != nil { delivered.store(last, ordering: .releasing) } else { outbox.reset() }
+            if spare != nil { delivered.store(batch.last, ordering: .releasing) } else { outbox.reset() }
             isBehind.store(spare == nil, ordering: .relaxed)
             stepBell.ring()
             rowsBell.ring()
@@ -87,7 +87,7 @@ package final class CopySender: Sendable {
 
     private func send(_ message: CopyMessage) async -> CopyMessage.Receipt {
         do throws(CoordinationError) {
-            return CopyMessage.Receipt(try await seat.fetchRows(try message.encoded(), holder, .seconds(10)))
+            return CopyMessage.Receipt(try await seat.fetchRows(message.encoded(), holder, .seconds(10)))
         } catch {
             // Whatever is wrong with the holder shows elsewhere. Its copy begins anew.
             return CopyMessage.Receipt(room: nil)

@@ -56,10 +56,10 @@ final class CopyStore: Sendable {
     func answer(_ message: CopyMessage) async throws(CoordinationError) -> [UInt8] {
         switch message {
         case .ping: return []
-        case .entries(let origin, let entries, let last):
+        case .entries(let origin, let batch):
             await giveWay()
-            let isApplied: Bool = await copies(of: origin)?.apply(entries, upTo: last) == true
-            return CopyMessage.Receipt(room: isApplied ? max(room, 0) : nil).bytes
+            let isAccepted: Bool = await copies(of: origin)?.accept(batch) == true
+            return CopyMessage.Receipt(room: isAccepted ? max(room, 0) : nil).bytes
         case .read(let place, let needed, let bytes):
             let request = try ShardRequest(bytes)
             let (generation, relation): (Generation, RelationID) = request.subject

@@ -61,7 +61,7 @@ final class StandIn: Sendable {
         while !Task.isCancelled {
             let isAnswered: Bool? = await Self.first {
                 do throws(CoordinationError) {
-                    _ = try await self.seat.fetchRows(try CopyMessage.ping.encoded(), self.owner, Self.patience)
+                    _ = try await self.seat.fetchRows(CopyMessage.ping.encoded(), self.owner, Self.patience)
                     return true
                 } catch { return false }
             } or: {
@@ -83,7 +83,7 @@ final class StandIn: Sendable {
         do throws(CoordinationError) {
             switch holder {
             case .here(let store): return try await store.answer(message)
-            case .other(let node): return try await seat.fetchRows(try message.encoded(), node, limit)
+            case .other(let node): return try await seat.fetchRows(message.encoded(), node, limit)
             }
         } catch { return nil }
     }
