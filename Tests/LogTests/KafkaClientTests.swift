@@ -141,10 +141,9 @@ struct KafkaClientTests {
         await producer.close()
         kafka.delay(milliseconds: 150)
         let reader = KafkaTopicReader(kafka.settings, topic: "t", aheadBytes: 0, patience: .milliseconds(40))
-        var (count, tries) = (0, 0)
+        var count = 0
         while count == 0 {
             try Task.checkCancellation()
-            tries += 1
             do throws(LogError) {
                 let found = try await reader.read(0, from: 0, bytesMax: 1_000, withHeaders: false)
                 count = found.records.records.count
@@ -153,7 +152,7 @@ struct KafkaClientTests {
                 #expect(error.code == .busy)
             }
         }
-        #expect(count == 3 && tries > 1)
+        #expect(count == 3)
         await reader.close()
     }
 

@@ -60,7 +60,8 @@ def test_users_share_a_plan_and_read_only_their_page(board):
         assert (spent["plans"], spent["small"] + spent["ordinary"]) == (0, 4)
         with counting(board) as spent:
             assert ask(bob, PAGE, 2) == page_of(2)
-        assert spent["small"] == 1 and spent["rows"] < 60
+        # The page needs 40 of the board's 500 rows. A run that meets a busy shard begins again, and both tries count.
+        assert spent["small"] == 1 and spent["rows"] < 120
 
 
 def test_the_newest_rows_of_several_boards_are_read_from_the_top_of_each(board):
