@@ -32,7 +32,7 @@ extension ResumePlanner {
     }
 
     /// After vnodes have moved, the rows of some operators lie where their contents say (``StateMove``). The state behind such
-    /// an operator fits only behind its twin.
+    /// an operator fits only behind its twin, unless an exchange lies between.
     private func liesAlike(_ nodes: [GraphNode]) -> Bool {
         guard !lane.spread.isEmpty else { return true }
         var alike: Set<OperatorID> = Set(nodes.map(\.id))
@@ -43,7 +43,22 @@ extension ResumePlanner {
         }
         let twins = Set(nodes.compactMap { fold.catalog[$0.owner]?.inheritance?.operators[$0.id.rawValue] })
         let needed: [GraphNode] = fold.catalog.nodes(upTo: Set(twins.map { OperatorID($0) }))
-        return needed.allSatisfy { !lane.spread.contains($0.id) || alike.contains($0.id) }
+        return needed.allSatisfy { node in
+            !lane.spread.contains(node.id) || alike.contains(node.id) || Self.isPlacedAnew(node.id, among: needed)
+        }
+    }
+
+    /// Whether all rows of a node pass through an exchange before any of these operators keeps them.
+    private static func isPlacedAnew(_ id: OperatorID, among nodes: [GraphNode]) -> Bool {
+        let readers: [GraphNode] = nodes.filter { $0.inputs.contains(id) }
+        return !readers.isEmpty
+            && readers.allSatisfy { reader in
+                switch reader.kind {
+                case .exchange, .broadcast: true
+                case .filter, .project, .unionAll: isPlacedAnew(reader.id, among: nodes)
+                default: false
+                }
+            }
     }
 
     /// Whether the tables have accepted the same records as the former version's, as far as the snapshot has them.

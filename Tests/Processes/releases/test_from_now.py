@@ -8,7 +8,8 @@ import psycopg
 import pytest
 from library.versioned_views import BEGIN, PARTITIONED, TIMED, Record, Shop, Version, extended, rows_of, since
 
-from testbed.support import Bare
+from testbed.postgres_client import connect
+from testbed.support import Bare, until
 
 pytestmark = pytest.mark.seconds(20)
 
@@ -382,6 +383,25 @@ def test_a_change_is_carried_over_by_other_workers_than_those_of_its_snapshot(ba
     shop.snapshot()
     shop.restart(4)
     shop.write_and_check()
+
+
+def test_a_total_over_a_changed_view_is_carried_over_by_other_workers(bare: Bare) -> None:
+    """The new formula can fail, so the total gets another plan, which no longer has the view's own operator."""
+    bare.extra += ["--snapshot-interval", "3600"]
+    db = connect(bare.start())
+    db.execute("CREATE TABLE t (k int, a int) WITH (partitions = 1); CREATE MATERIALIZED VIEW v AS SELECT sum(a) AS x FROM t WHERE a > 5 GROUP BY k")
+    db.execute("CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n, max(x) AS top FROM v")
+    for key in range(4):
+        db.execute(f"INSERT INTO t VALUES ({key}, 10), (0, 10); TABLE total")
+        until("a snapshot", lambda: bare.request("POST", "/admin/v1/snapshots/create")[0] == 200)
+    assert bare.request("POST", "/admin/v1/topics/t/trim?partition=0&below=2")[0] == 200
+    db.execute("SET accept = 'from-now:v'")
+    db.execute("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT sum(a * 2) AS x FROM t WHERE a > 30 GROUP BY k")
+    bare.kill()
+    bare.workers = 3
+    db = connect(bare.start())
+    db.execute("INSERT INTO t VALUES (0, 40), (9, 40)")
+    assert db.execute("TABLE total").fetchall() == [(5, 50 + 2 * 40)]
 
 
 def test_corrections_reach_a_start_over_a_view(db: psycopg.Connection) -> None:
