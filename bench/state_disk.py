@@ -35,13 +35,11 @@ COLUMNS = "k VARCHAR, amount BIGINT, ts TIMESTAMP(3), note VARCHAR"
 RANKED = "SELECT k, amount, note FROM (SELECT *, row_number() OVER (PARTITION BY k ORDER BY {}) AS r FROM events) t WHERE r = 1"
 SUMS = "SELECT k, count(*) AS amount, sum(amount) AS total, max(note) AS note FROM events GROUP BY k"
 JOIN = "SELECT o.amount, a.note FROM events o JOIN {} a ON a.k = o.k WHERE o.amount < 500"
-NARROW = "SELECT o.amount + a.amount AS amount, 'none' AS note FROM events o JOIN {} a ON a.k = o.k"
 SESSIONS = "SELECT count(*) AS amount, max(note) AS note FROM {} GROUP BY k, window_start, window_end"
 # Our query and Flink's. Flink's sessions need a watermark, so theirs is too late to end any.
 JOBS = {
     "table": ("SELECT amount, note FROM accounts", RANKED.format("ts DESC")),
     "join": (JOIN.format("accounts"), JOIN.format(f"({RANKED.format('ts DESC')})")),
-    "narrow": (NARROW.format("openings"), NARROW.format(f"({RANKED.format('ts')})")),
     "duplicates": (RANKED.format("ts"),) * 2,
     "sums": (SUMS, SUMS),
     "sessions": (SESSIONS.format("session(events PARTITION BY k, ts, INTERVAL '1 minute')"),
@@ -84,18 +82,16 @@ def records(keys: int, rounds: int, is_skewed: bool = False) -> Path:
 
 def ours(query: str, data: Path, keys: int, rounds: int, is_kept: bool = False) -> tuple[dict[str, float], object]:
     """If it `is_kept`, a view has all rows of the query."""
-    # Each table with its key and its rounds. The rows of `openings` never change.
-    known = {"events": ("", rounds), "accounts": (", PRIMARY KEY (k)", rounds), "openings": (", PRIMARY KEY (k)", 1)}
-    tables = {name: (key, data if own == rounds else records(keys, own), own) for name, (key, own) in known.items() if name in query}
-    statements = [f"CREATE TABLE {name} ({COLUMNS}{key}) WITH (connector = 'file', path = '{path}/*.json', storage = 'virtual', partitions = 2)"
-                  for name, (key, path, _) in tables.items()]
+    tables = {name: key for name, key in (("events", ""), ("accounts", ", PRIMARY KEY (k)")) if name in query}
+    statements = [f"CREATE TABLE {name} ({COLUMNS}{key}) WITH (connector = 'file', path = '{data}/*.json', storage = 'virtual', partitions = 2)"
+                  for name, key in tables.items()]
     statements += [f"CREATE MATERIALIZED VIEW result AS SELECT count(*), sum(amount) AS amounts, sum(ascii(note)) AS notes FROM ({query}) t",
                    "CREATE TABLE pings (id int PRIMARY KEY)"]
     statements += [f"CREATE MATERIALIZED VIEW kept AS {query}"] * is_kept
     with tempfile.TemporaryDirectory() as folder, watched(node := Node(f"{folder}/data", f"{folder}/p.sql")):
         Path(node.pipeline).write_text(";\n".join(statements))
         began, pid = time.monotonic(), node.start(0).process.pid
-        until("all records", 3600, lambda: time.sleep(0.2) or covered(node) >= keys * sum(own for _, _, own in tables.values()))
+        until("all records", 3600, lambda: time.sleep(0.2) or covered(node) >= rounds * keys * len(tables))
         seconds = time.monotonic() - began
         pages = int(re.search(r"read_bytes: (\d+)", Path(f"/proc/{pid}/io").read_text())[1]) / 4096
         figures = {"seconds": seconds, "cores": cpu_seconds(pid) / seconds, "peak MB": peak_mb(pid), "pages read/s": pages / seconds}

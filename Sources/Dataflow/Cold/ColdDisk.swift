@@ -29,7 +29,7 @@ package final class ColdDisk: Sendable {
     package let memoryMax: Int
     private let diskMax: Int
     /// About how much memory is left for the kernel's cache.
-    let cacheBytes: Int
+    private let cacheBytes: Int
     /// The last process met a damaged file, so a start reads all files whole.
     package let isSuspect: Bool
     /// A file cannot be read, so no row can be trusted any more.
@@ -62,6 +62,8 @@ package final class ColdDisk: Sendable {
     package var counters: Counters { state.withLock { $0 } }
 
     package var isUsed: Bool { counters.stores > 0 }
+
+    var exceedsCache: Bool { counters.bytes > cacheBytes }
 
     func count(_ change: (inout Counters) -> Void) { state.withLock { change(&$0) } }
 

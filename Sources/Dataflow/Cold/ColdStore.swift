@@ -22,8 +22,6 @@ package final class ColdStore {
     private let files: ColdFiles
     /// Have some of its values in another order. No snapshot has them.
     var copies: [ColdStore] = []
-    /// Of a table that joins look up. They follow ``replace(_:by:)``, and any other change drops them.
-    var narrowRows: [NarrowRows] = []
     /// A table cannot be suspended. So its rows rather exceed the disk's budget than memory.
     var isOfTable: Bool = false
 
@@ -75,14 +73,10 @@ package final class ColdStore {
         Int(Double(diskBytes) * min(1, Double(max(rowCount, 0)) / Double(max(files.parts.keyCount, 1)))) + memoryBytes
     }
 
-    private var derivedStores: [ColdStore] { copies + narrowRows.compactMap(\.store) }
-
-    var diskBytes: Int {
-        files.parts.reduce(0) { $0 + $1.ownBytes } + derivedStores.reduce(0) { $0 + $1.diskBytes }
-    }
+    var diskBytes: Int { files.parts.reduce(0) { $0 + $1.ownBytes } + copies.reduce(0) { $0 + $1.diskBytes } }
     var memoryBytes: Int {
         files.parts.reduce(open.byteCount + young.byteCount) { $0 + $1.run.index.byteCount }
-            + derivedStores.reduce(0) { $0 + $1.memoryBytes }
+            + copies.reduce(0) { $0 + $1.memoryBytes }
     }
 
     /// The rows as they are now. Later changes do not show in it.
@@ -94,7 +88,6 @@ package final class ColdStore {
     // MARK: Writing
 
     func add(_ rows: Delta, list: Int = 0, hashes: [UInt64]? = nil) {
-        narrowRows = []
         encode(rows, list, hashes)
         sealIfFull()
     }
@@ -112,7 +105,6 @@ package final class ColdStore {
 
     /// Takes back rows that were read.
     func remove(_ rows: ColdBatch) {
-        narrowRows = []
         count(rows.entries[...], times: -1)
         for var entry in rows.entries {
             entry.weight = -entry.weight
@@ -123,16 +115,8 @@ package final class ColdStore {
 
     /// A table has the new rows of some keys, whose `old` ones were read from the newest version.
     func replace(_ old: ColdBatch, by table: StateTable?) {
-        replace(old) { add in table?.forEachList(add) }
-        for narrow in narrowRows { narrow.replace(old, by: table) }
-        // The joins that have read them may be gone.
-        narrowRows.removeAll { $0.unreadChanges > 2 * rowCount }
-    }
-
-    /// The same for new rows that `lists` passes on.
-    func replace(_ old: ColdBatch, lists: ((_ list: Int, Delta) -> Void) -> Void) {
         let start: Int = open.entries.count
-        lists { encode($1, $0, nil) }
+        table?.forEachList { encode($1, $0, nil) }
         count(old.entries[...], times: -1)
         for place in start..<open.entries.count { open.entries[place].resets = true }
         let gone: [UInt64] =
@@ -150,7 +134,6 @@ package final class ColdStore {
 
     /// Takes over the runs of a version, or of some of its vnodes. The store must not have reset any of their keys.
     func attach(_ version: ColdVersion, vnodes: [Bool]? = nil) {
-        narrowRows = []
         codec.join(version.codec)
         for vnode in counts.indices where vnodes?[vnode] != false { counts[vnode] += version.counts[vnode] }
         let parts: [ColdPart] = version.parts.map { part in
@@ -216,8 +199,6 @@ package final class ColdStore {
     func save(rewrites: Bool) -> ColdVersion {
         seal()
         shrink()
-        // A rewrite removes erased rows from all files.
-        if rewrites { narrowRows = [] }
         for copy in copies where rewrites { _ = copy.save(rewrites: true) }
         if rewrites { files.add(newer: exchange(&young, with: [])) } else { flush() }
         var saved: ColdVersion = version

@@ -14,13 +14,10 @@ package struct ColdVersion: Sendable {
     static var batchBytes: Int { 4 << 20 }
 
     /// The rows of keys that are ascending.
-    ///
-    /// - Parameter cachedBytes: the size of the files, if they should have the kernel's cache before all others.
-    func read(_ keys: [UInt64], on disk: ColdDisk, cachedBytes: Int? = nil) -> ColdBatch {
+    func read(_ keys: [UInt64], on disk: ColdDisk) -> ColdBatch {
         var reads: Int = 0
         defer { if reads > 0 { disk.count { $0.reads += reads } } }
-        let avoidsCache: Bool =
-            keys.count >= DirectReader.readsMin && cachedBytes ?? disk.counters.bytes > disk.cacheBytes
+        let avoidsCache: Bool = keys.count >= DirectReader.readsMin && disk.exceedsCache
         do throws(StateError) { return try parts.read(keys, avoidsCache: avoidsCache, reads: &reads) } catch {
             disk.fail(error)
         }

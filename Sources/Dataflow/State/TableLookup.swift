@@ -57,8 +57,9 @@ struct TableLookup {
     private func read(_ keys: EncodedKeys) -> UpsertOperator {
         let table: UpsertOperator = UpsertOperator(key: key, types: columns.map { node.spec.types[$0] })
         guard let store: ColdStore = (node.operation as? ColdOperator)?.stores[0] else { return table }
-        store.lookUp(ColdCodec.keys((0..<keys.count).map(keys.hash(at:))), columns: columns, key: key) { rows in
-            table.process(rows, port: 0) { _ in }
+        let (version, hashes): (ColdVersion, [UInt64]) = (store.version, (0..<keys.count).map(keys.hash(at:)))
+        version.codec.decode(version.read(ColdCodec.keys(hashes), on: store.disk), needed: Set(columns)) { _, rows in
+            table.process(side(of: rows), port: 0) { _ in }
         }
         table.flushParts { _ in }
         return table
