@@ -4,7 +4,7 @@
   bench/oracle.py [--events 20000] [q0 q1 …]
 
 The events are read over HTTP from a node that keeps all of them in views; SQLite runs the queries of queries.py over them; the rows are
-hashed as Sources/Dataflow/Operators/BlackholeOutlet.swift says, here in Python around libxxhash. `dataprism run` must report the same
+hashed as Sources/Dataflow/Operators/BlackholeOutput.swift says, here in Python around libxxhash. `dataprism run` must report the same
 number of rows and the same checksum. Prints both; ends with 1 if they differ.
 """
 

@@ -67,10 +67,10 @@ MUTANTS = {
         1, "kill", "Actors/Connector/Sinks/SinkProgress.swift", "position = sink.written(last)?.to",
         "position = ON ? last?.from : sink.written(last)?.to"),
     "reuse-offset": Mutant(
-        1, "slow-disk", APPENDS, "let locations: [AppendReceipt.Location] = RecordPlaces(placed, result).locations",
+        1, "slow-disk", APPENDS, "let locations: [AppendReceipt.Location] = RecordOffsets(placed, result).locations",
         """var given = result
         if ON, given.firstOffsets[0] > 0, Planted.once() { given.firstOffsets[0] -= 1 }
-        let locations = RecordPlaces(placed, given).locations"""),
+        let locations = RecordOffsets(placed, given).locations"""),
     "forget-key": Mutant(
         1, "slow-disk", APPENDS, "let stored = idempotency.map",
         "let stored = (ON ? nil : idempotency).map"),

@@ -20,16 +20,16 @@ package final class WorkerPool: Sendable {
 
         /// Watches the workers for so long. Returns the number of one that has work, and has not run at all meanwhile.
         package func hangingWorker(within time: Duration) async -> Int? {
-            let before: [Int64?] = executors.map(\.processorTimeAtWork)
+            let before: [Int64?] = executors.map(\.cpuTimeAtWork)
             guard before.contains(where: { $0 != nil }) else { return nil }
-            await Doorbell().wait(atMost: time)
-            return zip(executors, before).first { $1 != nil && $0.processorTimeAtWork == $1 }?.0.index
+            await AsyncSignal().wait(atMost: time)
+            return zip(executors, before).first { $1 != nil && $0.cpuTimeAtWork == $1 }?.0.index
         }
     }
 
     package let threads: Threads
     private let shared: SharedThread
-    private let processors: [Processor]
+    private let workerActors: [WorkerActor]
     private let samplers: [WorkerSampler]
     package let fabric: ExchangeFabric
     private let collector: StepCollector
@@ -39,7 +39,7 @@ package final class WorkerPool: Sendable {
     /// a closed one needs its `threads`.
     package init(
         _ placement: Placement, member: Int, log: any EventLog, connectors: ConnectorRegistry, edgeBytesMax: Int,
-        memory: ViewMemory? = nil, former: FormerWorkers? = nil, threads: Threads? = nil
+        memory: ViewMemory? = nil, former: PreviousWorkers? = nil, threads: Threads? = nil
     ) {
         self.placement = placement
         self.connectors = connectors
@@ -53,30 +53,30 @@ package final class WorkerPool: Sendable {
         let service = ReadService(log: log)
         let shared = SharedThread(executors)
         self.shared = shared
-        processors = zip(local, executors).map { index, executor in
-            Processor(
+        workerActors = zip(local, executors).map { index, executor in
+            WorkerActor(
                 index: index, executor: executor, shared: shared, fabric: fabric, collector: collector,
                 service: service,
                 memory: memory,
-                former: former.map { FormerWorkers.Place(all: $0, number: index - local.lowerBound) })
+                former: former.map { PreviousWorkers.Slot(all: $0, number: index - local.lowerBound) })
         }
-        samplers = processors.map(WorkerSampler.init)
+        samplers = workerActors.map(WorkerSampler.init)
 
         self.fabric = fabric
         self.collector = collector
         self.service = service
-        for (executor, processor) in zip(executors, processors) {
-            executor.attach { [weak processor] in
-                processor?.onOwnThread(with: ()) { processor, _ in processor.step() } ?? false
-            } turn: { [weak processor] in
-                processor?.assumeIsolated { $0.giveTurn() }
+        for (executor, workerActor) in zip(executors, workerActors) {
+            executor.attach { [weak workerActor] in
+                workerActor?.onOwnThread(with: ()) { workerActor, _ in workerActor.step() } ?? false
+            } onYield: { [weak workerActor] in
+                workerActor?.assumeIsolated { $0.yieldTimeSlice() }
             }
         }
     }
 
-    /// Runs one step of a lane on this node's workers.
+    /// Runs one step of a dataflow on this node's workers.
     package func run(_ plan: StepPlan) async throws(StepFailure) -> [StepReport] {
-        try await collector.collect(plan.lane) {
+        try await collector.collect(plan.dataflow) {
             if plan.isSmall == true { shared.takeWorkers() } else { shared.releaseWorkers() }
             for worker in local { fabric.mailbox(of: worker).post(.begin(plan)) }
         }
@@ -87,18 +87,18 @@ package final class WorkerPool: Sendable {
         for worker in local { fabric.mailbox(of: worker).post(.giveUp(names, nodes)) }
     }
 
-    package func openLane(_ id: LaneID) async {
+    package func openDataflow(_ id: DataflowID) async {
         fabric.open(id)
-        for processor in processors { await processor.openLane(id) }
+        for workerActor in workerActors { await workerActor.openDataflow(id) }
     }
 
-    package func closeLane(_ id: LaneID) async {
+    package func closeDataflow(_ id: DataflowID) async {
         fabric.close(id)
-        for processor in processors { await processor.closeLane(id) }
+        for workerActor in workerActors { await workerActor.closeDataflow(id) }
     }
 
     /// Installs the setup on every worker. Returns each worker's new shards.
-    package func install(_ setup: LaneSetup, into lane: LaneID) async throws(GraphError) -> [ShardSet] {
+    package func install(_ setup: DataflowSetup, into dataflow: DataflowID) async throws(GraphError) -> [ShardSet] {
         var setup = setup
         for (index, source) in setup.sources.enumerated() {
             let origin = source.topic.origin
@@ -110,22 +110,26 @@ package final class WorkerPool: Sendable {
             }
         }
         var shards: [ShardSet] = []
-        for processor in processors { shards.append(try await processor.install(setup, into: lane)) }
+        for workerActor in workerActors { shards.append(try await workerActor.install(setup, into: dataflow)) }
         return shards
     }
 
-    package func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from lane: LaneID = .main) async {
-        for processor in processors { await processor.remove(names, nodes: nodes, from: lane) }
+    package func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from dataflow: DataflowID = .main) async {
+        for workerActor in workerActors { await workerActor.remove(names, nodes: nodes, from: dataflow) }
     }
 
-    package func adopt(_ nodes: Set<OperatorID>, tables: Set<RelationID>, from lane: LaneID) async {
-        fabric.close(lane)
-        for processor in processors { await processor.adopt(nodes, tables: tables, from: lane) }
+    package func adopt(_ nodes: Set<OperatorID>, tables: Set<RelationID>, from dataflow: DataflowID) async {
+        fabric.close(dataflow)
+        for workerActor in workerActors { await workerActor.adopt(nodes, tables: tables, from: dataflow) }
     }
 
-    package func splice(_ splice: Splice, from lane: LaneID) async throws(GraphError) -> [StepReport] {
+    package func mergeSlice(_ partialBackfill: PartialBackfill, from dataflow: DataflowID) async throws(GraphError)
+        -> [StepReport]
+    {
         var reports: [StepReport] = []
-        for processor in processors { reports.append(try await processor.splice(splice, from: lane)) }
+        for workerActor in workerActors {
+            reports.append(try await workerActor.mergeSlice(partialBackfill, from: dataflow))
+        }
         return reports
     }
 
@@ -140,10 +144,10 @@ package final class WorkerPool: Sendable {
     ) async throws(SnapshotError) -> [SnapshotPart] {
         var results: [Result<SnapshotPart, SnapshotError>] = []
         await withTaskGroup(of: Result<SnapshotPart, SnapshotError>.self) { group in
-            for (index, processor) in zip(local, processors) {
+            for (index, workerActor) in zip(local, workerActors) {
                 let owner = SnapshotFile.Owner(run: run, epoch: epoch, worker: index)
-                group.addTask { await store.write(processor.snapshots, owner) }
-                await processor.nameSnapshot(SnapshotFile.Owner(run: run, epoch: epoch, worker: 0).file)
+                group.addTask { await store.write(workerActor.snapshots, owner) }
+                await workerActor.nameSnapshot(SnapshotFile.Owner(run: run, epoch: epoch, worker: 0).file)
             }
             for await result in group { results.append(result) }
         }
@@ -154,7 +158,7 @@ package final class WorkerPool: Sendable {
 
     /// Nobody writes what the workers have begun to put out with the step before.
     package func dropSnapshot() {
-        for processor in processors { processor.snapshots.abandon(processor.snapshots.number) }
+        for workerActor in workerActors { workerActor.snapshots.abandon(workerActor.snapshots.number) }
     }
 
     /// Before the first step, once everything is installed: gives all workers what former ones kept.
@@ -164,10 +168,10 @@ package final class WorkerPool: Sendable {
         defer { withExtendedLifetime(files) {} }
         var failures: [SnapshotError] = []
         await withTaskGroup(of: SnapshotError?.self) { group in
-            for processor in processors {
+            for workerActor in workerActors {
                 group.addTask {
                     do throws(SnapshotError) {
-                        try await processor.restore(source, from: files, coldBytes: coldBytes)
+                        try await workerActor.restore(source, from: files, coldBytes: coldBytes)
                         return nil
                     } catch {
                         return error
@@ -185,23 +189,23 @@ package final class WorkerPool: Sendable {
 
     /// The same for a source that ``SnapshotSource/isInMemory``.
     package func takeOver(_ source: SnapshotSource) async throws(StateError) {
-        for processor in processors { try await processor.takeOver(source) }
+        for workerActor in workerActors { try await workerActor.takeOver(source) }
     }
 
     package func sizesOfBuilds() async -> [RelationID: ViewShard.Size] {
         var sizes: [RelationID: ViewShard.Size] = [:]
-        for processor in processors {
-            for (id, size) in await processor.sizesOfBuilds() { sizes[id, default: ViewShard.Size()] += size }
+        for workerActor in workerActors {
+            for (id, size) in await workerActor.sizesOfBuilds() { sizes[id, default: ViewShard.Size()] += size }
         }
         return sizes
     }
 
-    /// Has each worker send a piece of the rows that the node's copy lacks. Returns false if no piece is due.
+    /// Has each worker send a chunk of the rows that the node's copy lacks. Returns false if no chunk is due.
     ///
     /// - Parameter room: how many more bytes the copy takes.
     package func copyMore(to outbox: CopyOutbox, room: Int) async -> Bool {
         var hasSent: Bool = false
-        for processor in processors where await processor.copyMore(to: outbox, room: room / local.count) {
+        for workerActor in workerActors where await workerActor.copyMore(to: outbox, room: room / local.count) {
             hasSent = true
         }
         return hasSent
@@ -211,14 +215,14 @@ package final class WorkerPool: Sendable {
     package func vnodeLoad(within limit: Duration) async -> VNodeLoad? {
         let deadline = ContinuousClock.now + limit
         var sum = VNodeLoad()
-        var missing: [Processor] = processors
+        var missing: [WorkerActor] = workerActors
         while true {
-            for processor in exchange(&missing, with: []) {
-                if let own: VNodeLoad = await processor.load() { sum += own } else { missing.append(processor) }
+            for workerActor in exchange(&missing, with: []) {
+                if let own: VNodeLoad = await workerActor.load() { sum += own } else { missing.append(workerActor) }
             }
             if missing.isEmpty { return sum }
             guard .now < deadline, !Task.isCancelled else { return nil }
-            await Doorbell().wait(atMost: .milliseconds(20))
+            await AsyncSignal().wait(atMost: .milliseconds(20))
         }
     }
 
@@ -226,12 +230,12 @@ package final class WorkerPool: Sendable {
     package func close(_ reason: String) async {
         shared.releaseWorkers()
         collector.close(reason)
-        for processor in processors { processor.isEnding.store(true, ordering: .relaxed) }
+        for workerActor in workerActors { workerActor.isEnding.store(true, ordering: .relaxed) }
         let deadline = ContinuousClock.now + Self.haltLimit
-        for processor in processors {
-            // A busy worker answers once in each of its turns.
-            while await !processor.halt(), .now < deadline {}
-            await processor.close()
+        for workerActor in workerActors {
+            // A busy worker answers once in each of its time slices.
+            while await !workerActor.halt(), .now < deadline {}
+            await workerActor.close()
         }
     }
 
@@ -241,8 +245,8 @@ package final class WorkerPool: Sendable {
     /// The totals of the sinks, summed over the workers.
     package func sinkTotals() async -> [RelationID: SinkTotals] {
         var totals: [RelationID: SinkTotals] = [:]
-        for processor in processors {
-            for (name, part) in await processor.sinkTotals() { totals[name, default: SinkTotals()] += part }
+        for workerActor in workerActors {
+            for (name, part) in await workerActor.sinkTotals() { totals[name, default: SinkTotals()] += part }
         }
         return totals
     }
@@ -250,15 +254,15 @@ package final class WorkerPool: Sendable {
     /// Bytes that the views of this node keep, those that are being built too.
     package func viewBytes() async -> Int {
         var sum = 0
-        for processor in processors { sum += await processor.viewBytes }
+        for workerActor in workerActors { sum += await workerActor.viewBytes }
         return sum
     }
 
-    /// What each operator of a lane has done and keeps, summed over the workers and in order of id.
-    package func statistics(of lane: LaneID = .main) async -> [OperatorStatistics] {
+    /// What each operator of a dataflow has done and keeps, summed over the workers and in order of id.
+    package func statistics(of dataflow: DataflowID = .main) async -> [OperatorStatistics] {
         var sums: [OperatorID: OperatorStatistics] = [:]
-        for processor in processors {
-            for part in await processor.statistics(of: lane) {
+        for workerActor in workerActors {
+            for part in await workerActor.statistics(of: dataflow) {
                 if sums[part.id] == nil { sums[part.id] = part } else { sums[part.id]? += part }
             }
         }

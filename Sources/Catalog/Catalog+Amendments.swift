@@ -14,9 +14,9 @@ extension CatalogState {
         for case let gone? in ids.sorted().map({ self[$0] }) {
             guard let table: TableSchema = gone.schema, let amendments: [Amendment] = table.amendments,
                 table.options["storage"] != "virtual",
-                relations(with: .topic(table.topic)).allSatisfy({ ids.contains($0.id) || $0.standby != nil }),
+                relations(with: .topic(table.topic)).allSatisfy({ ids.contains($0.id) || $0.inactive != nil }),
                 // A version that has outlived the one that served may lack its last amendment.
-                gone.standby == nil || left[table.topic] == nil
+                gone.inactive == nil || left[table.topic] == nil
             else { continue }
             left[table.topic] = amendments
         }

@@ -19,12 +19,12 @@ extension Relation: Listed {
         case memory
         /// Its plan may have a fault that this release has corrected.
         case unreviewed
-        case sink, function, expectation, alert, plugins, standby, type, recorded
+        case sink, function, expectation, alert, plugins, inactive, type, recorded
     }
 
     package var traits: [Trait] {
-        // A table's former version holds its enums' labels itself, and must not go with them: its heir may still need its rows.
-        var traits: [Trait] = schema != nil && standby?.role == .previous ? [] : dependencies.map(Trait.reads)
+        // A table's former version holds its enums' labels itself, and must not go with them: its successor may still need its rows.
+        var traits: [Trait] = schema != nil && inactive?.role == .previous ? [] : dependencies.map(Trait.reads)
         traits += (constraints ?? []).compactMap(\.target).map(Trait.refers)
         traits += (indexes ?? []).map { Trait.index($0.name) }
         if let table: TableSchema = schema {
@@ -45,7 +45,7 @@ extension Relation: Listed {
         if memory != nil { traits.append(.memory) }
         if isReviewable, review?.revision ?? 0 < FaultReview.passed.revision { traits.append(.unreviewed) }
         if plugins != nil { traits.append(.plugins) }
-        if standby != nil { traits.append(.standby) }
+        if inactive != nil { traits.append(.inactive) }
         return traits
     }
 }

@@ -12,7 +12,7 @@ extension CatalogState {
     /// - Parameter copiesTables: whether its connector copies the tables of a database.
     package func use(ofSource table: Relation, copiesTables: Bool) -> SourceUse {
         var use = SourceUse(servingCount: table.columns.count)
-        if table.standby == nil, table.name != table.schema?.name { use.newName = table.name }
+        if table.inactive == nil, table.name != table.schema?.name { use.newName = table.name }
         use.accepted = table.orders?.accepted ?? []
         use.follows = table.statement.contains(Relation.foundMark + (copiesTables ? "" : Relation.followingMark))
         guard copiesTables else { return use }

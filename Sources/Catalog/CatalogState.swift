@@ -166,9 +166,9 @@ package struct CatalogState: Sendable {
                 table.set(schema: schema)
                 table.statement = statement
             }
-        case .standBy(let id, let standby):
-            update(id) { $0.standby = standby }
-            for input in standby == nil ? relations[id]?.dependencies ?? [] : [] { spreadName(ofType: input) }
+        case .setInactive(let id, let inactive):
+            update(id) { $0.inactive = inactive }
+            for input in inactive == nil ? relations[id]?.dependencies ?? [] : [] { spreadName(ofType: input) }
         }
     }
 
@@ -217,19 +217,19 @@ package struct CatalogState: Sendable {
             add(node)
             nextOperator = max(nextOperator, node.id.rawValue + 1)
         }
-        if relation.schema == nil ? relation.inheritance != nil : relation.cut != nil { noteHeirs(deployment) }
+        if relation.schema == nil ? relation.inheritance != nil : relation.cut != nil { noteSuccessors(deployment) }
     }
 
     /// The operators of a new version that take the state of former ones have seen deleted records, too.
-    private mutating func noteHeirs(_ deployment: Deployment) {
-        let heirs: [Int] = deployment.relation.inheritance?.operators.keys.sorted() ?? []
+    private mutating func noteSuccessors(_ deployment: Deployment) {
+        let successors: [Int] = deployment.relation.inheritance?.operators.keys.sorted() ?? []
         var (open, seen): ([RelationID], Set<RelationID>) = (deployment.relation.dependencies, [])
         var changed: Set<OperatorID> = []
         while let id: RelationID = open.popLast() {
             guard seen.insert(id).inserted, let input: Relation = relations[id] else { continue }
             open += input.dependencies
-            guard let cut: Relation.Cut = input.lostRows, let node: OperatorID = input.node else { continue }
-            update(id) { $0.cut?.heirs = (cut.heirs ?? []) + heirs }
+            guard let cut: Relation.TrimPoint = input.lostRows, let node: OperatorID = input.node else { continue }
+            update(id) { $0.cut?.successors = (cut.successors ?? []) + successors }
             changed.insert(node)
         }
         reviewKnown(from: changed)
@@ -262,9 +262,9 @@ package struct CatalogState: Sendable {
         }
         // Goes backwards, so that a node's consumers come before it.
         for node in nodes(ownedBy: ids).reversed() {
-            if let heir: RelationID = graph.first(with: .reads(node.id), where: { _ in true })?.owner {
-                graph.update(node.id) { $0.owner = heir }
-                known.give(node.id, to: heir)
+            if let successor: RelationID = graph.first(with: .reads(node.id), where: { _ in true })?.owner {
+                graph.update(node.id) { $0.owner = successor }
+                known.give(node.id, to: successor)
             } else {
                 graph.remove(node.id)
                 known.remove(node.id)
@@ -275,10 +275,10 @@ package struct CatalogState: Sendable {
     /// The table's records were deleted up to this append time.
     package mutating func cut(_ table: RelationID, upTo time: Int64) {
         let next: Int = nextOperator
-        let before: Relation.Cut? = relations[table]?.cut
-        update(table) { $0.cut = Relation.Cut(nextOperator: next, time: max(time, $0.cut?.time ?? 0)) }
+        let before: Relation.TrimPoint? = relations[table]?.cut
+        update(table) { $0.cut = Relation.TrimPoint(nextOperator: next, time: max(time, $0.cut?.time ?? 0)) }
         // Sharing depends on the operators that have seen the records, and not on the time.
-        guard before?.nextOperator != next || before?.heirs != nil else { return }
+        guard before?.nextOperator != next || before?.successors != nil else { return }
         if let node: OperatorID = relations[table]?.node { reviewKnown(from: [node]) }
     }
 
@@ -384,8 +384,8 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case setOptions(RelationID, [String: String], statement: String)
     /// Changes a relation in place, in other ways than the operations above.
     case alter(RelationID, Alteration)
-    /// Sets ``Relation/standby``. The version that serves in its place gets its grants.
-    case standBy(RelationID, Standby?)
+    /// Sets ``Relation/inactive``. The version that serves in its place gets its grants.
+    case setInactive(RelationID, InactiveVersion?)
     /// Adds topics that no table reads to ``CatalogState/deletedTopics``.
     case deleteTopics([String])
     /// Says that they are gone.
@@ -400,8 +400,9 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     private enum CodingKeys: String, CodingKey {
         case alter
         case create, drop, bind, setDeadLetters, limit, promise, index, order, own, move, setSchema, dropSchema
-        case connection, comment, addConstraint, dropConstraint, dismiss, setOptions, standBy, deleteTopics
-        case topicsDeleted, commit, committed, review
+        case connection, comment, addConstraint, dropConstraint, dismiss, setOptions
+        case setInactive = "standBy"
+        case deleteTopics, topicsDeleted, commit, committed, review
         case job = "release"
     }
 
@@ -416,7 +417,11 @@ extension [CatalogOperation] {
     /// The pairs of versions that it exchanges, in a switch or a rollback.
     package var handovers: [(from: RelationID, to: RelationID)] {
         compactMap {
-            if case .standBy(let id, let standby) = $0, let heir = standby?.serving { (id, heir) } else { nil }
+            if case .setInactive(let id, let inactive) = $0, let successor = inactive?.serving {
+                (id, successor)
+            } else {
+                nil
+            }
         }
     }
 

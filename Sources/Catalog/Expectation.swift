@@ -49,11 +49,11 @@ extension CatalogState {
 
     /// The expectations that hold one of these relations while they are violated.
     package func expectations(holding ids: [RelationID]) -> [Relation] {
-        entries(with: .expectation).filter { $0.standby == nil && !behind($0).isDisjoint(with: ids) }
+        entries(with: .expectation).filter { $0.inactive == nil && !behind($0).isDisjoint(with: ids) }
     }
 
     /// The views, functions and sinks that an expectation holds while it is violated. Expectations go on, so that they
-    /// see the mending.
+    /// see the correction.
     package func behind(_ expectation: Relation) -> Set<RelationID> {
         guard let own: Expectation = expectation.expectation, own.action == .hold else { return [] }
         var (reached, held): (Set<RelationID>, Set<RelationID>) = (Set(own.targets), [])

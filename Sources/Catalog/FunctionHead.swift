@@ -14,7 +14,7 @@ package struct FunctionHead: Hashable, Sendable, Codable {
         }
     }
 
-    /// These stay the same while a version stands by.
+    /// These stay the same while a version is inactive.
     package var name: String
     package var schema: String
     package var parameters: [Parameter]

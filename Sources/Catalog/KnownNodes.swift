@@ -15,7 +15,7 @@ package struct KnownNodes: Sendable {
     }
 
     /// Nodes that do the same, in order.
-    private struct Twins: Sendable {
+    private struct Equivalents: Sendable {
         var key: Key
         /// It stands for them in keys, also when the node with this id has gone.
         var name: OperatorID
@@ -23,21 +23,21 @@ package struct KnownNodes: Sendable {
     }
 
     private struct Facts: Sendable {
-        /// Of its twins.
+        /// Of its equivalents.
         var name: OperatorID
         var hash: Int = 0
         var isShareable: Bool = false
         /// For nodes over tables that have lost rows: state that has seen these has rows that no replay gives.
-        var cuts: Set<Relation.Cut> = []
+        var cuts: Set<Relation.TrimPoint> = []
     }
 
     /// By the hash of their key.
-    private var twins: SortedMap<Int, [Twins]> = SortedMap()
+    private var equivalents: SortedMap<Int, [Equivalents]> = SortedMap()
     private var facts: SortedMap<OperatorID, Facts> = SortedMap()
 
     package init() {}
 
-    /// For a view that is built from state (``Supply``). It may also read what no replay gives, and what reads views.
+    /// For a view that is built from state (``ImportPlan``). It may also read what no replay gives, and what reads views.
     package init(withState nodes: [GraphNode], without excluded: Set<OperatorID> = []) {
         for node in nodes where !excluded.contains(node.id) {
             if case .view = node.kind { facts[node.id] = Facts(name: node.id) } else { add(node) }
@@ -45,7 +45,7 @@ package struct KnownNodes: Sendable {
     }
 
     /// Adds a node whose inputs were added before. `cut` is set if it gives the rows of a table that has lost some.
-    mutating func add(_ node: GraphNode, cut: Relation.Cut? = nil) {
+    mutating func add(_ node: GraphNode, cut: Relation.TrimPoint? = nil) {
         let inputs: [Facts] = node.inputs.compactMap { facts[$0] }
         var isShareable: Bool = inputs.contains(where: \.isShareable)
         switch node.kind {
@@ -55,17 +55,17 @@ package struct KnownNodes: Sendable {
         default: break
         }
         guard inputs.count == node.inputs.count else { return }
-        var cuts: Set<Relation.Cut> = Set(inputs.flatMap(\.cuts))
+        var cuts: Set<Relation.TrimPoint> = Set(inputs.flatMap(\.cuts))
         // Also without state: a later join may have borrowed the rows that have passed the node.
         if cuts.contains(where: { $0.wasSeen(by: node.id) }) { return }
         if let cut { cuts.insert(cut) }
         let key: Key = Key(kind: node.kind, inputs: inputs.map(\.name))
         let hash: Int = Self.hash(of: key)
-        var bucket: [Twins] = twins[hash] ?? []
+        var bucket: [Equivalents] = equivalents[hash] ?? []
         let place: Int = bucket.firstIndex { $0.key == key } ?? bucket.count
-        if place == bucket.count { bucket.append(Twins(key: key, name: node.id, entries: [])) }
+        if place == bucket.count { bucket.append(Equivalents(key: key, name: node.id, entries: [])) }
         bucket[place].entries.append(Entry(id: node.id, owner: node.owner, isShareable: isShareable))
-        twins[hash] = bucket
+        equivalents[hash] = bucket
         facts[node.id] = Facts(name: bucket[place].name, hash: hash, isShareable: isShareable, cuts: cuts)
     }
 
@@ -78,13 +78,13 @@ package struct KnownNodes: Sendable {
     mutating func give(_ id: OperatorID, to owner: RelationID) { update(id) { $0[$1].owner = owner } }
 
     private mutating func update(_ id: OperatorID, _ change: (inout [Entry], _ index: Int) -> Void) {
-        guard let own: Facts = facts[id], var bucket: [Twins] = twins[own.hash],
+        guard let own: Facts = facts[id], var bucket: [Equivalents] = equivalents[own.hash],
             let place: Int = bucket.firstIndex(where: { $0.name == own.name }),
             let index: Int = bucket[place].entries.lastIndex(where: { $0.id == id })
         else { return }
         change(&bucket[place].entries, index)
         if bucket[place].entries.isEmpty { bucket.remove(at: place) }
-        twins[own.hash] = bucket.isEmpty ? nil : bucket
+        equivalents[own.hash] = bucket.isEmpty ? nil : bucket
     }
 
     private static func hash(of key: Key) -> Int { key.hashValue }  // tidy: allow, since nothing follows its order
@@ -95,7 +95,7 @@ package struct KnownNodes: Sendable {
 
     /// The first node that does what the key says.
     package subscript(key: Key) -> Entry? {
-        twins.isEmpty ? nil : twins[Self.hash(of: key)]?.first { $0.key == key }?.entries.first
+        equivalents.isEmpty ? nil : equivalents[Self.hash(of: key)]?.first { $0.key == key }?.entries.first
     }
 
     /// A new node does the same as one that is there, which is not read instead of it.

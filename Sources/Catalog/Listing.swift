@@ -10,28 +10,28 @@ package protocol Listed: Sendable {
 
 /// Items in order, which are found by their id or by a trait. A copy shares what it does not change.
 package struct Listing<Item: Listed>: Sendable {
-    private struct Place: Comparable, Sendable {
+    private struct Position: Comparable, Sendable {
         var rank: Int64
         /// Items of one rank keep the order in which they came.
         var number: Int
 
-        static func < (first: Place, second: Place) -> Bool {
+        static func < (first: Position, second: Position) -> Bool {
             (first.rank, first.number) < (second.rank, second.number)
         }
     }
 
-    private struct Mark: Comparable, Sendable {
+    private struct Marker: Comparable, Sendable {
         var trait: Item.Trait
-        var place: Place
+        var place: Position
 
-        static func < (first: Mark, second: Mark) -> Bool {
+        static func < (first: Marker, second: Marker) -> Bool {
             first.trait == second.trait ? first.place < second.place : first.trait < second.trait
         }
     }
 
-    private var items: SortedMap<Place, Item> = SortedMap()
-    private var places: SortedMap<Item.ID, Place> = SortedMap()
-    private var marks: SortedMap<Mark, Void> = SortedMap()
+    private var items: SortedMap<Position, Item> = SortedMap()
+    private var places: SortedMap<Item.ID, Position> = SortedMap()
+    private var marks: SortedMap<Marker, Void> = SortedMap()
     private var nextNumber: Int = 0
 
     package var count: Int { items.count }
@@ -59,7 +59,7 @@ package struct Listing<Item: Listed>: Sendable {
 
     func first(with trait: Item.Trait, where fits: (Item) -> Bool) -> Item? {
         var found: Item?
-        marks.visitKeys(from: Mark(trait: trait, place: Place(rank: .min, number: .min))) { mark in
+        marks.visitKeys(from: Marker(trait: trait, place: Position(rank: .min, number: .min))) { mark in
             guard mark.trait == trait, let item: Item = items[mark.place] else { return false }
             if fits(item) { found = item }
             return found == nil
@@ -70,7 +70,7 @@ package struct Listing<Item: Listed>: Sendable {
     /// Puts it behind all others whose rank is not higher.
     mutating func add(_ item: Item, rank: Int64 = 0) {
         remove(item.id)
-        let place: Place = Place(rank: rank, number: nextNumber)
+        let place: Position = Position(rank: rank, number: nextNumber)
         nextNumber += 1
         places[item.id] = place
         set(item, at: place)
@@ -78,20 +78,20 @@ package struct Listing<Item: Listed>: Sendable {
 
     /// The item must keep its id.
     mutating func update(_ id: Item.ID, _ change: (inout Item) -> Void) {
-        guard let place: Place = places[id], var item: Item = items[place] else { return }
+        guard let place: Position = places[id], var item: Item = items[place] else { return }
         change(&item)
         set(item, at: place)
     }
 
     mutating func remove(_ id: Item.ID) {
-        guard let place: Place = places[id] else { return }
+        guard let place: Position = places[id] else { return }
         places[id] = nil
         set(nil, at: place)
     }
 
-    private mutating func set(_ item: Item?, at place: Place) {
-        for trait in items[place]?.traits ?? [] { marks[Mark(trait: trait, place: place)] = nil }
-        for trait in item?.traits ?? [] { marks[Mark(trait: trait, place: place)] = () }
+    private mutating func set(_ item: Item?, at place: Position) {
+        for trait in items[place]?.traits ?? [] { marks[Marker(trait: trait, place: place)] = nil }
+        for trait in item?.traits ?? [] { marks[Marker(trait: trait, place: place)] = () }
         items[place] = item
     }
 }

@@ -10,11 +10,15 @@ package struct Deployment: Hashable, Sendable, Codable {
     /// The table whose grants it gets. The same change drops that one.
     package var succeeds: RelationID?
     /// For a table that an amendment replaces: what can differ in its views, by the nodes that they have now.
-    package var splice: Splice?
+    package var partialBackfill: PartialBackfill?
     /// What to tell the client of the statement. It is not stored.
     package var notice: String?
 
-    private enum CodingKeys: String, CodingKey { case relation, graph, beginsEmpty, splice, succeeds, isBackground }
+    private enum CodingKeys: String, CodingKey {
+        case relation, graph, beginsEmpty
+        case partialBackfill = "splice"
+        case succeeds, isBackground
+    }
 
     package init(relation: Relation, graph: Graph) {
         self.relation = relation
@@ -58,7 +62,7 @@ package struct Relation: Hashable, Sendable {
     /// Its place in the order of creation, which the control log's fold sets.
     package var sequence: Int64
     /// For a table, the last deletion of its records. nil if there was none.
-    package var cut: Cut?
+    package var cut: TrimPoint?
     /// It may lack records up to this append time, because they were deleted before it was created. nil if it has all.
     package var since: Int64?
     /// For a table with a retention: whether dead letters go with their records. nil for no.
@@ -81,12 +85,12 @@ package struct Relation: Hashable, Sendable {
     /// In order of creation. nil if it has none.
     package var indexes: [RelationIndex]?
     /// nil unless it is the version of a release that does not serve.
-    package var standby: Standby?
+    package var inactive: InactiveVersion?
 
     /// The keys of the plug-ins' items that its statement itself calls, sorted. nil if there are none.
     package var plugins: [String]?
 
-    /// For a view, whether it is built from the state of what it shares (``Supply``). nil for no.
+    /// For a view, whether it is built from the state of what it shares (``ImportPlan``). nil for no.
     package var sharesState: Bool?
     /// The orders that statistics gave its joins, by what they join. New versions keep them, and so can share state.
     package var joinOrders: [String: [Int]]?
@@ -104,22 +108,27 @@ package struct Relation: Hashable, Sendable {
     /// For a materialized view or a sink. nil if a release before 0.7.0 has planned it, and no later one has checked it.
     package var review: FaultReview?
 
-    package struct Cut: Hashable, Sendable, Codable {
+    package struct TrimPoint: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.
         package var nextOperator: Int
         /// The append time of the newest deleted record, in microseconds since 1970.
         package var time: Int64
         /// Later operators that have taken the state of such ones. nil if there are none.
-        package var heirs: [Int]?
+        package var successors: [Int]?
+
+        private enum CodingKeys: String, CodingKey {
+            case nextOperator, time
+            case successors = "heirs"
+        }
 
         /// Whether the operator has seen the deleted records.
         package func wasSeen(by id: OperatorID) -> Bool {
-            id.rawValue < nextOperator || heirs?.contains(id.rawValue) == true
+            id.rawValue < nextOperator || successors?.contains(id.rawValue) == true
         }
     }
 
     /// The same as ``cut``, but nil for an upsert table: it keeps its rows when their records go.
-    package var lostRows: Cut? {
+    package var lostRows: TrimPoint? {
         schema?.primaryKey.isEmpty == true ? cut : nil
     }
 

@@ -33,7 +33,7 @@ extension Release {
         var isOfStatement: Bool { isForced && !needsConsent }
 
         /// What the user has said becomes of a relation or a column: its new name, or an empty text if it is dropped.
-        package func fate(of name: String) -> String? {
+        package func disposition(of name: String) -> String? {
             let start: String = "rename:\(name)="
             return accepted.last { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
                 ?? (accepted.contains("drop:\(name)") ? "" : nil)

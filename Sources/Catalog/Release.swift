@@ -3,7 +3,7 @@
 /// This is only the record. The change that stores it also creates, moves or drops the relations.
 package struct Release: Hashable, Sendable, Codable {
     package enum State: String, Sendable, Codable {
-        /// The new versions stand by, or are being built.
+        /// The new versions are inactive, or are being built.
         case staged
         /// The same, but the gate has refused them. The next release takes their place.
         case blocked
@@ -40,7 +40,7 @@ package struct Release: Hashable, Sendable, Codable {
     }
 
     package struct Version: Hashable, Sendable, Codable {
-        /// nil for a sink. It never stands by: each switch and each rollback creates it from its statement.
+        /// nil for a sink. It is never inactive: each switch and each rollback creates it from its statement.
         package var id: RelationID?
         /// As in its CREATE statement, such as `MATERIALIZED VIEW`.
         package var kind: String
@@ -180,7 +180,7 @@ package struct Release: Hashable, Sendable, Codable {
 }
 
 /// Marks a relation that is kept up to date, but does not serve. It has a name in the schema of its role.
-package struct Standby: Hashable, Sendable, Codable {
+package struct InactiveVersion: Hashable, Sendable, Codable {
     package enum Role: String, Sendable, Codable {
         /// The new version, before the switch or after a rollback.
         case staged
@@ -196,9 +196,9 @@ package struct Standby: Hashable, Sendable, Codable {
 }
 
 extension Relation {
-    /// Gives a new relation the name under which it stands by. What other systems know it by stays.
-    package mutating func standBy(_ standby: Standby, in schema: String) {
+    /// Gives a new relation the name under which it is inactive. What other systems know it by stays.
+    package mutating func setInactive(_ inactive: InactiveVersion, in schema: String) {
         rename(to: Namespace.fullName(name, in: schema), statement: statement)
-        (schemaName, self.standby) = (schema, standby)
+        (schemaName, self.inactive) = (schema, inactive)
     }
 }

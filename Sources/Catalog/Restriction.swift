@@ -73,11 +73,11 @@ extension Relation {
     package func columnNames(in other: Relation) -> [String: String] {
         let ownFirstNames: [String: String] = schema?.lineage?.firstNames ?? firstColumnNames ?? [:]
         let otherFirstNames: [String: String] = other.schema?.lineage?.firstNames ?? other.firstColumnNames ?? [:]
-        let heirsByFirstName = Dictionary(grouping: other.columns.map(\.name)) { otherFirstNames[$0] ?? $0 }
+        let successorsByFirstName = Dictionary(grouping: other.columns.map(\.name)) { otherFirstNames[$0] ?? $0 }
         var names: [String: String] = [:]
         for name in columns.map(\.name) {
-            let heirs: [String] = heirsByFirstName[ownFirstNames[name] ?? name] ?? []
-            names[name] = heirs.contains(name) ? name : heirs.first
+            let successors: [String] = successorsByFirstName[ownFirstNames[name] ?? name] ?? []
+            names[name] = successors.contains(name) ? name : successors.first
         }
         return names
     }

@@ -22,7 +22,7 @@ private struct StoredRelation: Codable {
     let passesStyleOn: Bool?
     let statement: String
     let sequence: Int64
-    let cut: Relation.Cut?
+    let cut: Relation.TrimPoint?
     let since: Int64?
     let dropsDeadLetters: Bool?
     let memory: Int?
@@ -34,7 +34,7 @@ private struct StoredRelation: Codable {
     let columnComments: [String: String]?
     let constraints: [Constraint]?
     let indexes: [RelationIndex]?
-    let standby: Standby?
+    let standby: InactiveVersion?
     let function: FunctionHead?
     let isType: Bool?
     let plugins: [String]?
@@ -90,7 +90,7 @@ extension Relation: Codable {
         columnComments = stored.columnComments
         constraints = stored.constraints
         indexes = stored.indexes
-        standby = stored.standby
+        inactive = stored.standby
         plugins = stored.plugins
         sharesState = stored.sharesState
         joinOrders = stored.joinOrders
@@ -117,7 +117,7 @@ extension Relation: Codable {
             statement: statement, sequence: sequence,
             cut: cut, since: since, dropsDeadLetters: dropsDeadLetters, memory: memory, freshness: freshness,
             owner: owner, history: history, orders: orders, comment: comment, columnComments: columnComments,
-            constraints: constraints, indexes: indexes, standby: standby, function: function,
+            constraints: constraints, indexes: indexes, standby: inactive, function: function,
             isType: kind == .type ? true : nil, plugins: plugins, sharesState: sharesState, joinOrders: joinOrders,
             onlyCalls: onlyCalls, firstColumnNames: firstColumnNames, starts: starts,
             inheritance: inheritance, expectation: expectation, alert: alert, recorded: recorded,

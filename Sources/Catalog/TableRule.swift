@@ -49,7 +49,7 @@ extension CatalogState {
     package func rules(of id: RelationID) -> Set<TableRule> {
         guard let table: Relation = self[id] else { return [] }
         var rules: Set<TableRule> = Set(table.ownRules)
-        for child in relations(with: .refers(id)) where child.standby == nil {
+        for child in relations(with: .refers(id)) where child.inactive == nil {
             for key in child.constraints ?? [] where key.target == id && key.isChecked {
                 let kind: TableRule.Kind =
                     Set(table.key).isSuperset(of: key.targetColumns) ? .referenceToPrimaryKey : .key

@@ -17,7 +17,7 @@ extension ConnectorRegistry {
         targets: PostTargets = .standard
     ) -> ConnectorRegistry {
         let secrets = Secrets(folders: folders)
-        let reach: Reach = Reach(secrets: secrets, targets: targets)
+        let outbound: OutboundAccess = OutboundAccess(secrets: secrets, targets: targets)
         let added: [any ConnectorKind] = PluginRegistry.all.compactMap {
             ($0.body as? any ConnectorMaker)?.connector(secrets: secrets)
         }
@@ -26,18 +26,18 @@ extension ConnectorRegistry {
                 HTTPConnector(poster: poster, secrets: secrets),
                 FileConnector(folders: folders),
                 GeneratorConnector(),
-                KafkaConnector(reach: reach),
-                AMQPConnector(reach: reach),
-                MQTTConnector(reach: reach),
-                NATSConnector(reach: reach),
-                RedisConnector(reach: reach),
-                APIConnector(reach: reach),
-                DatabaseConnector(PostgresSession.self, reach: reach),
-                DatabaseConnector(MySQLSession.self, reach: reach),
-                StoreConnector<ClickHouseTable>(reach: reach),
-                StoreConnector<OpenSearchIndex>(reach: reach),
-                BucketConnector(reach: reach),
-                IcebergConnector(reach: reach, folders: folders),
+                KafkaConnector(outbound: outbound),
+                AMQPConnector(outbound: outbound),
+                MQTTConnector(outbound: outbound),
+                NATSConnector(outbound: outbound),
+                RedisConnector(outbound: outbound),
+                APIConnector(outbound: outbound),
+                DatabaseConnector(PostgresSession.self, outbound: outbound),
+                DatabaseConnector(MySQLSession.self, outbound: outbound),
+                StoreConnector<ClickHouseTable>(outbound: outbound),
+                StoreConnector<OpenSearchIndex>(outbound: outbound),
+                BucketConnector(outbound: outbound),
+                IcebergConnector(outbound: outbound, folders: folders),
                 BlackholeConnector(),
             ] + added,
             formats: [
@@ -45,11 +45,11 @@ extension ConnectorRegistry {
                 CSVRecordFormat(),
                 RawRecordFormat(),
                 DebeziumRecordFormat(),
-                AvroFormat(reach: reach),
-                ProtobufFormat(reach: reach),
+                AvroFormat(outbound: outbound),
+                ProtobufFormat(outbound: outbound),
                 ParquetFormat(),
-                JSONSchemaFormat(reach: reach),
-                DebeziumAvroFormat(reach: reach),
+                JSONSchemaFormat(outbound: outbound),
+                DebeziumAvroFormat(outbound: outbound),
                 AlertmanagerFormat(),
             ])
     }

@@ -12,7 +12,7 @@ package struct Secrets: Sendable {
     /// - Parameter folders: what sources may read files of.
     package init(folders: FileFolders) { self.folders = folders }
 
-    var own: OwnPlaces? { folders.own }
+    var own: ProtectedLocations? { folders.own }
 
     /// The secret that `file:PATH` or `env:NAME` names, without line ends behind it.
     package func value(_ reference: String) throws(ConnectorError) -> String {

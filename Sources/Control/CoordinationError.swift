@@ -1,4 +1,4 @@
-/// Why the coordinator refused or failed.
+/// Why the node runtime refused or failed.
 package struct CoordinationError: Error, Hashable, Sendable, Codable, CustomStringConvertible {
     package enum Code: String, Sendable, Codable, CaseIterable {
         /// The catalog version is not the one that the change expects.

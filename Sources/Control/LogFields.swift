@@ -2,7 +2,7 @@ package import Log
 package import Logging
 internal import Synchronization
 
-/// The fields of every log line of a node: its life, its generation and its newest committed epoch.
+/// The fields of every log line of a node: its incarnation, its generation and its newest committed epoch.
 package final class LogFields: Sendable {
     private struct Values {
         var node = ""

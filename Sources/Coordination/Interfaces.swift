@@ -4,7 +4,7 @@ package protocol AccessService: Sendable {
     var currentPolicy: Policy? { get }
     func policy() async throws(CoordinationError) -> Policy
     func watchUsers(_ take: @escaping @Sendable (Bool) -> Void)
-    @NodeActor func readAccessNews() async
+    @NodeActor func readAccessUpdates() async
     @NodeActor func auditEntries(_ count: Int) async throws(CoordinationError) -> [AuditEntry]
     @NodeActor func audit(often entry: AuditEntry)
 }
@@ -17,4 +17,4 @@ package protocol Readiness: Sendable {
     @NodeActor var catchingUp: CoordinationError { get }
 }
 
-extension Coordinator: AccessService, Readiness {}
+extension NodeRuntime: AccessService, Readiness {}

@@ -1,4 +1,4 @@
-// What a node does for features. Each feature names the services that it needs. The coordinator's members have the details.
+// What a node does for features. Each feature names the services that it needs. The node runtime's members have the details.
 package import Actors
 package import Dataflow
 package import Log
@@ -7,7 +7,7 @@ package import Log
 package protocol CatalogService: Sendable {
     var connectors: ConnectorRegistry { get }
     @NodeActor var isLogInKafka: Bool { get }
-    func news(of kind: NodeEvent) -> News
+    func watch(of kind: NodeEvent) -> EventWatch
     func currentCatalog() async -> CatalogState
     @NodeActor var catalogState: (state: CatalogState, version: Int64) { get }
     @NodeActor var servedState: CatalogState { get }
@@ -67,7 +67,7 @@ package protocol RowService: Sendable {
 
 /// Appends to tables.
 package protocol AppendService: Sendable {
-    func makeTurn() -> TableTurn
+    func makeLock() -> TableLock
     func append(topic: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?)
         async throws(CoordinationError) -> AppendReceipt
     @NodeActor func append(replacements rows: [Int: [[UInt8]]], to table: TableSchema) async throws(CoordinationError)
@@ -77,7 +77,8 @@ package protocol AppendService: Sendable {
 /// Runs parts of the log through views again.
 package protocol ReplayService: Sendable {
     @NodeActor var mayReplay: Bool { get }
-    @NodeActor func replay(_ splice: Splice, after version: Int64) async throws(CoordinationError) -> SpliceReport
+    @NodeActor func replay(_ partialBackfill: PartialBackfill, after version: Int64) async throws(CoordinationError)
+        -> PartialBackfillReport
     @NodeActor func replayProgress(of view: RelationID) -> Progress?
     @NodeActor func journal(_ work: SliceWork, of record: ReplayRecord) async throws(CoordinationError)
     @NodeActor func noteFailure(of record: ReplayRecord, _ message: String)
@@ -121,10 +122,10 @@ package protocol ErasureService: Sendable {
 package protocol StatusService: Sendable {
     @NodeActor var isDrill: Bool { get }
     @NodeActor func status(isBrief: Bool) async -> PipelineStatus
-    @NodeActor func statusNews() -> News
+    @NodeActor func statusWatch() -> EventWatch
     @NodeActor func measures(_ wanted: Measures.Wanted) async -> Measures
     @NodeActor func writtenEpochs() async -> [String: Epoch]
-    @NodeActor func report(_ calls: Measures.Calls?, by asker: ObjectIdentifier)
+    @NodeActor func report(_ calls: Measures.Calls?, by caller: ObjectIdentifier)
 }
 
 /// Says how far sources are.
@@ -154,6 +155,6 @@ package protocol UpkeepService: Sendable {
 package typealias NodeServices = AccessService & AppendService & BuildService & CatalogService & ErasureService
     & ReplayService & RowService & SnapshotService & SourceService & StatusService & UpkeepService
 
-extension Coordinator: AppendService, BuildService, CatalogService, ErasureService, ReplayService, RowService,
+extension NodeRuntime: AppendService, BuildService, CatalogService, ErasureService, ReplayService, RowService,
     SnapshotService, SourceService, StatusService, UpkeepService
 {}

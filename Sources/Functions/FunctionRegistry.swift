@@ -42,7 +42,7 @@ package enum FunctionRegistry {
 
     /// The function with this key, as deployed graphs name it.
     package static func function(key: String) -> ScalarFunction? {
-        byKey[key] ?? templateFunction(key: key) ?? FunctionLoan.function(key: key)
+        byKey[key] ?? templateFunction(key: key) ?? FunctionLease.function(key: key)
             ?? ZonedFunctions.function(key: key) ?? VolatileFunctions.function(key: key)
             ?? PluginRegistry.entry(key: key)?.body as? ScalarFunction
     }

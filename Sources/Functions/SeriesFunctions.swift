@@ -29,7 +29,7 @@ enum SeriesFunctions {
         _ type: DataType
     ) -> TableFunction.Rows {
         let values = ColumnBuilder(type: type)
-        var inputs = KeptList<Int32>()
+        var inputs = PooledList<Int32>()
         for row in 0..<count where validity?.isValid(row) ?? true {
             func value(_ index: Int) -> Int64 { Int64(arguments[index].withValues(as: Value.self) { $0[row] }) }
             let (first, last, step) = (value(0), value(1), arguments.count > 2 ? value(2) : 1)
@@ -68,7 +68,7 @@ enum SeriesFunctions {
         _ arguments: [Column], _ count: Int, _ validity: Validity?, _ errors: inout [RowError]
     ) -> TableFunction.Rows {
         let values = ColumnBuilder(type: .numeric)
-        var inputs = KeptList<Int32>()
+        var inputs = PooledList<Int32>()
         for row in 0..<count where validity?.isValid(row) ?? true {
             func value(_ index: Int) -> Decimal { arguments[index].withValues(as: Decimal.self) { $0[row] } }
             let (last, step) = (value(1), arguments.count > 2 ? value(2) : Decimal(1))
@@ -101,7 +101,7 @@ enum SeriesFunctions {
         ) { arguments, count, validity, errors in
             let values = ColumnBuilder(type: type)
             let zone: TimeZone? = TextStyle.current?.zone
-            var inputs = KeptList<Int32>()
+            var inputs = PooledList<Int32>()
             for row in 0..<count where validity?.isValid(row) ?? true {
                 let (first, last) = (
                     arguments[0].withValues(as: Int64.self) { $0[row] },

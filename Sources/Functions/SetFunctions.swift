@@ -6,7 +6,7 @@ enum SetFunctions {
     struct Output {
         private let name: String
         private let columns: [ColumnBuilder]
-        private var inputs = KeptList<Int32>()
+        private var inputs = PooledList<Int32>()
         private var row: Int32 = 0
         private var start = 0
 
@@ -85,7 +85,7 @@ enum SetFunctions {
                 "The elements, a row each; of several arrays in FROM in step."
             ) { operands, count, validity, errors in
                 let elements = ColumnBuilder(type: element)
-                var inputs = KeptList<Int32>()
+                var inputs = PooledList<Int32>()
                 for row in 0..<count where validity?.isValid(row) ?? true {
                     operands[0].withRaw(row) { raw in
                         let array = ArrayBytes(raw, element: element)

@@ -25,11 +25,11 @@ package struct TableFunction: Sendable {
     /// The rows that a batch of input rows gives.
     package struct Rows {
         /// For each output row, the input row that it comes from; ascending.
-        package var inputs: KeptList<Int32>
+        package var inputs: PooledList<Int32>
         /// The function's columns, each with `inputs.count` rows.
         package var columns: [Column]
 
-        package init(inputs: KeptList<Int32>, columns: [Column]) {
+        package init(inputs: PooledList<Int32>, columns: [Column]) {
             self.inputs = inputs
             self.columns = columns
         }

@@ -38,9 +38,9 @@ enum WindowFunctions {
     }
 
     private struct Windows {
-        var inputs = KeptList<Int32>()
-        var starts = KeptList<Int64>()
-        var ends = KeptList<Int64>()
+        var inputs = PooledList<Int32>()
+        var starts = PooledList<Int64>()
+        var ends = PooledList<Int64>()
 
         /// Adds the windows of a row. False if there can be none of this slide and size.
         mutating func add(_ row: Int, _ time: Int64, _ slide: Interval, _ size: Interval, cumulates: Bool) -> Bool {

@@ -61,28 +61,28 @@ package struct JobOrder: Sendable {
     let id: ID
     let subject: String?
     let delay: Duration
-    let takesTurns: Bool
+    let isExclusive: Bool
     /// As it is before its first step.
     let job: any Job
 
     /// - Parameters:
     ///   - key: tells it from others of its kind, if `subject` may change.
     ///   - delay: the time before its first step.
-    ///   - takesTurns: whether only one job of its kind may be in a step.
+    ///   - isExclusive: whether only one job of its kind may be in a step.
     package init(
         _ kind: String, of subject: String? = nil, key: String? = nil, after delay: Duration = .zero,
-        takesTurns: Bool = false, _ job: any Job
+        isExclusive: Bool = false, _ job: any Job
     ) {
         id = ID(kind: kind, key: key ?? subject ?? "")
         self.subject = subject
         self.delay = delay
-        self.takesTurns = takesTurns
+        self.isExclusive = isExclusive
         self.job = job
     }
 }
 
 /// A job that keeps nothing between its steps.
-package struct Chore: Job {
+package struct StatelessJob: Job {
     private let body: @Sendable () async throws -> Wake
 
     package init(_ body: @escaping @Sendable () async throws -> Wake) { self.body = body }
@@ -91,7 +91,7 @@ package struct Chore: Job {
 }
 
 /// A job that remembers one value from step to step.
-package struct Routine<State: Sendable>: Job {
+package struct StatefulJob<State: Sendable>: Job {
     private var state: State
     private let body: @Sendable (inout State) async throws -> Wake
 

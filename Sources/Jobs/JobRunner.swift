@@ -5,7 +5,7 @@ internal import Synchronization
 package final class JobRunner: Sendable {
     /// The jobs of one call of ``run(listing:_:)``.
     private struct Group {
-        let bell: Doorbell
+        let signal: AsyncSignal
         let followsCatalog: Bool
         var schedule = JobSchedule()
         var tasks: [JobOrder.ID: Task<Void, Never>] = [:]
@@ -17,7 +17,7 @@ package final class JobRunner: Sendable {
     private let start: ContinuousClock.Instant = .now
     private let report: @Sendable (JobLine) -> Void
 
-    private let pace: Int = Rehearsal.current?.pace ?? 1
+    private let pace: Int = SimulationHooks.current?.pace ?? 1
     private var now: Duration { (.now - start) * pace }
 
     /// `report` is called once for each reason why a job is held up.
@@ -27,9 +27,9 @@ package final class JobRunner: Sendable {
     /// whenever the catalog changes. When the task is cancelled, this returns after all steps have ended.
     @concurrent
     package func run(listing interval: Duration? = nil, _ orders: @Sendable () async -> [JobOrder]) async {
-        let bell = Doorbell()
-        let id = ObjectIdentifier(bell)
-        groups.withLock { $0[id] = Group(bell: bell, followsCatalog: interval == nil) }
+        let signal = AsyncSignal()
+        let id = ObjectIdentifier(signal)
+        groups.withLock { $0[id] = Group(signal: signal, followsCatalog: interval == nil) }
         while !Task.isCancelled {
             let isDue: Bool? = update(id) { group in
                 guard group.listing <= now else { return false }
@@ -42,7 +42,7 @@ package final class JobRunner: Sendable {
                 for task in gone ?? [] { task.cancel() }
             }
             // Steps that are due at about the same time share one wake-up.
-            await bell.wait(atMost: max((update(id, begin) ?? now) - now, .milliseconds(20)) / pace)
+            await signal.wait(atMost: max((update(id, begin) ?? now) - now, .milliseconds(20)) / pace)
         }
         let tasks = groups.withLock { $0.removeValue(forKey: id)?.tasks ?? [:] }.values
         for task in tasks { task.cancel() }
@@ -51,20 +51,20 @@ package final class JobRunner: Sendable {
 
     /// Returns when there is more to do.
     private func begin(_ group: inout Group) -> Duration {
-        let (turns, next) = group.schedule.begin(now: now)
-        for turn in turns { group.tasks[turn.id] = Task { [bell = group.bell] in await take(turn, bell) } }
+        let (steps, next) = group.schedule.begin(now: now)
+        for step in steps { group.tasks[step.id] = Task { [signal = group.signal] in await take(step, signal) } }
         return min(next, group.listing)
     }
 
-    private func take(_ given: JobSchedule.Turn, _ bell: Doorbell) async {
-        var turn: JobSchedule.Turn = given
-        await turn.take()
-        let heldUp: JobLine?? = update(ObjectIdentifier(bell)) { group in
-            group.tasks[turn.id] = nil
-            return group.schedule.end(turn, now: now)
+    private func take(_ given: JobSchedule.Step, _ signal: AsyncSignal) async {
+        var step: JobSchedule.Step = given
+        await step.take()
+        let heldUp: JobLine?? = update(ObjectIdentifier(signal)) { group in
+            group.tasks[step.id] = nil
+            return group.schedule.end(step, now: now)
         }
         if case let line?? = heldUp { report(line) }
-        bell.ring()
+        signal.notify()
     }
 
     private func update<Value: Sendable>(_ id: ObjectIdentifier, _ change: (inout Group) -> Value) -> Value? {
@@ -76,7 +76,7 @@ package final class JobRunner: Sendable {
             for index in Array(all.indices) {
                 let lists: Bool = event == .catalog && all.values[index].followsCatalog
                 if lists { all.values[index].listing = .zero }
-                if all.values[index].schedule.hear(event) || lists { all.values[index].bell.ring() }
+                if all.values[index].schedule.hear(event) || lists { all.values[index].signal.notify() }
             }
         }
     }

@@ -1,7 +1,7 @@
 /// Decides which jobs take a step. It has no clock and no tasks, so a simulation can run it. Times count from any fixed point.
 package struct JobSchedule: Sendable {
     /// One step of a job.
-    package struct Turn: Sendable {
+    package struct Step: Sendable {
         package let id: JobOrder.ID
         fileprivate var job: any Job
         fileprivate var outcome: Result<Wake, any Error> = .success(.now)
@@ -41,7 +41,7 @@ package struct JobSchedule: Sendable {
     private var awaited: Set<NodeEvent> = []
 
     /// For so long, an error that is not final is not reported.
-    private static let patience: Duration = .seconds(10)
+    private static let timeout: Duration = .seconds(10)
 
     package init() {}
 
@@ -64,7 +64,7 @@ package struct JobSchedule: Sendable {
     }
 
     /// The steps that are due, and when to ask again unless one ends before.
-    package mutating func begin(now: Duration) -> (turns: [Turn], next: Duration) {
+    package mutating func begin(now: Duration) -> (steps: [Step], next: Duration) {
         var next: Duration = now + Wake.silenceMax
         var due: [(time: Duration, id: JobOrder.ID)] = []
         for (id, entry) in entries where !running.contains(id) {
@@ -76,30 +76,30 @@ package struct JobSchedule: Sendable {
             if time <= now { due.append((time, id)) } else { next = min(next, time) }
         }
         var busy = Set(running.map(\.kind))
-        var turns: [Turn] = []
+        var steps: [Step] = []
         for (_, id) in due.sorted(by: { ($0.time, $0.id.kind, $0.id.key) < ($1.time, $1.id.kind, $1.id.key) }) {
-            guard busy.insert(id.kind).inserted || entries[id]?.order.takesTurns == false,
+            guard busy.insert(id.kind).inserted || entries[id]?.order.isExclusive == false,
                 let job: any Job = entries[id]?.job.take()
             else { continue }
             entries[id]?.since = now
             entries[id]?.heard = eventCount
             running.insert(id)
-            turns.append(Turn(id: id, job: job))
+            steps.append(Step(id: id, job: job))
         }
-        return (turns, next)
+        return (steps, next)
     }
 
     /// Returns the job if it is held up for a new reason.
-    package mutating func end(_ turn: Turn, now: Duration) -> JobLine? {
-        running.remove(turn.id)
+    package mutating func end(_ step: Step, now: Duration) -> JobLine? {
+        running.remove(step.id)
         // It was cancelled, and may have been ordered anew.
-        guard var entry: Entry = entries[turn.id], entry.job == nil else { return nil }
-        defer { entries[turn.id] = entry }
-        entry.job = turn.job
+        guard var entry: Entry = entries[step.id], entry.job == nil else { return nil }
+        defer { entries[step.id] = entry }
+        entry.job = step.job
         entry.since = now
         entry.steps += 1
         do {
-            entry.wake = try turn.outcome.get()
+            entry.wake = try step.outcome.get()
             // Work of several steps may come to the same error again.
             if entry.wake != .now { entry.trouble = nil }
             return nil
@@ -118,7 +118,7 @@ package struct JobSchedule: Sendable {
         let pause: Duration = min(max((now - trouble.since) / 8, .seconds(1)), entry.order.job.pauseMax)
         // Mostly, another change has come first.
         entry.wake = !isFinal && trouble.count <= 3 ? .on(.catalog, within: pause) : .after(pause)
-        guard isFinal || now - trouble.since >= patience else { return false }
+        guard isFinal || now - trouble.since >= timeout else { return false }
         return exchange(&trouble.told, with: trouble.message) != trouble.message
     }
 

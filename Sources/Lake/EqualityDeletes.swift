@@ -20,7 +20,7 @@ package struct EqualityDeletes {
     ///
     /// - Parameter fields: the place of each in the file, or else the JSON of its value in all rows.
     package static func values(
-        of fields: [(place: Int?, value: String)], group: Int, of footer: ParquetFooter, _ pieces: [FilePiece]
+        of fields: [(place: Int?, value: String)], group: Int, of footer: ParquetFooter, _ chunks: [FileChunk]
     )
         async throws -> [RowHash]
     {
@@ -32,7 +32,7 @@ package struct EqualityDeletes {
                 continue
             }
             let texts: ColumnBuilder = ColumnBuilder(type: .text)
-            try await footer.forEachLines(of: group, names: [place: ""], pieces) { lines in
+            try await footer.forEachLines(of: group, names: [place: ""], chunks) { lines in
                 lines.withUnsafeBytes {
                     for line in $0.split(separator: 0x0A) { texts.append(raw: UnsafeRawBufferPointer(rebasing: line)) }
                 }

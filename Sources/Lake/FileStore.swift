@@ -19,7 +19,7 @@ package protocol FileStore: Sendable {
 }
 
 /// The bytes of a file from an offset on.
-package struct FilePiece: Sendable {
+package struct FileChunk: Sendable {
     package let offset: Int
     package let bytes: [UInt8]
 
@@ -42,12 +42,12 @@ package struct FilePiece: Sendable {
     }
 }
 
-extension [FilePiece] {
+extension [FileChunk] {
     /// One of them must have these bytes.
     func bytes(_ range: Range<Int>) -> ArraySlice<UInt8> {
-        for piece in self where piece.offset <= range.lowerBound && range.upperBound <= piece.offset + piece.bytes.count
+        for chunk in self where chunk.offset <= range.lowerBound && range.upperBound <= chunk.offset + chunk.bytes.count
         {
-            return piece.bytes[(range.lowerBound - piece.offset)..<(range.upperBound - piece.offset)]
+            return chunk.bytes[(range.lowerBound - chunk.offset)..<(range.upperBound - chunk.offset)]
         }
         preconditionFailure("the bytes \(range) were not fetched")
     }
@@ -55,10 +55,10 @@ extension [FilePiece] {
 
 extension FileStore {
     /// Fetches all ranges at once.
-    package func pieces(of name: String, _ ranges: [Range<Int>]) async throws -> [FilePiece] {
-        try await withThrowingTaskGroup(of: FilePiece.self) { group in
-            for range in FilePiece.joined(ranges) {
-                group.addTask { FilePiece(offset: range.lowerBound, bytes: try await read(name, range)) }
+    package func chunks(of name: String, _ ranges: [Range<Int>]) async throws -> [FileChunk] {
+        try await withThrowingTaskGroup(of: FileChunk.self) { group in
+            for range in FileChunk.joined(ranges) {
+                group.addTask { FileChunk(offset: range.lowerBound, bytes: try await read(name, range)) }
             }
             return try await group.reduce(into: []) { $0.append($1) }
         }

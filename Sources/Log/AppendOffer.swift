@@ -12,7 +12,7 @@ package final class AppendOffer: Sendable {
     package struct Accepted: Sendable {
         package let firstOffset: Int64
         /// The log's place after that commit.
-        package let mark: AppendMark
+        package let mark: AppendCursor
     }
 
     typealias Outcome = Result<Accepted?, LogError>
@@ -23,13 +23,13 @@ package final class AppendOffer: Sendable {
         case over(Outcome)
     }
 
-    let mark: AppendMark
+    let mark: AppendCursor
     let make: Maker
     private let isDue: @Sendable () -> Bool
     private let state = Mutex(State.open)
 
     /// - Parameter isDue: while it is false, commits pass the offer over.
-    package init(since mark: AppendMark, isDue: @escaping @Sendable () -> Bool, make: @escaping Maker) {
+    package init(since mark: AppendCursor, isDue: @escaping @Sendable () -> Bool, make: @escaping Maker) {
         self.mark = mark
         self.isDue = isDue
         self.make = make

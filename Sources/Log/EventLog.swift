@@ -47,7 +47,7 @@ package protocol EventLog: Sendable {
 
     /// The ends of the partitions that have got records since `mark` was given out, as one consistent cut, and a new
     /// mark. If the log cannot tell which these are, the ends are nil: ask for the bounds of all.
-    func ends(since mark: AppendMark) async throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendMark)
+    func ends(since mark: AppendCursor) async throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendCursor)
 
     /// Takes the ends that an epoch has, so that it need not ask for them again.
     func note(ends: [TopicPartition: Int64])
@@ -106,8 +106,8 @@ extension EventLog {
 
     package func confirmEnd(of partition: TopicPartition) async throws(LogError) {}
 
-    package func ends(since mark: AppendMark) async throws(LogError) -> (
-        ends: [TopicPartition: Int64]?, mark: AppendMark
+    package func ends(since mark: AppendCursor) async throws(LogError) -> (
+        ends: [TopicPartition: Int64]?, mark: AppendCursor
     ) { (nil, mark) }
 
     package func checkRoom() async throws(LogError) {}
@@ -335,7 +335,7 @@ package struct PartitionBounds: Sendable, Equatable {
 }
 
 /// A place in the order of all appends to a log. A new one names none.
-package struct AppendMark: Sendable {
+package struct AppendCursor: Sendable {
     /// The embedded log's newest batches at that time, the newest first: row, topic, partition and first offset.
     var batches: [[Int64]] = []
     /// The number of its newest commit then, and how often this process had been told of commits.

@@ -47,8 +47,8 @@ package struct PackedRecords: Sendable, Equatable, Codable {
         return blob
     }
 
-    private static func place(_ count: Int) -> BatchCodec.Place {
-        BatchCodec.Place(topic: 0, partition: 0, firstOffset: 0, count: Int64(count), appendTime: 0)
+    private static func place(_ count: Int) -> BatchCodec.Location {
+        BatchCodec.Location(topic: 0, partition: 0, firstOffset: 0, count: Int64(count), appendTime: 0)
     }
 
     // MARK: Between nodes

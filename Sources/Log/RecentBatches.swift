@@ -22,7 +22,7 @@ package final class RecentBatches: Sendable {
     }
 
     private struct Entry {
-        let place: BatchCodec.Place
+        let place: BatchCodec.Location
         let records: RecordSet
         let parsed: (any ParsedForm)?
         let number: Int
@@ -70,7 +70,7 @@ package final class RecentBatches: Sendable {
     /// How many batches it has ever got.
     package var addedCount: Int { state.withLock { $0.addedCount } }
 
-    /// While it exists, a partition's batches stay for two readers: the main lane, and a backfill behind it.
+    /// While it exists, a partition's batches stay for two readers: the main dataflow, and a backfill behind it.
     package final class Follower: Sendable {
         private let batches: RecentBatches
         private let partition: TopicPartition
@@ -92,7 +92,7 @@ package final class RecentBatches: Sendable {
     }
 
     /// If the readers are behind, new batches are passed over: the older ones are needed first.
-    func add(_ append: PartitionAppend, at place: BatchCodec.Place) {
+    func add(_ append: PartitionAppend, at place: BatchCodec.Location) {
         state.withLock { state in
             if abs(place.appendTime - state.sweptAt) > Self.ageMax / 2 {
                 state.sweptAt = place.appendTime
@@ -154,7 +154,7 @@ package final class RecentBatches: Sendable {
     }
 
     /// The records of a large batch that the database has at this place.
-    func peek(_ partition: TopicPartition, at place: BatchCodec.Place) -> RecordSet? {
+    func peek(_ partition: TopicPartition, at place: BatchCodec.Location) -> RecordSet? {
         let entry: Entry? = state.withLock { $0.entries[Start(partition: partition, offset: place.firstOffset)] }
         guard let entry, entry.place == place, entry.records.bytes.count >= Self.largeBytesMin else { return nil }
         return entry.records

@@ -4,13 +4,13 @@ internal import Logging
 
 /// The items of the checklist in docs/production.md whose lack would show only after a loss or a leak: backups and users.
 final class Checklist: Sendable {
-    private let coordinator: Coordinator
+    private let runtime: NodeRuntime
     private let gate: Gate
     /// When the newest backup was made, in microseconds since 1970, or 0 if none was. nil until the log has been read.
     private let backupTime: Mutexed<Int64?> = Mutexed(nil)
 
-    init(_ coordinator: Coordinator, _ gate: Gate) {
-        self.coordinator = coordinator
+    init(_ runtime: NodeRuntime, _ gate: Gate) {
+        self.runtime = runtime
         self.gate = gate
     }
 
@@ -40,10 +40,10 @@ final class Checklist: Sendable {
     /// The job that reads the notes of backups from the log, so that the status never waits for the log. Once after the
     /// start, it writes the open items to `logger`.
     func order(telling logger: Logger?) -> JobOrder {
-        let job = Routine<Logger?>(logger) { [self] untold in
-            guard await coordinator.status(isBrief: true).isReady else { return .after(.milliseconds(500)) }
+        let job = StatefulJob<Logger?>(logger) { [self] untold in
+            guard await runtime.status(isBrief: true).isReady else { return .after(.milliseconds(500)) }
             let time: Int64
-            do throws(CoordinationError) { time = try await coordinator.backupNotes().map(\.time).max() ?? 0 } catch {
+            do throws(CoordinationError) { time = try await runtime.backupNotes().map(\.time).max() ?? 0 } catch {
                 // The status tells of an outage anyway.
                 return .after(.seconds(10))
             }

@@ -4,10 +4,10 @@ internal import Logging
 
 extension LogLocation {
     /// How long a node that starts waits for its brokers. They may be starting, too.
-    private static let brokersPatience = Duration.seconds(60)
+    private static let brokersTimeout = Duration.seconds(60)
 
     func openForNode(readAheadBytes: Int, _ logger: Logger) async throws -> any StoredLog {
-        let deadline = ContinuousClock.now + Self.brokersPatience
+        let deadline = ContinuousClock.now + Self.brokersTimeout
         var opened: (any StoredLog)?
         while true {
             do throws(LogError) {

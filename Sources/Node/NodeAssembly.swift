@@ -17,7 +17,7 @@ internal import UnixSignals
 /// Puts a node together. This is the one place where the concrete types meet.
 struct NodeAssembly {
     let settings: NodeSettings
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let sessions: Sessions
     let edited: EditedCode
     private let queries = QueryMetrics()
@@ -34,7 +34,7 @@ struct NodeAssembly {
 
     init(_ settings: NodeSettings, logger: Logger) async throws {
         var settings: NodeSettings = settings
-        let own = OwnPlaces(settings)
+        let own = ProtectedLocations(settings)
         settings.files.own = own
         self.settings = settings
         let fields = LogFields()
@@ -42,7 +42,7 @@ struct NodeAssembly {
         handler.metadataProvider = fields.provider
         let logger = Logger(label: logger.label) { [handler] _ in handler }
         self.logger = logger
-        if let path: String = settings.adminTokenFile { _ = try KeeperToken.read(path) }
+        if let path: String = settings.adminTokenFile { _ = try AdminToken.read(path) }
         directory = try DataDirectory(settings.data)
         edited = EditedCode(data: settings.data, logger)
         let memory = MemoryLimit.budget(settings.memory)
@@ -51,7 +51,7 @@ struct NodeAssembly {
             folder: settings.data, memory: settings.memory / MemoryLimit.backlogShare, disk: settings.backlogDisk,
             flag: "--backlog-disk", logger, whenFull: "more dead letters or changes of sinks cannot go to disk")
         MemoryLimit.enforce(settings.memory, folder: settings.data, logger)
-        ProcessorTime.set(cores: settings.workers)
+        CPUTime.set(cores: settings.workers)
         let known = KnownLog(directory)
         try known.checkThere(settings)
         if let problem = settings.log.problem { logger.warning("\(problem)") }
@@ -66,10 +66,10 @@ struct NodeAssembly {
         if http.isEveryAddress, let own: Endpoint = settings.cluster?.address {
             http = Endpoint(host: own.host, port: settings.port)
         }
-        var seat = link?.seat(directory: directory.id, http: http, workers: settings.workers)
-        if settings.isSafe { seat?.description.isSafe = true }
-        if !PluginRegistry.all.isEmpty { seat?.description.plugins = PluginRegistry.all.map(\.signature.key) }
-        var configuration = CoordinatorConfiguration(
+        var clusterContext = link?.clusterContext(directory: directory.id, http: http, workers: settings.workers)
+        if settings.isSafe { clusterContext?.description.isSafe = true }
+        if !PluginRegistry.all.isEmpty { clusterContext?.description.plugins = PluginRegistry.all.map(\.signature.key) }
+        var configuration = RuntimeConfiguration(
             workers: settings.workers,
             connectors: .standard(
                 folders: settings.files, poster: HTTPPoster(targets: settings.postTargets),
@@ -96,13 +96,13 @@ struct NodeAssembly {
                 "this log was restored or copied, so these stay off until `dataprism backup resume`",
                 metadata: ["off": "\(held.names.joined(separator: ", "))"])
         }
-        configuration.trap = TrapFile.watch(path: settings.data + "/trap")
-        coordinator = Coordinator(log: log, configuration: configuration, logger: logger, cluster: seat)
-        own.follow(coordinator, log: log)
-        sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all) { [queries] in queries.record($0) }
+        configuration.crashFile = CrashFile.watch(path: settings.data + "/trap")
+        runtime = NodeRuntime(log: log, configuration: configuration, logger: logger, cluster: clusterContext)
+        own.follow(runtime, log: log)
+        sessions = Sessions(runtime, system: AllSystemSchemas(), features: .all) { [queries] in queries.record($0) }
     }
 
-    /// Runs the coordinator, the HTTP server and `body`, until one of them ends or a signal asks to stop.
+    /// Runs the node runtime, the HTTP server and `body`, until one of them ends or a signal asks to stop.
     ///
     /// - Parameter logsChecklist: whether the start writes the open items of the ``Checklist`` to the node's output.
     func run(
@@ -113,20 +113,20 @@ struct NodeAssembly {
         let bound = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         if !serving { bound.continuation.yield() }
         var services: [any Service] = [
-            CoordinatorService(coordinator: coordinator, link: link, failure: failure, mayBegin: bound.stream)
+            RuntimeService(runtime: runtime, link: link, failure: failure, mayBegin: bound.stream)
         ]
         var gate: Gate?
         var orders: [JobOrder] = NodeCertificates(settings)?.orders(logger) ?? []
         if serving {
             var api: HTTPAPI = HTTPAPI(
-                sessions: sessions, coordinator: coordinator, settings: settings, link: link, queries: queries,
+                sessions: sessions, runtime: runtime, settings: settings, link: link, queries: queries,
                 logger: logger)
             api.gate.heldLogIns.with { $0 = held?.logIns }
             gate = api.gate
             orders.append(api.checklist.order(telling: logsChecklist ? logger : nil))
             let postgres: PostgresService?
             do {
-                postgres = try await PostgresService(sessions, coordinator, api.gate, settings, logger)
+                postgres = try await PostgresService(sessions, runtime, api.gate, settings, logger)
             } catch {
                 await log.close()
                 throw error
@@ -144,11 +144,11 @@ struct NodeAssembly {
             orders.append(
                 JobOrder(
                     "holds and moves",
-                    Routine<(home: LogHome?, stamp: Int64?)>((nil, nil)) { [gate] in
+                    StatefulJob<(home: LogHome?, stamp: Int64?)>((nil, nil)) { [gate] in
                         try await assembly.followHolds(&$0, gate)
                     }))
         }
-        services.append(BodyService { [orders] in await assembly.coordinator.jobs.run { orders } })
+        services.append(BodyService { [orders] in await assembly.runtime.jobs.run { orders } })
         services.append(
             BodyService {
                 do {
@@ -161,7 +161,7 @@ struct NodeAssembly {
                 }
             })
         let ended = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-        services = services.map { PatientService(service: $0, ended: ended.continuation) }
+        services = services.map { LingeringService(service: $0, ended: ended.continuation) }
         services.append(EndService(ended: ended.stream))
         var configuration = ServiceGroupConfiguration(
             services: services.map {
@@ -194,7 +194,7 @@ extension NodeAssembly {
         if home.asksForNodes == true { try await LogHome.change(in: log) { $0.asksForNodes = nil } }
         seen = (home, stamp)
         gate?.heldLogIns.with { $0 = home.held?.logIns }
-        if known != home { await coordinator.release(to: home.holds(settings.log)) }
+        if known != home { await runtime.release(to: home.holds(settings.log)) }
         return .after(home.held == nil ? LogHome.interval : .seconds(1))
     }
 
@@ -208,13 +208,13 @@ extension NodeAssembly {
     }
 }
 
-/// Runs the coordinator as a service. A graceful stop makes a last snapshot. A node of a cluster then hands over its work
+/// Runs the node runtime as a service. A graceful stop makes a last snapshot. A node of a cluster then hands over its work
 /// and leaves.
-private struct CoordinatorService: Service {
-    let coordinator: Coordinator
+private struct RuntimeService: Service {
+    let runtime: NodeRuntime
     let link: ClusterLink?
     let failure: Mutexed<String?>
-    /// Gives an element when the coordinator may begin. It ends without one if the node cannot start.
+    /// Gives an element when the node runtime may begin. It ends without one if the node cannot start.
     let mayBegin: AsyncStream<Void>
 
     func run() async throws {
@@ -224,16 +224,16 @@ private struct CoordinatorService: Service {
                 return try await gracefulShutdown()
             }
             try await withThrowingTaskGroup(of: Void.self) { group in
-                group.addTask { if let link { try await link.run(coordinator) } else { try await coordinator.run() } }
+                group.addTask { if let link { try await link.run(runtime) } else { try await runtime.run() } }
                 group.addTask {
                     do {
                         try await gracefulShutdown()
                     } catch {
                         return
                     }
-                    await coordinator.makeLastSnapshot()
+                    await runtime.makeLastSnapshot()
                     guard link != nil else { return }
-                    await coordinator.leave("asked to stop")
+                    await runtime.leave("asked to stop")
                     try await Task.sleep(for: Self.leaveLimit)
                 }
                 try await group.next()
@@ -249,7 +249,7 @@ private struct CoordinatorService: Service {
         }
     }
 
-    /// Longer than ``NodeLife/Settings/drainTimeout``, so only a node that cannot reach the log stops without having left.
+    /// Longer than ``NodeLifecycle/Settings/drainTimeout``, so only a node that cannot reach the log stops without having left.
     private static let leaveLimit = Duration.seconds(25)
 }
 
@@ -297,7 +297,7 @@ extension Error {
 ///
 /// The group stops its services one after the other. It treats one that ends on its own meanwhile as a fault, cancels
 /// the rest and does not say why.
-private struct PatientService: Service {
+private struct LingeringService: Service {
     let service: any Service
     let ended: AsyncStream<Void>.Continuation
 
@@ -333,9 +333,9 @@ private struct BodyService: Service {
 extension NodeAssembly {
     /// For a command that ends by itself, and so cannot wait for a missing plug-in. False if the node was stopped.
     func becomesReady() async throws(CommandFailure) -> Bool {
-        while await !coordinator.waitUntilReady(atMost: .milliseconds(100)) {
-            if let pause: String = await coordinator.pluginPause { throw CommandFailure(pause) }
-            if await coordinator.status(isBrief: true).phase == .stopped || Task.isCancelled { return false }
+        while await !runtime.waitUntilReady(atMost: .milliseconds(100)) {
+            if let pause: String = await runtime.pluginPause { throw CommandFailure(pause) }
+            if await runtime.status(isBrief: true).phase == .stopped || Task.isCancelled { return false }
         }
         return true
     }

@@ -35,12 +35,13 @@ struct PostgresService: Service {
     let address: String
 
     /// Takes the port at once, so that a node that cannot serve does not join its cluster. nil if the port is off.
-    init?(_ sessions: Sessions, _ coordinator: Coordinator, _ gate: Gate, _ settings: NodeSettings, _ logger: Logger)
+    init?(_ sessions: Sessions, _ runtime: NodeRuntime, _ gate: Gate, _ settings: NodeSettings, _ logger: Logger)
         async throws
     {
         guard let wanted: PostgresAddress = settings.postgres else { return nil }
-        let door: PostgresDoor = PostgresDoor(gate: gate, coordinator: coordinator, settings: settings)
-        server = PostgresServer(sessions, memory: coordinator.memory, door: door)
+        let authenticator: PostgresAuthenticator = PostgresAuthenticator(
+            gate: gate, runtime: runtime, settings: settings)
+        server = PostgresServer(sessions, memory: runtime.memory, authenticator: authenticator)
         // The node's other ports are not taken yet.
         let ports: [Int] = wanted.ports.filter { $0 == 0 || $0 != settings.port && $0 != settings.cluster?.listen.port }
         do {

@@ -36,18 +36,20 @@ enum ArrowForm {
 
 /// An `ArrowSchema` that is lent to plug-ins. It is never freed.
 // SAFETY: nothing writes to it after it is made.
-struct LentSchema: @unchecked Sendable {
+struct BorrowedSchema: @unchecked Sendable {
     let pointer: UnsafeMutablePointer<ArrowSchema> = .allocate(capacity: 1)
 
     init(_ type: DataType, name: String? = nil) {
-        self.init(ArrowForm.format(of: type), name, type.element.map { [LentSchema($0, name: "item")] } ?? [])
+        self.init(ArrowForm.format(of: type), name, type.element.map { [BorrowedSchema($0, name: "item")] } ?? [])
     }
 
-    init(listOf element: DataType, name: String? = nil) { self.init("+l", name, [LentSchema(element, name: "item")]) }
+    init(listOf element: DataType, name: String? = nil) {
+        self.init("+l", name, [BorrowedSchema(element, name: "item")])
+    }
 
-    init(batch columns: [LentSchema]) { self.init("+s", nil, columns) }
+    init(batch columns: [BorrowedSchema]) { self.init("+s", nil, columns) }
 
-    private init(_ format: String, _ name: String?, _ children: [LentSchema]) {
+    private init(_ format: String, _ name: String?, _ children: [BorrowedSchema]) {
         func kept<Element>(_ elements: [Element]) -> UnsafeMutablePointer<Element> {
             let copy: UnsafeMutablePointer<Element> = .allocate(capacity: max(elements.count, 1))
             copy.initialize(from: elements, count: elements.count)

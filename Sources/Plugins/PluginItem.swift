@@ -20,7 +20,7 @@ struct PluginItem: @unchecked Sendable {
     var timeout: Double = .infinity
 
     /// nil if the call must go to another process. A library runs in the node only for views, whose traps are dealt with.
-    var local: UnsafePointer<DataprismItem>? { pool == nil || OutsideWork.isForView ? pointer : nil }
+    var local: UnsafePointer<DataprismItem>? { pool == nil || ExternalWork.isForView ? pointer : nil }
 
     /// Calls it in another process. If that gives no answer, the views that need it are suspended: a dead letter would
     /// depend on luck.
@@ -36,7 +36,9 @@ struct PluginItem: @unchecked Sendable {
             }
             return try read(&answer, note)
         } catch {
-            if error.isOfHost, error.code != .queryCanceled { OutsideWork.fail("\(signature.title): \(error.message)") }
+            if error.isOfHost, error.code != .queryCanceled {
+                ExternalWork.fail("\(signature.title): \(error.message)")
+            }
             throw error
         }
     }

@@ -53,7 +53,7 @@ package enum PluginLibrary {
 
     /// Loads the Python files again, all or none. Returns the keys of their items. Running views keep the code that they have.
     package static func reload(_ paths: [String], _ settings: HostSettings) async throws -> Set<String> {
-        let all: [PluginRegistry.Entry] = try await OwnThread().run { () throws(ConnectorError) in
+        let all: [PluginRegistry.Entry] = try await DedicatedThread().run { () throws(ConnectorError) in
             var known: [PluginSignature] = []
             do {
                 return try paths.flatMap(files).filter { $0.hasSuffix(".py") }.flatMap {

@@ -11,7 +11,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     private static let messageBytesMax: Int = 2_000
 
     /// What the plug-in tells during a call.
-    private final class Told {
+    private final class CallOutput {
         let states: ColumnBuilder
         var wakes: [Int64] = []
         var taken: [Int32] = []
@@ -23,7 +23,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
             taken.reserveCapacity(keys)
         }
 
-        static func of(_ call: Call?) -> Told {
+        static func of(_ call: Call?) -> CallOutput {
             Unmanaged.fromOpaque(call.unsafelyUnwrapped.pointee.node).takeUnretainedValue()
         }
     }
@@ -95,7 +95,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
                     rows: try reader.columns(rowTypes, &invalid), failures: note.failures ?? [], invalid: invalid)
             }
         }
-        let told: Told = Told(keys: input[0].count)
+        let told: CallOutput = CallOutput(keys: input[0].count)
         let output: ArrowArray = invoke(local, input, until: until, told)
         let made: ArrowImport = ArrowImport(output)
         if let whole = told.failures.first(where: { !(0..<input[0].count).contains($0.key) || $0.row >= input[2].count }
@@ -121,7 +121,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         return message
     }
 
-    private func invoke(_ local: UnsafePointer<DataprismItem>, _ input: [Column], until: Int64, _ told: Told)
+    private func invoke(_ local: UnsafePointer<DataprismItem>, _ input: [Column], until: Int64, _ told: CallOutput)
         -> ArrowArray
     {
         let arrays: UnsafeMutablePointer<ArrowArray> = .allocate(capacity: 2)
@@ -133,7 +133,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         (own.input, own.output) = (UnsafePointer(arrays), arrays + 1)
         own.node = Unmanaged.passUnretained(told).toOpaque()
         own.keep = { call, state, size, wake, taken in
-            let told: Told = Told.of(call)
+            let told: CallOutput = CallOutput.of(call)
             let count: Int = state == nil || size < 0 ? 0 : Int(size)
             told.states.append(
                 utf8: UnsafeBufferPointer(start: state?.assumingMemoryBound(to: UInt8.self), count: count))
@@ -141,7 +141,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
             told.taken.append(taken)
         }
         own.fail = { call, key, row, time, message in
-            Told.of(call).failures.append(
+            CallOutput.of(call).failures.append(
                 .init(
                     key: Int(key), row: Int(row), time: time,
                     message: message.map { String(cString: $0) } ?? "it has failed"))

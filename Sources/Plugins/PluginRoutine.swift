@@ -20,8 +20,8 @@ struct PluginRoutine: @unchecked Sendable {
     private let method: Method
     /// The type of each input, and whether a row has a list of such values.
     private let parts: [(type: DataType, isList: Bool)]
-    private let input: LentSchema
-    private let output: LentSchema
+    private let input: BorrowedSchema
+    private let output: BorrowedSchema
     private let types: [DataType]
     private let givesBatch: Bool
     /// nil unless it is a function of single rows.
@@ -39,16 +39,17 @@ struct PluginRoutine: @unchecked Sendable {
         }
         if isAggregate, item.adds { inputs = [("state", .bytea, false)] + (method == .compute ? [] : inputs) }
         (self.item, self.method, parts) = (item, method, inputs.map { ($0.type, $0.isList) })
-        input = LentSchema(
+        input = BorrowedSchema(
             batch: inputs.map {
-                $0.isList ? LentSchema(listOf: $0.type, name: $0.name) : LentSchema($0.type, name: $0.name)
+                $0.isList ? BorrowedSchema(listOf: $0.type, name: $0.name) : BorrowedSchema($0.type, name: $0.name)
             })
         givesBatch = own.kind == .table
         earlier = own.kind == .scalar ? EarlierResults() : nil
         types = method == .compute ? (givesBatch ? [.integer] : []) + own.results.map(\.type) : [.bytea]
         let names: [String?] = ["_input"] + own.results.map(\.name)
         output =
-            givesBatch ? LentSchema(batch: zip(types, names).map { LentSchema($0, name: $1) }) : LentSchema(types[0])
+            givesBatch
+            ? BorrowedSchema(batch: zip(types, names).map { BorrowedSchema($0, name: $1) }) : BorrowedSchema(types[0])
     }
 
     private final class Failures {
@@ -146,7 +147,7 @@ struct PluginRoutine: @unchecked Sendable {
         errors += answer.errors.map { error in
             named(RowError(row: rows.map { Int($0[error.row]) } ?? error.row, code: error.code, message: error.message))
         }
-        var origins = KeptList<Int32>()
+        var origins = PooledList<Int32>()
         answer.columns[0].withValues(as: Int32.self) { all in for row in all { origins.append(rows?[Int(row)] ?? row) }
         }
         return TableFunction.Rows(inputs: origins, columns: Array(answer.columns.dropFirst()))
@@ -160,7 +161,7 @@ struct PluginRoutine: @unchecked Sendable {
         let count: Int = rows?.count ?? count
         let made: Answer = answer(inputs, 0..<count, isWhole: true)
         if checks, count > 0, PluginPurity.isChecked { check(made, inputs, count: count) }
-        if let earlier, count > 0, made.errors.isEmpty, item.local == nil, OutsideWork.isForView {
+        if let earlier, count > 0, made.errors.isEmpty, item.local == nil, ExternalWork.isForView {
             compare(made.columns[0], of: inputs.map(\.column), with: earlier)
         }
         return (rows, made)

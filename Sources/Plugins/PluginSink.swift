@@ -13,11 +13,11 @@ actor PluginSink: SinkTarget {
     private let transport: PluginTransport
     private let secrets: Secrets
     private let rowsMax: Int
-    private let thread: OwnThread = OwnThread()
+    private let thread: DedicatedThread = DedicatedThread()
     private var link: PluginLink?
     /// The batch that is on its way, and how many of its slices have arrived.
     private var begun: (epoch: Epoch, slices: Int) = (0, 0)
-    private var kept: KeptText?
+    private var kept: CachedText?
 
     private static let bytesMax: Int = 8 << 20
 
@@ -57,9 +57,9 @@ actor PluginSink: SinkTarget {
         let note: [Substring] = batch.record.note?.split(separator: ",") ?? []
         if begun.epoch != epoch { (begun, kept) = ((epoch, 0), nil) }
         let count: Int = max(1, part?.slices ?? note.first.flatMap { Int($0) } ?? 1)
-        let kept: KeptText =
+        let kept: CachedText =
             kept?.ifValid(for: batch)
-            ?? KeptText(SinkText(batch, of: sink, context.format, slices: count, isMessages: true), of: batch)
+            ?? CachedText(SinkText(batch, of: sink, context.format, slices: count, isMessages: true), of: batch)
         self.kept = kept
         let name: String = "\(sink.plainName)-\(epoch)-\(note.last ?? "")" + (sink.task.map { ".\($0)" } ?? "")
         begun.slices = max(begun.slices, part?.slice ?? 0)
@@ -73,7 +73,7 @@ actor PluginSink: SinkTarget {
     }
 
     /// Sends a slice, or the part's rows of it.
-    private func send(_ slice: Int, _ part: SinkPart?, _ kept: KeptText, name: String) throws(ConnectorError) {
+    private func send(_ slice: Int, _ part: SinkPart?, _ kept: CachedText, name: String) throws(ConnectorError) {
         let rows: SinkRows = kept.rows(ofSlice: slice)
         var (bytes, changes): ([UInt8], [DataprismChange]) = ([], [])
         rows.forEach(in: part?.rows) { key, line, isRemoved in

@@ -87,7 +87,7 @@ struct PluginSource: SplitSource {
             if split.hasEnded {
                 batch.set(Self.prefix + split.name, to: nil)
             } else {
-                batch.mark(RecordMark.idle, split.origin, in: table)
+                batch.mark(RecordMarker.idle, split.origin, in: table)
             }
         }
         if !batch.isEmpty { try await task.append(batch) }
@@ -101,16 +101,16 @@ struct PluginSource: SplitSource {
         let isNew: Bool = reply.hasEnded || reply.position != nil && reply.position != split.position
         var batch: TaskBatch = TaskBatch()
         if !reply.added.isEmpty {
-            if !split.hasBegun { batch.mark(RecordMark.begin, split.origin, in: table) }
+            if !split.hasBegun { batch.mark(RecordMarker.begin, split.origin, in: table) }
             let records: RecordSet = try await RecordSet(
                 fetchingFor: reply.added, as: table.context.format, for: table.schema)
             batch.add(records, to: table, from: split.origin)
             (split.silentSince, split.hasBegun) = (.now, true)
         } else if let since = split.silentSince, .now - since > .microseconds(table.schema.idleTimeout) {
-            batch.mark(RecordMark.idle, split.origin, in: table)
+            batch.mark(RecordMarker.idle, split.origin, in: table)
             (split.silentSince, split.hasBegun) = (nil, false)
         }
-        if reply.hasEnded { batch.mark(RecordMark.end, split.origin, in: table) }
+        if reply.hasEnded { batch.mark(RecordMarker.end, split.origin, in: table) }
         (split.position, split.hasEnded) = (reply.position ?? split.position, reply.hasEnded)
         split.waiting = reply.hasEnded ? 0 : reply.waiting ?? (isNew ? nil : 0)
         if isNew { batch.set(Self.prefix + split.name, to: split.stored) }

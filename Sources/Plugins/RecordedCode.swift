@@ -2,14 +2,14 @@ internal import Actors
 internal import Dataflow
 
 /// Code of a plug-in that is not pure.
-struct RecordedCode: Answerer {
+struct RecordedCode: FunctionClient {
     let routine: PluginRoutine
 
     func answer(_ arguments: [Column]) async throws(CallFailure) -> [Result<Datum, CallFailure>] {
         let count: Int = arguments[0].count
         let outcome: Result<PluginRoutine.Answer, RowFailure>
         do throws(ConnectorError) {
-            outcome = try await OwnThread().run { () throws(ConnectorError) in
+            outcome = try await DedicatedThread().run { () throws(ConnectorError) in
                 LongWork.run(until: { Task.isCancelled }) {
                     Result { () throws(RowFailure) in
                         try routine.settled(routine.call(arguments.map { ArrowInput($0) }, count: count), 0..<count)

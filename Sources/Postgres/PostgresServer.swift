@@ -38,13 +38,13 @@ package final class PostgresServer: Sendable {
 
     let sessions: Sessions
     let memory: MemoryBudget
-    let door: any Door
+    let authenticator: any Authenticator
     private let sessionsMax: Int
     private let startingMax: Int
     private let state: Mutex<State> = Mutex(State())
 
-    package init(_ sessions: Sessions, memory: MemoryBudget, door: any Door) {
-        (self.sessions, self.memory, self.door) = (sessions, memory, door)
+    package init(_ sessions: Sessions, memory: MemoryBudget, authenticator: any Authenticator) {
+        (self.sessions, self.memory, self.authenticator) = (sessions, memory, authenticator)
         // The log and the other ports need files, too.
         let files: Int = sysconf(Int32(_SC_OPEN_MAX))
         (sessionsMax, startingMax) = (min(4096, files / 2), min(1024, files / 8))
@@ -62,7 +62,7 @@ package final class PostgresServer: Sendable {
             .childChannelOption(
                 .recvAllocator, value: AdaptiveRecvByteBufferAllocator(minimum: 256, initial: 1024, maximum: 64 << 10)
             )
-            // A client whose machine is gone may have a table's turn. Linux alone would notice after two hours.
+            // A client whose machine is gone may have a table's lock. Linux alone would notice after two hours.
             .childChannelOption(.socketOption(.so_keepalive), value: 1)
             .childChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPIDLE)), value: 60)
             .childChannelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPINTVL)), value: 10)
@@ -125,7 +125,7 @@ package final class PostgresServer: Sendable {
     }
 
     /// Counts a connection that has logged in.
-    func seat(_ pid: Int32) throws(SessionError) {
+    func reserveSlot(_ pid: Int32) throws(SessionError) {
         let hasRoom: Bool = state.withLock { state in
             guard state.sessionCount < sessionsMax else { return false }
             state.sessionCount += 1

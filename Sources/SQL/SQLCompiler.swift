@@ -15,7 +15,7 @@ package struct ParsedStatement: Sendable {
     /// For one binding of a prepared statement.
     package var parameters: Parameters?
     /// For one run of a prepared statement.
-    package var kept: (plan: KeptPlan, values: [Datum])?
+    package var kept: (plan: CachedPlan, values: [Datum])?
     /// Set for the statements of cursors and for COPY.
     package var transfer: Transfer?
 
@@ -85,7 +85,7 @@ package enum SQLCompiler {
     /// Splits the text into statements and parses each. Throws the first error. `arguments` replace `$1` and so on, and
     /// are never read as SQL; with nil, the parameters stay. `own` are the statements that are known besides PostgreSQL's.
     package static func parse(
-        _ text: String, arguments: [String?]? = [], own: [any OwnStatement.Type] = definitions
+        _ text: String, arguments: [String?]? = [], own: [any CustomStatement.Type] = definitions
     ) throws(SQLError) -> [ParsedStatement] {
         let bytes = Array(text.utf8)
         var statements: [ParsedStatement] = []

@@ -34,7 +34,7 @@ package final class AwaitedWrites: Sendable {
 }
 
 extension SessionSettings {
-    /// Whether a read must call ``Platform/awaitWrites(under:_:before:)`` first.
+    /// Whether a read must call ``SessionBackend/awaitWrites(under:_:before:)`` first.
     package var awaitsWrites: Bool { waitsForSources || waitFor != nil }
 
     /// Adds positions or tokens to those of `wait_for`, for protocols that have no `SET`.
@@ -68,7 +68,7 @@ extension Setting {
     ]
 }
 
-extension Platform {
+extension SessionBackend {
     /// Waits until this node's newest epoch has the writes that `settings` ask for, as far as they concern `relations`.
     /// It takes at most ``SessionSettings/waitLimit``.
     ///
@@ -93,7 +93,7 @@ extension Platform {
         wanted.frontier = wanted.frontier.merging(settings.after)
         let limit = min(settings.waitLimit, settings.statementLimit, deadline.map { $0 - .now } ?? settings.waitLimit)
         do throws(WaitFailure) {
-            let epoch = try await coordinator.epoch(covering: wanted, under: relations, until: .now + limit)
+            let epoch = try await runtime.epoch(covering: wanted, under: relations, until: .now + limit)
             settings.waitFor?.epochs.withLock { if $0.count < AwaitedWrites.epochsMax { $0[relations] = epoch } }
             return epoch
         } catch {
@@ -179,7 +179,7 @@ extension SQLSession {
         let awaited = settings.waitFor
         if let pin = transaction?.pin {
             let lacksSources: Bool = settings.waitsForSources && transaction?.hasAwaitedSources != true
-            guard lacksSources || awaited.map({ $0.wholeEpoch.withLock { $0 } ?? .max > pin.moment.epoch }) == true
+            guard lacksSources || awaited.map({ $0.wholeEpoch.withLock { $0 } ?? .max > pin.logPosition.epoch }) == true
             else { return }
             let name: String = lacksSources ? "wait_for_sources" : "wait_for"
             throw SessionError(
@@ -188,8 +188,8 @@ extension SQLSession {
         }
         // The first query fixes the epoch for all later ones, which may read any relation.
         let pinsEpoch = !readsNewest
-        let read = pinsEpoch ? await platform.catalog().0.limited(to: rights).shown.map(\.id) : relations
-        let found: Epoch? = try await platform.epoch(withWritesTo: read, settings, before: deadline)
+        let read = pinsEpoch ? await backend.catalog().0.limited(to: rights).shown.map(\.id) : relations
+        let found: Epoch? = try await backend.epoch(withWritesTo: read, settings, before: deadline)
         transaction?.hasAwaitedSources = pinsEpoch && settings.waitsForSources
         guard let epoch: Epoch = found else { return }
         if pinsEpoch { awaited?.wholeEpoch.withLock { $0 = $0 ?? epoch } }

@@ -7,7 +7,7 @@ package struct BuildWatch {
     package var views: [Relation]
     private let builds: any BuildService
     private let connection: OpenSession?
-    private let news: News
+    private let watch: EventWatch
     private let began: ContinuousClock.Instant = .now
     /// How long after the beginning the next notice is due.
     private var due: Duration = .seconds(1)
@@ -19,12 +19,12 @@ package struct BuildWatch {
         self.views = views
         builds = services
         self.connection = connection
-        news = services.news(of: .catalog)
+        watch = services.watch(of: .catalog)
     }
 
-    /// Waits for news, and tells the progress if that is due. Returns false if the task is cancelled.
+    /// Waits for updates, and tells the progress if that is due. Returns false if the task is cancelled.
     package mutating func pause() async -> Bool {
-        guard await news.next(within: began + due - .now) else { return false }
+        guard await watch.next(within: began + due - .now) else { return false }
         guard .now >= began + due else { return true }
         due += min(due, Self.silenceMax)
         guard let connection else { return true }
@@ -53,7 +53,7 @@ extension OpenSession {
     }
 }
 
-extension Platform {
+extension SessionBackend {
     /// Makes a change, and tells the client how far its new views are. If the client cancels a change that only
     /// creates, its relations are dropped again.
     func watching(
@@ -67,7 +67,7 @@ extension Platform {
             return nil
         }
         let watch: Task<Void, Never> = Task {
-            var watch: BuildWatch = BuildWatch(created.filter(\.isQueryable), coordinator, connection)
+            var watch: BuildWatch = BuildWatch(created.filter(\.isQueryable), runtime, connection)
             while await watch.pause() {}
         }
         let undo: Task<Bool, Never> = Task {
@@ -95,7 +95,7 @@ extension Platform {
         while true {
             let (catalog, version): (Catalog, Int64) = await catalog()
             for new in created {
-                guard catalog[new.id]?.statement == new.statement, await !coordinator.isSuspended(new.id) else {
+                guard catalog[new.id]?.statement == new.statement, await !runtime.isSuspended(new.id) else {
                     return
                 }
             }
@@ -107,13 +107,13 @@ extension Platform {
                 return nil
             }.value
             guard failure?.origin == .node(.conflict) else { return }
-            do { try await coordinator.readControlLog() } catch { return }
+            do { try await runtime.readControlLog() } catch { return }
         }
     }
 
     /// Drops new relations once the catalog has them. Returns false if the task is cancelled first.
     private func withdraw(_ created: [Relation]) async -> Bool {
-        let news: News = coordinator.news(of: .catalog)
+        let watch: EventWatch = runtime.watch(of: .catalog)
         while !Task.isCancelled {
             let (catalog, version) = await catalog()
             if created.allSatisfy({ catalog[$0.id]?.statement == $0.statement }) {
@@ -126,7 +126,7 @@ extension Platform {
                 if await dropped.value { return true }
             }
             // A drop that has failed is tried again.
-            _ = await news.next(within: .seconds(1))
+            _ = await watch.next(within: .seconds(1))
         }
         return false
     }

@@ -4,13 +4,14 @@ package import SQL
 
 /// Statements and jobs that a module adds to a node. docs/internals.md says how to write one.
 package protocol Feature: Sendable {
-    var statements: [any OwnStatement.Type] { get }
+    var statements: [any CustomStatement.Type] { get }
 
     /// The jobs that the driver should run now. It asks again when the catalog changes.
     func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder]
 
     /// The harmful effects that only the present rows show, of a change that a statement or a COMMIT is about to make.
-    func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform) async throws(SessionError)
+    func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ backend: SessionBackend)
+        async throws(SessionError)
         -> [ReleaseEffect]
 
     /// Called before a change of the catalog, which may still fail.
@@ -20,7 +21,7 @@ package protocol Feature: Sendable {
 extension Feature {
     package func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] { [] }
 
-    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform)
+    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ backend: SessionBackend)
         async throws(SessionError) -> [ReleaseEffect]
     { [] }
 
@@ -30,14 +31,14 @@ extension Feature {
 /// Carries out the statements that need new versions of relations.
 package protocol DraftFeature: Feature {
     /// The draft as a part of a transaction's change. nil if it changes nothing.
-    func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ platform: Platform) async throws(SessionError)
+    func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ backend: SessionBackend) async throws(SessionError)
         -> [CatalogOperation]?
 
     /// If a transaction's change takes materialized views away and creates others, builds the new ones on trial and drops
     /// them again. That is a change of the catalog.
     ///
     /// - Throws: why a new view cannot be built.
-    func tryViews(of operations: [CatalogOperation], after version: Int64, _ platform: Platform)
+    func tryViews(of operations: [CatalogOperation], after version: Int64, _ backend: SessionBackend)
         async throws(SessionError)
 
     /// Makes a transaction's change of the catalog, so that it loses neither rows nor views. Returns what to tell the client.
@@ -47,11 +48,11 @@ package protocol DraftFeature: Feature {
     ///   - checkConsent: refuses the change if it has harmful effects. It is called again if later records could add some.
     func commit(
         _ operations: [CatalogOperation], access: [AccessOperation], after version: Int64, in session: SQLSession,
-        _ platform: Platform, checkConsent: @Sendable () async throws(SessionError) -> Void
+        _ backend: SessionBackend, checkConsent: @Sendable () async throws(SessionError) -> Void
     ) async throws(SessionError) -> [String]
 
     /// Called when a transaction's rows have reached the relations that it has created. Returns what to tell the client.
-    func didCommit(creating created: Set<RelationID>, _ platform: Platform) async -> [String]
+    func didCommit(creating created: Set<RelationID>, _ backend: SessionBackend) async -> [String]
 
     /// Returns what to tell the client, once queries see the new versions. nil if it changes nothing.
     func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]?
@@ -63,10 +64,11 @@ package protocol DraftFeature: Feature {
     func newPlan(of view: Relation, _ catalog: Catalog, _ sessions: Sessions) async throws(SessionError) -> [GraphNode]?
 
     /// Makes a change that drops versions, and returns once this node has it.
-    func drop(_ operations: [CatalogOperation], after version: Int64, _ platform: Platform) async throws(SessionError)
+    func drop(_ operations: [CatalogOperation], after version: Int64, _ backend: SessionBackend)
+        async throws(SessionError)
 
     /// Waits until a job that goes on by itself is over.
-    func awaitEnd(of running: JobRecord, _ platform: Platform) async throws(SessionError)
+    func awaitEnd(of running: JobRecord, _ backend: SessionBackend) async throws(SessionError)
 }
 
 /// Commits updates and deletions in tables without a key.
@@ -85,7 +87,7 @@ package protocol AmendingFeature: Feature {
 }
 
 /// Gets the answer of a recorded function for a query, which then runs again.
-package protocol AskingFeature: Feature {
+package protocol FunctionCallingFeature: Feature {
     /// - Parameter asked: the messages of the query's earlier tries.
     /// - Throws: `error` if it cannot help.
     func ask(
@@ -98,7 +100,7 @@ package protocol AskingFeature: Feature {
 package struct Features: Sendable {
     let list: [any Feature]
     /// All statements besides PostgreSQL's.
-    package let statements: [any OwnStatement.Type]
+    package let statements: [any CustomStatement.Type]
 
     package init(_ all: [any Feature]) {
         list = all
@@ -113,7 +115,7 @@ package struct Features: Sendable {
 }
 
 /// A statement whose columns a client may ask for before it runs.
-package protocol RowStatement: OwnStatement {
+package protocol RowStatement: CustomStatement {
     /// nil if they are those of the bound statement.
     static var resultColumns: [ColumnSchema]? { get }
 }
@@ -123,7 +125,7 @@ extension RowStatement {
 }
 
 /// It always runs in a transaction, which keeps writers out while it checks rows.
-package protocol RowCheckingStatement: OwnStatement {}
+package protocol RowCheckingStatement: CustomStatement {}
 
 /// It changes rights, and may do so in a transaction. See ``HeldGrant``.
-package protocol RightsStatement: OwnStatement {}
+package protocol RightsStatement: CustomStatement {}

@@ -110,7 +110,7 @@ extension SQLSession {
 
     /// How long the client may be silent while others wait for this session's locks of tables. nil if it has none.
     package var stallLimit: Duration? {
-        transaction?.turn == nil ? nil : min(settings.stalledClientLimit, settings.idleInTransactionLimit)
+        transaction?.lock == nil ? nil : min(settings.stalledClientLimit, settings.idleInTransactionLimit)
     }
 
     /// Calls `ending` when the transaction ends, or is rolled back to a savepoint from before now. It is told whether
@@ -136,7 +136,7 @@ extension SQLSession {
     /// It also refuses a log-in that no longer counts.
     package func admitWork() async throws(SessionError) {
         try admit()
-        _ = try await platform.caller.rights()
+        _ = try await backend.caller.rights()
     }
 }
 

@@ -60,8 +60,8 @@ package struct PreparedQuery: Sendable {
 
     /// Whether the client's rights and the definitions are still those that it was made with.
     package func isCurrent(among sessions: Sessions) async -> Bool {
-        guard Caller(client, sessions.coordinator).stillHas(rights) else { return false }
-        return Catalog(await sessions.coordinator.currentCatalog()) == catalog
+        guard Caller(client, sessions.runtime).stillHas(rights) else { return false }
+        return Catalog(await sessions.runtime.currentCatalog()) == catalog
     }
 
     /// Runs it at a pinned epoch, or else at the newest one that covers `after`. The limit on a role's queries does not count.
@@ -80,17 +80,17 @@ package struct PreparedQuery: Sendable {
     /// nil if it must run in the ordinary way.
     private func runProgram(among sessions: Sessions, at pin: PinnedEpoch?, after: Frontier, clock: Int64) async -> Run?
     {
-        let coordinator: Coordinator = sessions.coordinator
-        guard !isUnsteady, settings.asOf == nil, Catalog(await coordinator.currentCatalog()) == catalog else {
+        let runtime: NodeRuntime = sessions.runtime
+        guard !isUnsteady, settings.asOf == nil, Catalog(await runtime.currentCatalog()) == catalog else {
             return nil
         }
         let (general, arguments) = plan.withoutValues(clock: clock)
         guard let program: QueryProgram = sessions.plans.program(for: general, catalog),
-            let ticket: LookUpTicket = await coordinator.ticket(for: program, at: pin, after: after),
+            let ticket: LookUpTicket = await runtime.ticket(for: program, at: pin, after: after),
             let limits = RunLimits(rights, sessions.use, takesPlace: false)
         else { return nil }
         let run = ProgramRun(program, arguments: arguments, notesProbes: true)
-        var outcome: ProgramOutcome = await coordinator.run(run, by: ticket, before: .now + settings.statementLimit)
+        var outcome: ProgramOutcome = await runtime.run(run, by: ticket, before: .now + settings.statementLimit)
         if !limits.end(after: run) { outcome.result = nil }
         sessions.plans.count(outcome)
         guard let answer: QueryResult = outcome.result else { return nil }
@@ -114,7 +114,7 @@ extension SQLSession {
         .statement, .wrongObjectType, "this text must be one query that only reads rows")
 
     func preparedQuery(_ statement: ParsedStatement) async throws(SessionError) -> PreparedQuery {
-        let catalog: Catalog = await platform.catalogForQueries()
+        let catalog: Catalog = await backend.catalogForQueries()
         guard statement.isQuery, case .query(let plan, let relations) = try await bind(statement, catalog),
             plan.locks == nil
         else { throw Self.noSingleQuery }
@@ -122,7 +122,7 @@ extension SQLSession {
         return PreparedQuery(
             identity: PreparedQuery.Identity(plan: plan), columns: plan.columns, relations: relations,
             readsClock: plan.readsClock, isUnsteady: plan.readsSystem == true || isVolatile, text: statement.text,
-            client: platform.caller.client, settings: settings, rights: rights, catalog: catalog)
+            client: backend.caller.client, settings: settings, rights: rights, catalog: catalog)
     }
 
     fileprivate func run(_ prepared: PreparedQuery, at pin: PinnedEpoch?, clock: Int64) async throws(SessionError)

@@ -11,12 +11,12 @@ package final class PreparedStatement: Sendable {
     /// nil for a text without a statement.
     let statement: ParsedStatement?
     /// nil if its values are put in as quoted texts.
-    let plan: KeptPlan?
+    let plan: CachedPlan?
     let shared = PlanSlot()
 
     init(
         _ text: String, _ statement: ParsedStatement?, parameters: [ColumnSchema], columns: [ColumnSchema]?,
-        plan: KeptPlan?
+        plan: CachedPlan?
     ) {
         (self.text, self.statement, self.plan) = (text, statement, plan)
         (self.parameters, self.columns) = (parameters, columns)

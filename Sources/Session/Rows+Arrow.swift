@@ -16,20 +16,20 @@ extension Rows {
                 .statement, .featureNotSupported, "a subscription cannot be sent in Arrow's format",
                 hint: "Subscribe in a session whose result_format is 'rows'.")
         }
-        let pieces = try ArrowPieces(columns, style)
+        let chunks = try ArrowChunks(columns, style)
         var first: [Delta] = []
-        while let batch: Delta = next() { first += try pieces.piece(of: batch).map { [$0] } ?? [] }
+        while let batch: Delta = next() { first += try chunks.chunk(of: batch).map { [$0] } ?? [] }
         guard isStream else {
-            first += try pieces.piece(of: nil).map { [$0] } ?? []
+            first += try chunks.chunk(of: nil).map { [$0] } ?? []
             return Rows(QueryResult(columns: Self.arrowColumns, batches: first), memory)
         }
         return Rows(QueryResult(columns: Self.arrowColumns, batches: first), memory) { () async throws(SessionError) in
-            try pieces.piece(of: try await self.pull())
+            try chunks.chunk(of: try await self.pull())
         }
     }
 }
 
-private final class ArrowPieces: Sendable {
+private final class ArrowChunks: Sendable {
     /// nil after the stream's end.
     private let writer: Mutex<ArrowStreamWriter?>
     private let style: TextStyle
@@ -47,7 +47,7 @@ private final class ArrowPieces: Sendable {
     }
 
     /// One row with the stream's next bytes. nil ends the stream, and gives nil from then on.
-    func piece(of batch: Delta?) throws(SessionError) -> Delta? {
+    func chunk(of batch: Delta?) throws(SessionError) -> Delta? {
         do {
             let bytes: [UInt8]? = try style.apply { try writer.withLock { try $0?.write(batch) } }
             if batch == nil { writer.withLock { $0 = nil } }

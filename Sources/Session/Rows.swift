@@ -63,7 +63,7 @@ package final class Rows: Sendable {
     package var isEndless: Bool { endless != nil }
 
     /// False if ``pull()`` would wait for a later epoch. Send what you have before that.
-    package var isAtHand: Bool { endless?.hasNews ?? true }
+    package var isAtHand: Bool { endless?.hasUpdates ?? true }
 
     /// The next rows, all of weight 1; nil after the last. A stream may wait for them, until the task is cancelled.
     package func pull() async throws(SessionError) -> Delta? {
@@ -92,13 +92,13 @@ package final class Rows: Sendable {
 /// Rows that come as epochs are committed. Only an error ends them.
 package protocol EndlessRows: Sendable {
     /// Whether ``next()`` need not wait for an epoch.
-    var hasNews: Bool { get }
+    var hasUpdates: Bool { get }
 
     /// Whether a table under the rows that ``next()`` gave last was loading or had stopped.
     var isStale: Bool { get }
 
     func next() async throws(SessionError) -> Delta
 
-    /// From now on, `listener` is called on any thread when there may be news. It must return at once.
+    /// From now on, `listener` is called on any thread when there may be updates. It must return at once.
     func listen(_ listener: @escaping @Sendable () -> Void)
 }

@@ -33,12 +33,12 @@ extension SQLSession {
 
     /// The committed rows with these keys. For a table that the transaction has altered, the former version has them.
     func storedRows(of write: RunningWrite, keys: [Column]) async throws(SessionError) -> [Delta] {
-        guard write.target.relation.isUncommittedVersion, let heir: Inheritance = write.target.relation.inheritance
+        guard write.target.relation.isUncommittedVersion, let successor: Inheritance = write.target.relation.inheritance
         else {
             return try await committedRows(of: write.table, keys: keys)
         }
-        guard write.open.work.created[heir.from] == nil else { return [] }
-        guard let former: TableSchema = write.open.work.catalog?[heir.from]?.schema, let values = heir.values,
+        guard write.open.work.created[successor.from] == nil else { return [] }
+        guard let former: TableSchema = write.open.work.catalog?[successor.from]?.schema, let values = successor.values,
             former.primaryKey.map({ former.columns[$0].type }) == keys.map(\.type)
         else {
             throw SessionError(
@@ -71,8 +71,8 @@ extension SQLSession {
         try await execute("BEGIN")
         let open: Transaction = try block(for: "a release")
         for table in locked {
-            try await takeTurn(toCheck: table, in: open)
-            try await takeTurn(ofRulesOf: table, in: open)
+            try await takeLock(toCheck: table, in: open)
+            try await takeLock(ofRulesOf: table, in: open)
         }
         try await requireValid(added)
         // Pushes have gone on during the first check, which may take long.
@@ -85,7 +85,7 @@ extension SQLSession {
 
     /// Waits until every node knows the catalog that this node knows.
     package func awaitCatalogOnAllNodes() async throws(SessionError) {
-        guard await !platform.coordinator.spread(Frontier(), created: [], until: deadline) else { return }
+        guard await !backend.runtime.spread(Frontier(), created: [], until: deadline) else { return }
         throw SessionError(CoordinationError(.notReady, "a node does not answer"))
     }
 

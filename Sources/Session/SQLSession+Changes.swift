@@ -12,7 +12,7 @@ extension SQLSession {
         if first.isQuery { return [try await answer(first)] }
         if first.isWrite { return [try await writeAtOnce(first)] }
         for _ in 0..<Self.conflictsMax {
-            let (catalog, version) = await platform.catalog()
+            let (catalog, version) = await backend.catalog()
             let bound = try await bind(first, catalog)
             do throws(SessionError) {
                 switch bound {
@@ -20,13 +20,13 @@ extension SQLSession {
                     return try await create(deployment, statements.dropFirst(), catalog, version)
                 case .drop(let ids):
                     try await checkConsent(to: [.drop(ids)], catalog)
-                    try await platform.change([.drop(ids)], after: version)
+                    try await backend.change([.drop(ids)], after: version)
                     return [result(ofDropping: ids, catalog)]
                 case .change(let operations, let tag):
                     try checkNewInput(operations, catalog)
                     try await checkConsent(to: operations, catalog)
-                    var troubles: [String] = try await platform.checkBrokers(for: operations, catalog)
-                    troubles += try await platform.change(operations, after: version)
+                    var troubles: [String] = try await backend.checkBrokers(for: operations, catalog)
+                    troubles += try await backend.change(operations, after: version)
                     return [
                         StatementResult(
                             .session(tag),
@@ -36,7 +36,7 @@ extension SQLSession {
                     ]
                 case .action(let action):
                     try await (action as? Action)?.onSession?(self)
-                    return [try await platform.run(action, version, isInTransaction: false)]
+                    return [try await backend.run(action, version, isInTransaction: false)]
                 default: break
                 }
             } catch {
@@ -52,8 +52,8 @@ extension SQLSession {
     /// Refuses a change with harmful effects that neither its statements nor `SET accept` name.
     func checkConsent(to operations: [CatalogOperation], _ catalog: Catalog) async throws(SessionError) {
         var effects: [ReleaseEffect] = []
-        for feature in platform.sessions.features.list {
-            effects += try await feature.effects(of: operations, catalog, platform)
+        for feature in backend.sessions.features.list {
+            effects += try await feature.effects(of: operations, catalog, backend)
         }
         var accepted: [String] = settings.acceptedEffects
         // The setting may have changed since a statement of the transaction ran.
@@ -79,7 +79,7 @@ extension SQLSession {
 
     /// Names each relation once, however many of its versions are dropped.
     func result(ofDropping ids: [RelationID], _ catalog: Catalog) -> StatementResult {
-        let named: [RelationID] = ids.filter { catalog[$0]?.standby?.serving.map(ids.contains) != true }
+        let named: [RelationID] = ids.filter { catalog[$0]?.inactive?.serving.map(ids.contains) != true }
         let seen: Catalog = catalog.limited(to: rights)
         return StatementResult(.dropped(named.map(seen.name(of:))), notice: seen.notice(of: [.drop(ids)]))
     }
@@ -115,13 +115,13 @@ extension SQLSession {
             }
         }
         for (new, place) in zip(deployments, places) {
-            tell(try await platform.unusedStart(of: new.relation), at: place)
+            tell(try await backend.unusedStart(of: new.relation), at: place)
         }
-        try await platform.checkPlaces(of: deployments, catalog)
-        try await platform.change(deployments.map(CatalogOperation.create), after: version)
+        try await backend.checkPlaces(of: deployments, catalog)
+        try await backend.change(deployments.map(CatalogOperation.create), after: version)
         for (new, place) in zip(deployments, places) {
-            tell(await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true), at: place)
-            tell(await platform.noticeOfKeyFormat(ofNew: new.relation), at: place)
+            tell(await backend.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true), at: place)
+            tell(await backend.noticeOfKeyFormat(ofNew: new.relation), at: place)
         }
         return results
     }

@@ -10,14 +10,14 @@ extension SQLSession {
         -> ParsedStatement
     {
         guard statement.lacksColumns else { return statement }
-        let connectors: ConnectorRegistry = platform.coordinator.connectors
+        let connectors: ConnectorRegistry = backend.runtime.connectors
         let found: TableSchema? = try await compile(bytes: statement.text.utf8.count) { () throws(SQLError) in
             try statement.draft(catalog, connectors.descriptions)
         }
         guard let draft: TableSchema = found else { return statement }
         let declined = DeclinedColumns(draft)
         let text: String
-        let existing: Relation? = await platform.catalog().0[named: draft.name]
+        let existing: Relation? = await backend.catalog().0[named: draft.name]
         if let existing, statement.isCompleted(as: existing.statement) {
             text = existing.statement
         } else if existing != nil, statement.words(3).last == "if" {
@@ -32,7 +32,7 @@ extension SQLSession {
                 key: old.primaryKey.map { old.columns[$0].name }, of: draft)
         } else {
             // The look at the other side needs the same rights as the source.
-            let (caller, rights): (Caller, Rights?) = (platform.caller, try await platform.caller.rights())
+            let (caller, rights): (Caller, Rights?) = (backend.caller, try await backend.caller.rights())
             try await caller.require(
                 caller.reach(draft.connector, draft.options), rights, in: catalog, for: "create \(draft.name)")
             do throws(ConnectorError) {
@@ -52,7 +52,7 @@ extension SQLSession {
             }
         }
         return try await compile(bytes: text.utf8.count) {
-            [own = platform.sessions.features.statements] () throws(SQLError) in
+            [own = backend.sessions.features.statements] () throws(SQLError) in
             try statement.rewritten(as: text, own: own)
         }
     }

@@ -15,7 +15,7 @@ extension SQLSession {
     /// Every statement passes here, and is refused unless the client may run it now.
     func bind(_ statement: ParsedStatement, _ given: Catalog) async throws(SessionError) -> BoundStatement {
         let catalog: Catalog = statement.createsTemporary ? temporary.added(to: given) : withTemporary(given)
-        rights = try await platform.caller.rights()
+        rights = try await backend.caller.rights()
         guard let rights else { return try await plan(statement, catalog) }
         let bound: BoundStatement
         do {
@@ -24,14 +24,14 @@ extension SQLSession {
             guard error.code == .insufficientPrivilege else { throw error }
             let action: String =
                 statement.isQuery ? "query" : statement.isWrite ? statement.words(1).first ?? "copy" : "statement"
-            throw await platform.caller.refused(error, rights, action)
+            throw await backend.caller.refused(error, rights, action)
         }
-        let (permitted, own): (BoundStatement, [Demand]) = try await platform.caller.permit(
+        let (permitted, own): (BoundStatement, [Demand]) = try await backend.caller.permit(
             bound, rights, catalog)
         var demands: [Demand] = own
         if case .write(let plan) = bound {
             for step in plan.steps {
-                demands += try await platform.caller.permit(.write(step), rights, catalog).1
+                demands += try await backend.caller.permit(.write(step), rights, catalog).1
             }
         }
         if let transaction, !demands.isEmpty, !transaction.needed.suffix(16).contains(where: { $0.demands == demands })
@@ -46,19 +46,19 @@ extension SQLSession {
         if given.lacksColumns { styled = try await withColumns(given, settings.applied(to: catalog)) }
         styled.style = settings.style.forPlans
         let statement: ParsedStatement = connection == nil ? styled : styled.withCosts
-        let connectors = platform.coordinator.connectors.descriptions
-        let catalog: Catalog = settings.applied(to: catalog).with(platform.sessions.system.objects)
+        let connectors = backend.runtime.connectors.descriptions
+        let catalog: Catalog = settings.applied(to: catalog).with(backend.sessions.system.objects)
         let bytes: Int? = statement.isPlain ? nil : statement.text.utf8.count
         let use = StatisticsCache.Use(
-            platform.sessions.statistics, ageMax: statement.createdView == nil ? StatisticsCache.ageMax : .zero)
+            backend.sessions.statistics, ageMax: statement.createdView == nil ? StatisticsCache.ageMax : .zero)
         @Sendable func bind() throws(SQLError) -> BoundStatement {
             var own: Catalog = catalog
             own.statistics = use.statistics
             return try SQLCompiler.bind(statement, catalog: own, connectors: connectors)
         }
-        if statement.isQuery { platform.sessions.plans.countPlan() }
+        if statement.isQuery { backend.sessions.plans.countPlan() }
         var bound: BoundStatement = try await compile(bytes: bytes, bind)
-        if await use.sampleMissed(catalog, platform.sessions) { bound = try await compile(bytes: bytes, bind) }
+        if await use.sampleMissed(catalog, backend.sessions) { bound = try await compile(bytes: bytes, bind) }
         guard case .action(let draft as ReleaseDraft) = bound else { return bound }
         return try await release(draft, of: statement, temporary.removed(from: catalog))
     }
@@ -82,7 +82,7 @@ extension SQLSession {
                 }
             }
             group.addTask {
-                await Doorbell().wait(atMost: deadline - .now)
+                await AsyncSignal().wait(atMost: deadline - .now)
                 return .failure(Task.isCancelled ? .cancelled : .late)
             }
             defer { group.cancelAll() }

@@ -27,10 +27,10 @@ extension SQLSession {
         }
         let draft: ReleaseDraft = moved
         try await checkRows(for: draft, catalog)
-        let feature: any DraftFeature = try platform.sessions.features.first((any DraftFeature).self)
+        let feature: any DraftFeature = try backend.sessions.features.first((any DraftFeature).self)
         // A release of its own would wait for the locks that the transaction has.
-        if let transaction, !transaction.isImplicit || !transaction.work.isEmpty || transaction.turn != nil {
-            guard let operations: [CatalogOperation] = try await feature.operations(of: draft, catalog, platform) else {
+        if let transaction, !transaction.isImplicit || !transaction.work.isEmpty || transaction.lock != nil {
+            guard let operations: [CatalogOperation] = try await feature.operations(of: draft, catalog, backend) else {
                 return .nothing(notice: "nothing changes, skipping")
             }
             return .change(operations, tag: draft.tag)

@@ -26,7 +26,7 @@ extension SQLSession {
         let shown: Catalog = catalog.limited(to: rights)
         // Two versions of a view are compared by the rows that they show, because a release may be what corrects the failure.
         let compared: [RelationID] = read.rows.keys.flatMap { id -> [RelationID] in
-            guard let serving: RelationID = catalog[id]?.standby?.serving, read.rows[serving] != nil else { return [] }
+            guard let serving: RelationID = catalog[id]?.inactive?.serving, read.rows[serving] != nil else { return [] }
             return [id, serving]
         }
         var notice: String?

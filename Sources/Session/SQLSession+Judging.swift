@@ -6,8 +6,8 @@ internal import SQL
 extension SQLSession {
     /// Waits until the records of an append are judged, and adds the late ones to the verdict.
     package func judged(
-        _ verdict: Verdict, _ receipt: AppendReceipt, topic: String, tables: [TableSchema]
-    ) async throws(SessionError) -> Verdict {
+        _ verdict: AppendValidation, _ receipt: AppendReceipt, topic: String, tables: [TableSchema]
+    ) async throws(SessionError) -> AppendValidation {
         // The records of an atomic append are consecutive in each partition.
         var places: [Int: ClosedRange<Int64>] = [:]
         for location in receipt.locations {
@@ -26,7 +26,7 @@ extension SQLSession {
         let rows = try await execute(query).rows
         guard rows.count > 0 else { return verdict }
         let records = Dictionary(receipt.locations.enumerated().map { ($1, $0) }) { first, _ in first }
-        var late: [String: [Verdict.Problem]] = [:]
+        var late: [String: [AppendValidation.Problem]] = [:]
         while let batch = rows.next() {
             for row in 0..<batch.count {
                 guard case .integer(let partition) = batch.columns[0].datum(at: row),
@@ -35,7 +35,8 @@ extension SQLSession {
                     case .text(let message) = batch.columns[3].datum(at: row),
                     let record = records[AppendReceipt.Location(partition: Int(partition), offset: offset)]
                 else { continue }
-                late[source, default: []].append(Verdict.Problem(record: record, code: "late", message: message))
+                late[source, default: []].append(
+                    AppendValidation.Problem(record: record, code: "late", message: message))
             }
         }
         var verdict = verdict

@@ -15,7 +15,7 @@ extension SQLSession {
         plan.wanted = wanted
         let read: ViewRead
         do throws(SessionError) {
-            read = try await platform.read(
+            read = try await backend.read(
                 [table.id], for: plan, after: settings.after.merging(seen), needsClock: false,
                 timeout: min(settings.waitLimit, deadline - .now), watched: nil)
         } catch { throw await explained(error, reading: [table.id]) }

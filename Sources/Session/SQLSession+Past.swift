@@ -25,7 +25,7 @@ extension SQLSession {
             return .pinned(pin)
         }
         do throws(CoordinationError) {
-            let pin: PinnedEpoch = try await platform.coordinator.pin(
+            let pin: PinnedEpoch = try await backend.runtime.pin(
                 for: relations, after: settings.after.merging(seen), needsClock: needsClock, timeout: timeout)
             transaction.pin = pin
             transaction.firstPolicy = rights?.policy
@@ -36,7 +36,7 @@ extension SQLSession {
     /// Refuses to read a relation that has taken the place of one that the transaction began with.
     private func requireVersions(of first: Catalog, _ relations: [RelationID]) async throws(SessionError) {
         for id in relations where first[id] == nil {
-            guard let name: String = await platform.catalog().0[id]?.name, first[named: name] != nil else { continue }
+            guard let name: String = await backend.catalog().0[id]?.name, first[named: name] != nil else { continue }
             throw SessionError(
                 .node(.conflict), .serializationFailure, "could not serialize access due to concurrent update",
                 hint: "\"\(name)\" was replaced since the transaction's first query. Run the transaction again.")
@@ -46,7 +46,7 @@ extension SQLSession {
     /// Refuses a write if the transaction has pinned an epoch, and the table has got records since, up to `frontier`.
     func requireUnchanged(table: RelationID, upTo frontier: Frontier) async throws(SessionError) {
         guard let pinned: Frontier = transaction?.pin?.frontier,
-            let schema: TableSchema = await platform.catalog().0[table]?.schema,
+            let schema: TableSchema = await backend.catalog().0[table]?.schema,
             frontier.offsets.contains(where: { $0.key.topic == schema.topic && $0.value > pinned[$0.key] })
         else { return }
         throw SessionError(
@@ -75,7 +75,7 @@ extension SQLSession {
     private func lackForFormerRows(in limited: Catalog) -> (@Sendable (RelationID) -> String?)? {
         if settings.asOf != nil { return { limited.refusal?(.history, $0) } }
         guard let first: Policy = transaction?.firstPolicy, let rights, first !== rights.policy else { return nil }
-        let former: Rights? = first.rights(ofClient: platform.caller.client, now: WallClock.microseconds)
+        let former: Rights? = first.rights(ofClient: backend.caller.client, now: WallClock.microseconds)
         // The pinned epoch may have rows that were blanked or moved before the client got its present rights.
         @Sendable func couldRead(_ id: RelationID) -> Bool {
             guard let relation: Relation = limited[id], !rights.allows(.history(id), in: limited) else { return true }

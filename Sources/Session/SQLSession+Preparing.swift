@@ -72,7 +72,7 @@ extension SQLSession {
         guard arguments.count == known.parameters.count else { throw Self.wrongCount(arguments.count, known) }
         if let found: StatementResult = try await runProgram(of: known, arguments) { return found }
         guard var statement: ParsedStatement = known.statement else { return StatementResult(.skipped) }
-        if let plan: KeptPlan = known.plan {
+        if let plan: CachedPlan = known.plan {
             statement.kept = (plan, arguments)
         } else if !arguments.isEmpty {
             statement = try await parse(known, with: arguments) ?? statement
@@ -149,9 +149,9 @@ extension SQLSession {
             }
             parameters.append(type)
         }
-        let plan: KeptPlan = KeptPlan(parameters: parameters, columns: bound.columns)
+        let plan: CachedPlan = CachedPlan(parameters: parameters, columns: bound.columns)
         if let fixed: [Int: Datum] = found.fixed, bound.given([]) != nil {
-            plan.entry = KeptPlan.Entry(bound, generation: generation(of: catalog), fixed: fixed)
+            plan.entry = CachedPlan.Entry(bound, generation: generation(of: catalog), fixed: fixed)
         }
         return PreparedStatement(text, statement, parameters: parameters, columns: plan.columns, plan: plan)
     }
@@ -161,11 +161,11 @@ extension SQLSession {
         guard sharesPlans, Self.mayBeQuery(text) else { return nil }
         do throws(SessionError) {
             try admit()
-            rights = try await platform.caller.rights()
+            rights = try await backend.caller.rights()
         } catch { return nil }
-        let catalog: Catalog = await platform.catalogForQueries()
+        let catalog: Catalog = await backend.catalogForQueries()
         guard let shared: SharedPlan = await describeShared(text, declared: declared, catalog) else { return nil }
-        let plan = KeptPlan(parameters: shared.parameters, columns: shared.plan.columns)
+        let plan = CachedPlan(parameters: shared.parameters, columns: shared.plan.columns)
         if shared.page.indices.isEmpty { lend(shared, to: plan, [], nil, catalog) }
         let made = PreparedStatement(
             text, shared.statement, parameters: plan.parameters, columns: plan.columns, plan: plan)
@@ -177,12 +177,12 @@ extension SQLSession {
 
     private func catalogForDescribing() async -> Catalog {
         if let own: Catalog = transaction?.work.catalogForRows { return own }
-        return await platform.catalogForQueries()
+        return await backend.catalogForQueries()
     }
 
     private func isCurrent(_ known: PreparedStatement) async throws(SessionError) -> Bool {
         try admit()
-        rights = try await platform.caller.rights()
+        rights = try await backend.caller.rights()
         return known.plan?.entry?.generation == generation(of: await catalogForDescribing())
     }
 
@@ -227,7 +227,7 @@ extension SQLSession {
             return try await compile(own, catalog)
         }
         let generation: Int = generation(of: catalog)
-        let entry: KeptPlan.Entry? = kept.entry.flatMap { $0.generation == generation ? $0 : nil }
+        let entry: CachedPlan.Entry? = kept.entry.flatMap { $0.generation == generation ? $0 : nil }
         if let entry, entry.fits(values), let bound = entry.bound?.given(values) {
             return bound
         }
@@ -250,7 +250,7 @@ extension SQLSession {
         }
         let bound: BoundStatement = if let made { made } else { try await compile(statement, catalog) }
         guard (kept.columns ?? []).describes(bound.columns ?? []) else { throw Self.changedResult }
-        kept.entry = KeptPlan.Entry(general, generation: generation, fixed: found.fixed ?? [:])
+        kept.entry = CachedPlan.Entry(general, generation: generation, fixed: found.fixed ?? [:])
         return bound
     }
 

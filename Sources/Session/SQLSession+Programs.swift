@@ -24,10 +24,10 @@ extension SQLSession {
     /// - Parameter limit: with so many rows, the client's portal would be suspended. 0 for no limit.
     package func rowsAtOnce(_ known: PreparedStatement, _ values: [Datum], below limit: Int) -> [Delta]? {
         guard transaction?.isImplicit != true, sharesPlans, !settings.awaitsWrites,
-            let ticket: LookUpTicket = platform.coordinator.knownTicket, ticket.covers(settings.after),
+            let ticket: LookUpTicket = backend.runtime.knownTicket, ticket.covers(settings.after),
             ticket.covers(seen), renewRightsAtOnce(),
             let plan: SharedPlan = known.shared.plan(
-                on: PlanSlot.Basis(catalogNumber: platform.sessions.plans.number(of: ticket), rights, settings)),
+                on: PlanSlot.Basis(catalogNumber: backend.sessions.plans.number(of: ticket), rights, settings)),
             let program: QueryProgram = plan.program, ticket.serves(program),
             // Only a transaction takes back the first settings if a later one is refused.
             !plan.configures || transaction != nil,
@@ -35,7 +35,7 @@ extension SQLSession {
         else { return nil }
         if limit == 0, let operands: [Datum] = plan.settingOperands(arguments) {
             guard let shown: QueryResult = configure(operands, plan.plan.columns) else { return nil }
-            platform.sessions.plans.count(ProgramOutcome(result: shown))
+            backend.sessions.plans.count(ProgramOutcome(result: shown))
             transaction?.hasBegunWork = true
             return shown.batches
         }
@@ -58,14 +58,14 @@ extension SQLSession {
     /// nil if the statement must run in the ordinary way.
     func runProgram(of known: PreparedStatement, _ values: [Datum]) async throws(SessionError) -> StatementResult? {
         let hasDeclined: Bool = known.shared.takeDeclined()
-        guard let kept: KeptPlan = known.plan, let statement = known.statement,
+        guard let kept: CachedPlan = known.plan, let statement = known.statement,
             statement.isBareQuery, sharesPlans
         else { return nil }
         do throws(SessionError) {
             try admit()
-            rights = try await platform.caller.rights()
+            rights = try await backend.caller.rights()
         } catch { return nil }
-        let catalog: Catalog = await platform.catalogForQueries()
+        let catalog: Catalog = await backend.catalogForQueries()
         let basis: PlanSlot.Basis = basis(catalog)
         var plan: SharedPlan? = known.shared.plan(on: basis)
         if plan?.fits(values, rights) != true {
@@ -95,8 +95,8 @@ extension SQLSession {
     /// The plan for a query whose arguments are texts, with their values. nil unless these mean what they would as quoted
     /// texts in the query.
     func sharedPlan(of text: String, arguments: [String?]) async -> (SharedPlan, [Datum], Catalog)? {
-        do throws(SessionError) { rights = try await platform.caller.rights() } catch { return nil }
-        let catalog: Catalog = await platform.catalogForQueries()
+        do throws(SessionError) { rights = try await backend.caller.rights() } catch { return nil }
+        let catalog: Catalog = await backend.catalogForQueries()
         guard let first: SharedPlan = await describeShared(text, declared: [], catalog), !first.hasMixedTypes,
             first.parameters.count == arguments.count
         else { return nil }
@@ -137,22 +137,22 @@ extension SQLSession {
                 throw error
             }
         }
-        guard let ticket = await platform.coordinator.ticket(for: program, after: settings.after.merging(seen)),
-            Catalog(ticket.catalog) == catalog, platform.caller.stillHas(rights),
+        guard let ticket = await backend.runtime.ticket(for: program, after: settings.after.merging(seen)),
+            Catalog(ticket.catalog) == catalog, backend.caller.stillHas(rights),
             let arguments: [Datum] = arguments(of: plan, values), let page = plan.page.counts(of: plan.plan, values),
             let limits = RunLimits(rights, use)
         else { return nil }
         let run = ProgramRun(program, arguments: arguments, page: page)
-        let outcome: ProgramOutcome = await platform.coordinator.run(run, by: ticket, before: deadline)
+        let outcome: ProgramOutcome = await backend.runtime.run(run, by: ticket, before: deadline)
         guard let answer: QueryResult = finish(run, outcome, of: plan, by: ticket, within: limits) else {
             guard Task.isCancelled || .now >= deadline else { return nil }
             failTransaction()
             throw Task.isCancelled ? .cancelled : .late
         }
         let bytes: Int = answer.batches.reduce(0) { $0 + $1.byteCount }
-        let room: MemoryBudget.Share? = bytes > Self.bytesAtOnceMax ? queries.memory.share(.answers) : nil
-        guard room?.set(bytes) != false else { return nil }
-        var result = StatementResult(.rows(Rows(answer, room), of: .select))
+        let reservation: MemoryBudget.Share? = bytes > Self.bytesAtOnceMax ? queries.memory.share(.answers) : nil
+        guard reservation?.set(bytes) != false else { return nil }
+        var result = StatementResult(.rows(Rows(answer, reservation), of: .select))
         result.zone = settings.style.zone
         result.epoch = ticket.epoch
         // PostgreSQL's protocol has no place for it.
@@ -171,10 +171,10 @@ extension SQLSession {
 
     /// Takes the client's present settings into its ``rights``. Returns false if anything else about these has changed.
     private func renewRightsAtOnce() -> Bool {
-        guard rights != nil else { return platform.caller.stillHas(nil) }
+        guard rights != nil else { return backend.caller.stillHas(nil) }
         rights?.take(settings: settings.facts.settings)
         return rights?.hold(
-            under: platform.coordinator.currentPolicy, as: settings.facts.role, now: WallClock.microseconds) == true
+            under: backend.runtime.currentPolicy, as: settings.facts.role, now: WallClock.microseconds) == true
     }
 
     /// Counts a run, and does what its answer means to the session. nil if it has none that may be given.
@@ -188,7 +188,7 @@ extension SQLSession {
             let operands: [Datum]? = outcome.result?.batches.first?.columns.map { $0.datum(at: 0) }
             outcome.result = operands.flatMap { configure($0, plan.plan.columns) }
         }
-        platform.sessions.plans.count(outcome)
+        backend.sessions.plans.count(outcome)
         guard let answer: QueryResult = outcome.result else { return nil }
         seen = ticket.point
         transaction?.hasBegunWork = true

@@ -13,24 +13,24 @@ extension SQLSession {
         var catalog = Catalog()
         var repeatsUntil: ContinuousClock.Instant?
         while true {
-            catalog.answers = exchange(&catalog, with: sameVersions(as: await platform.catalogForQueries())).answers
+            catalog.answers = exchange(&catalog, with: sameVersions(as: await backend.catalogForQueries())).answers
             let bound: BoundStatement = try await bind(query, catalog)
             do throws(SessionError) {
                 return try await execute(bound, catalog)
             } catch {
                 if error.code == RecordedFunction.waiting, case .query(_, let relations) = bound {
-                    try await platform.sessions.features.first((any AskingFeature).self).ask(
+                    try await backend.sessions.features.first((any FunctionCallingFeature).self).ask(
                         for: error, &asked, among: relations, &catalog, in: self)
                     continue
                 }
                 if try await mayRepeat(after: error, until: &repeatsUntil) { continue }
                 guard case .node = error.origin, case .query(_, let relations) = bound, .now < end else { throw error }
-                let newest: Catalog = await platform.catalog().0
+                let newest: Catalog = await backend.catalog().0
                 let read: [RelationID] = relations.map { $0.ownerOfDeadLetters.map { RelationID($0) } ?? $0 }
                 guard read.contains(where: { catalog[$0] != nil && newest[$0] == nil }) else { throw error }
-                let news: News = platform.coordinator.news(of: .catalog)
-                if await platform.catalogForQueries().ids == catalog.ids {
-                    try await news.wait(within: end - .now)
+                let watch: EventWatch = backend.runtime.watch(of: .catalog)
+                if await backend.catalogForQueries().ids == catalog.ids {
+                    try await watch.wait(within: end - .now)
                 }
             }
         }
@@ -41,20 +41,20 @@ extension SQLSession {
     /// With `isRerun`, it runs for a ``PreparedQuery``, and does not count among its role's queries.
     package func query(
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false,
-        isRerun: Bool = false, own: [RelationID: OwnRows] = [:], pin: PinnedEpoch? = nil,
+        isRerun: Bool = false, own: [RelationID: UncommittedRows] = [:], pin: PinnedEpoch? = nil,
         checking check: (use: RowsUse, catalog: Catalog)? = nil
     ) async throws(SessionError) -> (result: StatementResult, statistics: [OperatorStatistics]) {
         let deadline = deadline
         // A call of `set_config` fixes no epoch, so that a transaction can still say what its first read waits for.
         let onlyConfigures: Bool = !readsNewest && plan.argumentsOfSetConfig != nil
         if settings.awaitsWrites, pin == nil, !isRerun, !onlyConfigures { try await awaitWrites(under: relations) }
-        let (plan, loan): (QueryPlan, FunctionLoan?) = try await filled(plan)
-        defer { withExtendedLifetime(loan) {} }
+        let (plan, lease): (QueryPlan, FunctionLease?) = try await filled(plan)
+        defer { withExtendedLifetime(lease) {} }
         let place: RoleUse.Share? = isLookUp || isRerun ? nil : use.share(.queries, rights)
         defer { place?.release() }
         if let rights, let reason: String = place?.set(1) {
             let error: SessionError = SessionError(.overload, .tooManyConnections, reason + "; try again soon")
-            throw await platform.caller.refused(error, rights, "query")
+            throw await backend.caller.refused(error, rights, "query")
         }
         let shares: [RoleShare] = rights?.limits(.cpu).map { RoleShare(role: $0, cpu: $1) } ?? []
         let query = queries.enter(
@@ -64,7 +64,7 @@ extension SQLSession {
         var asked: QueryPlan = plan
         if !shares.isEmpty { asked.shares = shares }
         (asked.scansLogs, asked.isAnalyzed) = (true, isExplained ? true : nil)
-        let changes: [RelationID: OwnRows.Resolved] = OwnRows.resolved(own, for: &asked)
+        let changes: [RelationID: UncommittedRows.Resolved] = UncommittedRows.resolved(own, for: &asked)
         var read: ViewRead
         let isNewest: Bool
         do throws(SessionError) {
@@ -75,7 +75,7 @@ extension SQLSession {
             }
             if let pin { point = .pinned(pin) }
             isNewest = point == nil
-            read = try await platform.read(
+            read = try await backend.read(
                 relations.filter { own[$0]?.replacesAll != true }, for: asked,
                 after: settings.after.merging(seen),
                 needsClock: plan.readsClock, timeout: min(settings.waitLimit, deadline - .now),
@@ -86,14 +86,14 @@ extension SQLSession {
         }
         if let failure = read.failure { throw await hidingValues(of: SessionError(failure), in: relations) }
         if !read.stoppedTables.isEmpty, !isRerun {
-            try await platform.sessions.requireCurrentPolicies(
-                over: relations, for: platform.caller.client, rights, at: (read.epoch, read.frontier))
+            try await backend.sessions.requireCurrentPolicies(
+                over: relations, for: backend.caller.client, rights, at: (read.epoch, read.frontier))
         }
         var notice: String?
         if let check, !isLookUp { notice = try checkFailedRows(of: plan, read, for: check.use, in: check.catalog) }
         do throws(QueryError) {
             for (table, own) in changes {
-                read.rows[table] = try OwnRows.adding(own, to: read.rows[table] ?? [], read.fragments[table])
+                read.rows[table] = try UncommittedRows.adding(own, to: read.rows[table] ?? [], read.fragments[table])
             }
         } catch { throw SessionError(error) }
         let answer: (rows: Rows, statistics: [OperatorStatistics])
@@ -107,7 +107,7 @@ extension SQLSession {
         result.frontier = read.frontier
         result.stoppedTables = read.stoppedTables
         if !read.stoppedTables.isEmpty {
-            result.loadingTables = await platform.sessions.coordinator.loadingTables(
+            result.loadingTables = await backend.sessions.runtime.loadingTables(
                 under: relations, at: (read.epoch, read.frontier))
         }
         result.notice = notice
@@ -130,7 +130,7 @@ extension SQLSession {
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
         // The errors of a stream go to the client as they are.
         guard let (id, pages) = read.scans.first, let scan = pages as? TableScan,
-            await !platform.sessions.policiesCanFail(on: relations, for: platform.caller.client, rights),
+            await !backend.sessions.policiesCanFail(on: relations, for: backend.caller.client, rights),
             let stream: TableStream = TableStream(scan, then: plan, own: read.rows[id] ?? [])
         else { return try await queries.run(query, plan, read.rows, pages: read.scans, mayUseDisk: true) }
         return (try await stream.rows(query, queries.memory.share(.answers), timeout: settings.statementLimit), [])

@@ -5,7 +5,7 @@ internal import SQL
 
 /// Finds the plan of a prepared query among those that the node's sessions share, or makes it.
 extension SQLSession {
-    private var plans: SharedPlans { platform.sessions.plans }
+    private var plans: SharedPlans { backend.sessions.plans }
 
     /// Whether its queries mean what they do in other sessions, and read what those would.
     var sharesPlans: Bool {
@@ -101,7 +101,7 @@ extension SQLSession {
 
     /// Lets the ordinary path use the same plan. That path fills in only the client's parameters, so a plan that also has the
     /// session's gets all `arguments` here, and then holds only for these.
-    func lend(_ shared: SharedPlan, to kept: KeptPlan, _ values: [Datum], _ arguments: [Datum]?, _ catalog: Catalog) {
+    func lend(_ shared: SharedPlan, to kept: CachedPlan, _ values: [Datum], _ arguments: [Datum]?, _ catalog: Catalog) {
         var plan: QueryPlan = shared.plan
         guard var fixed: [Int: Datum] = shared.fixed, let page = shared.page.counts(of: plan, values) else { return }
         (plan.limit, plan.offset) = page
@@ -111,7 +111,7 @@ extension SQLSession {
             plan = plan.given(arguments)
             fixed = Dictionary(uniqueKeysWithValues: zip(shared.parameters.indices, arguments))
         }
-        kept.entry = KeptPlan.Entry(
+        kept.entry = CachedPlan.Entry(
             .query(plan, relations: shared.relations), generation: generation(of: catalog), fixed: fixed)
     }
 }

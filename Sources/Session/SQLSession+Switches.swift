@@ -11,7 +11,7 @@ extension SQLSession {
     /// The error of a read. It gets a detail if one of the relations is such a version.
     func explained(_ error: SessionError, reading relations: [RelationID]) async -> SessionError {
         guard error.origin == .node(.notReady) else { return error }
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         guard relations.contains(where: { catalog[$0]?.schema != nil && catalog.standsBy($0) }) else { return error }
         var explained: SessionError = error
         explained.detail = Self.switchDetail
@@ -30,7 +30,7 @@ extension SQLSession {
             return true
         }
         guard .now < known else { return false }
-        try await platform.coordinator.news(of: .catalog).wait(within: .milliseconds(50))
+        try await backend.runtime.watch(of: .catalog).wait(within: .milliseconds(50))
         return true
     }
 }

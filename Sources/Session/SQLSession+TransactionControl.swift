@@ -36,7 +36,7 @@ extension SQLSession {
         if transaction.isImplicit { return close(transaction, isCommitted: false) }
         transaction.isFailed = true
         // It can never commit, so nobody need wait for it.
-        if transaction.savepoints.isEmpty { (transaction.turn, transaction.ownTables) = (nil, [:]) }
+        if transaction.savepoints.isEmpty { (transaction.lock, transaction.transactionTables) = (nil, [:]) }
     }
 
     /// Rolls back what is open. Call it when the client has gone.
@@ -80,7 +80,7 @@ extension SQLSession {
             return tag
         case (.transaction(.commit(false))?, let open?):
             guard !open.isImplicit, !open.isFailed, open.work.isEmpty, open.work.deferred.isEmpty,
-                open.work.temporary == nil, temporary.isEmpty, open.turn == nil, advisoryLocks.isEmpty
+                open.work.temporary == nil, temporary.isEmpty, open.lock == nil, advisoryLocks.isEmpty
             else { return nil }
             close(open, isCommitted: true)
             return "COMMIT"
@@ -120,7 +120,7 @@ extension SQLSession {
             let savepoint: Transaction.Savepoint = open.savepoints[place]
             open.savepoints.removeSubrange((place + 1)...)
             (open.work, open.isReadOnly, open.isFailed) = (savepoint.work, savepoint.isReadOnly, false)
-            open.ownTables = [:]
+            open.transactionTables = [:]
             while open.endings.count > savepoint.endingCount { open.endings.removeLast()(self, false) }
             return StatementResult(.session("ROLLBACK"))
         case .set(let modes):
@@ -181,7 +181,7 @@ extension SQLSession {
         let keeps: Bool = commits && !ended.isFailed
         let result: StatementResult = keeps ? try await commitAll(ended) : StatementResult(.session("ROLLBACK"))
         isCommitted = keeps
-        await ended.turn?.release()
+        await ended.lock?.release()
         if !advisoryLocks.isEmpty { await releaseLocks { _ in true } }
         return result
     }
@@ -193,7 +193,7 @@ extension SQLSession {
             try rows.dropVoid()
             let isTemporary: Bool = temporary.all.contains { $0.schema?.topic == topic }
             ended.work.topics[topic] = rows.records.count > 0 || isTemporary ? rows : nil
-            ended.ownTables = [:]
+            ended.transactionTables = [:]
         }
         guard ended.work.temporary != nil || !temporary.isEmpty else { return try await commit(ended) }
         let store: TemporaryStore = try takeTemporary(from: ended)
@@ -203,7 +203,7 @@ extension SQLSession {
     }
 
     private func close(_ ended: Transaction, isCommitted: Bool) {
-        (transaction, ended.turn) = (nil, nil)
+        (transaction, ended.lock) = (nil, nil)
         while let ending: Transaction.Ending = ended.endings.popLast() { ending(self, isCommitted) }
     }
 }

@@ -14,7 +14,7 @@ extension SQLSession {
         let before = (work: open.work, writeCount: open.writeCount, needed: open.needed)
         var repeatsUntil: ContinuousClock.Instant?
         while true {
-            let version: Int64 = await platform.catalog().version
+            let version: Int64 = await backend.catalog().version
             do throws(SessionError) { return try await attempt(statement, in: open) } catch {
                 // COPY has used up its client's rows.
                 guard statement.words(1).first ?? "copy" != "copy" else { throw error }
@@ -22,14 +22,14 @@ extension SQLSession {
                     try await awaitNewKey()
                 } else if try await mayRepeat(after: error, until: &repeatsUntil) {
                     // It is bound again below.
-                } else if await platform.catalog().version == version || error.origin != .node(.relationUnknown) {
+                } else if await backend.catalog().version == version || error.origin != .node(.relationUnknown) {
                     // Otherwise a version of a table has gone between binding and reading.
                     throw error
                 }
                 open.work = before.work
                 open.writeCount = before.writeCount
                 open.needed = before.needed
-                open.ownTables = [:]
+                open.transactionTables = [:]
             }
         }
     }
@@ -39,7 +39,7 @@ extension SQLSession {
     {
         open.hasBegunWork = true
         if statement.isQuery, open.work.catalog == nil { return try await answer(statement) }
-        let (newest, version): (Catalog, Int64) = await platform.catalog()
+        let (newest, version): (Catalog, Int64) = await backend.catalog()
         var catalog: Catalog = open.work.catalog ?? newest
         if statement.isWrite, !statement.isPlanned {
             // CREATE TABLE AS and TRUNCATE may change the catalog, so they need the newest one.
@@ -71,13 +71,13 @@ extension SQLSession {
         case .drop(let ids): return result(ofDropping: ids, catalog)
         case .change(let operations, let tag):
             try checkNewInput(operations, catalog)
-            let doubts: [String] = try await platform.checkBrokers(for: operations, catalog)
+            let doubts: [String] = try await backend.checkBrokers(for: operations, catalog)
             if tag != "ALTER INDEX" { try await validate(operations, in: open) }
             if temporary.split(operations).others.isEmpty { return StatementResult(.session(tag)) }
             let after: Catalog = open.work.catalog ?? catalog
             let notices: [String] =
                 doubts + [catalog.limited(to: rights).notice(of: operations)].compactMap { $0 }
-                + operations.deployments.compactMap(\.relation.schema).compactMap { platform.copyNotice(of: $0, after) }
+                + operations.deployments.compactMap(\.relation.schema).compactMap { backend.copyNotice(of: $0, after) }
             return StatementResult(.session(tag), notice: notices.isEmpty ? nil : notices.joined(separator: "; "))
         case .write(let plan):
             var result: StatementResult = try await write(plan, as: running ?? RunningStatement(in: open))
@@ -97,7 +97,7 @@ extension SQLSession {
             if open.isReadOnly, !isInTransaction, let own = action as? Action, !own.isReadOnly {
                 try refuseIfReadOnly(own.name, in: open)
             }
-            return try await platform.run(action, version, isInTransaction: isInTransaction)
+            return try await backend.run(action, version, isInTransaction: isInTransaction)
         default: return try await execute(bound, catalog)
         }
     }
@@ -105,7 +105,7 @@ extension SQLSession {
     /// The relations that queries and writes can name.
     func catalogForRows() async -> Catalog {
         if let own: Catalog = transaction?.work.catalogForRows { return withTemporary(own) }
-        return withTemporary(await platform.catalogForQueries())
+        return withTemporary(await backend.catalogForQueries())
     }
 
     func refuseIfReadOnly(_ statement: String, in open: Transaction) throws(SessionError) {

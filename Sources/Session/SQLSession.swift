@@ -6,10 +6,10 @@ package import SQL
 
 /// What all sessions of a node share.
 package struct Sessions: Sendable {
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     package let system: any SystemSchemas
     package let features: Features
-    let queries: QueryRoom
+    let queries: QueryScheduler
     let live: LiveQueries
     package let statistics = StatisticsCache()
     package let plans = SharedPlans()
@@ -19,18 +19,18 @@ package struct Sessions: Sendable {
 
     /// Calls `measured` for each query that has ended.
     package init(
-        _ coordinator: Coordinator, system: any SystemSchemas, features: Features,
+        _ runtime: NodeRuntime, system: any SystemSchemas, features: Features,
         measured: @escaping @Sendable (QueryMeasure) -> Void = { _ in }
     ) {
-        self.coordinator = coordinator
+        self.runtime = runtime
         self.system = system
         self.features = features
-        queries = QueryRoom(memory: coordinator.memory, measured: measured)
-        live = LiveQueries(coordinator)
+        queries = QueryScheduler(memory: runtime.memory, measured: measured)
+        live = LiveQueries(runtime)
     }
 
     /// A feature takes the ones that it needs from here, in one place. Tests/Tidy holds that.
-    package var allServices: any NodeServices { coordinator }
+    package var allServices: any NodeServices { runtime }
 
     /// A session of the node itself, which may do everything.
     package func open(_ settings: SessionSettings = SessionSettings()) -> SQLSession { open(settings, for: .node) }
@@ -55,10 +55,10 @@ package struct Sessions: Sendable {
 
 /// Runs one client's statements, one after the other. It knows no protocol.
 package actor SQLSession {
-    package let platform: Platform
-    /// See ``Coordinator/ageOfRows``.
-    package nonisolated var ageOfRows: Duration? { platform.coordinator.ageOfRows }
-    package let queries: QueryRoom
+    package let backend: SessionBackend
+    /// See ``NodeRuntime/ageOfRows``.
+    package nonisolated var ageOfRows: Duration? { backend.runtime.ageOfRows }
+    package let queries: QueryScheduler
     package let use: RoleUse
     /// All sessions of the node that have a connection.
     let connected: OpenSessions
@@ -70,7 +70,7 @@ package actor SQLSession {
     /// What the client could do when the running statement was bound. nil if no rule holds for it.
     package internal(set) var rights: Rights?
     package var settings: SessionSettings {
-        didSet { platform.caller.follow(settings.facts) }
+        didSet { backend.caller.follow(settings.facts) }
     }
     /// What this session has written and seen. Later reads are never older.
     package var seen = Frontier()
@@ -113,7 +113,7 @@ package actor SQLSession {
             (executorOwner, unownedExecutor) = (own, own.unownedExecutor)
         }
         (connected, self.connection) = (shared.connected, connection)
-        platform = Platform(shared, for: client, on: connection)
+        backend = SessionBackend(shared, for: client, on: connection)
         use = shared.use
         queries = shared.queries
         var first: SessionSettings = settings
@@ -136,7 +136,7 @@ package actor SQLSession {
         if text.utf8.count <= 100, let known: ParsedStatement = prepared.commands[text] {
             return StatementResults(session: self, rest: [known])
         }
-        let own: [any OwnStatement.Type] = platform.sessions.features.statements
+        let own: [any CustomStatement.Type] = backend.sessions.features.statements
         let statements = try await compile(bytes: text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.parse(text, arguments: arguments, own: own)
         }
@@ -209,19 +209,19 @@ package actor SQLSession {
             let isLookUp =
                 relations.count == 1 && catalog[relations[0]]?.hasShards == true
                 && plan.findsRow(in: relations[0], key: catalog[relations[0]]?.key ?? [])
-            let own: [RelationID: OwnRows] = try await prepare(toRead: relations, for: plan)
+            let own: [RelationID: UncommittedRows] = try await prepare(toRead: relations, for: plan)
             if plan.readsSystem == true, relations.isEmpty { return try await queryThatMayLock(plan) }
             return try await query(
                 plan, relations, isExplained: false, isLookUp: isLookUp, own: own, checking: (.shown, catalog)
             ).result
         case .explain(let lines): return Self.explanation(lines)
         case .analyze(let plan, let relations, let lines):
-            let own: [RelationID: OwnRows] = try await prepare(toRead: relations, for: plan)
+            let own: [RelationID: UncommittedRows] = try await prepare(toRead: relations, for: plan)
             let (answered, statistics) = try await query(plan, relations, isExplained: true, own: own)
             var result = Self.explanation(
                 lines.options.rows(
                     PlanText.lines(lines.lines, statistics)
-                        + (await platform.maintenance(of: relations, catalog.limited(to: rights)))))
+                        + (await backend.maintenance(of: relations, catalog.limited(to: rights)))))
             result.epoch = answered.epoch
             result.frontier = answered.frontier
             result.stoppedTables = answered.stoppedTables

@@ -17,7 +17,7 @@ package struct SessionSettings: Sendable {
     package var statementLimit = Duration.seconds(60)
     /// When all statements must end, whatever time each of them may take.
     package var deadline: ContinuousClock.Instant?
-    /// How long a statement waits for its turn on a table, or ``noLimit``.
+    /// How long a statement waits for its lock on a table, or ``noLimit``.
     package var lockLimit: Duration = SessionSettings.noLimit
     /// How long the client may be silent in a transaction, and outside of one, or ``noLimit``.
     package var idleInTransactionLimit: Duration = SessionSettings.noLimit
@@ -96,7 +96,7 @@ extension TextStyle {
 
 extension SessionSettings {
     /// For the queries of work that takes as long as its table is large.
-    package static var patient: SessionSettings {
+    package static var withoutTimeouts: SessionSettings {
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = noLimit
         return settings

@@ -15,18 +15,18 @@ package final class NodeStop: Sendable {
 extension Sessions {
     /// While this node drives, runs the jobs of its features. It ends when it is cancelled.
     package func runJobs() async {
-        await coordinator.jobs.run {
-            guard await coordinator.drives else { return [] }
-            let catalog: Catalog = await coordinator.catalog().0
+        await runtime.jobs.run {
+            guard await runtime.drives else { return [] }
+            let catalog: Catalog = await runtime.catalog().0
             return features.list.flatMap { $0.jobs(in: catalog, self) }
         }
         stop.begin()
     }
 }
 
-extension News {
+extension EventWatch {
     /// As ``next(within:)``, for a client that may cancel.
-    package func wait(within limit: Duration = News.silenceMax) async throws(SessionError) {
+    package func wait(within limit: Duration = EventWatch.silenceMax) async throws(SessionError) {
         guard await next(within: limit) else { throw .cancelled }
     }
 }

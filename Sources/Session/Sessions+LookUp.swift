@@ -6,7 +6,7 @@ extension Sessions {
     /// Answers a look-up without a session. nil if it must be asked as a query.
     package func find(_ lookUp: LookUp, after: Frontier, rights: Rights?) async -> StatementResult? {
         let began = ContinuousClock.now
-        guard let found = await coordinator.find(lookUp, after: after, rights: rights) else { return nil }
+        guard let found = await runtime.find(lookUp, after: after, rights: rights) else { return nil }
         var result = StatementResult(.rows(Rows(found.result), of: .select))
         (result.epoch, result.frontier) = (found.epoch, found.frontier)
         result.limit(to: rights, reading: [found.view])

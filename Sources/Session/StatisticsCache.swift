@@ -34,7 +34,7 @@ package final class StatisticsCache: Sendable {
         package func sampleMissed(_ catalog: Catalog, _ sessions: Sessions) async -> Bool {
             var found: Bool = false
             for relation in catalog.relations(among: missed.withLock { exchange(&$0, with: []) })
-            where await cache.refresh(relation, sessions.coordinator) != nil { found = true }
+            where await cache.refresh(relation, sessions.runtime) != nil { found = true }
             return found
         }
     }
@@ -47,10 +47,10 @@ package final class StatisticsCache: Sendable {
 
     package func forget(_ isStale: (RelationID) -> Bool) { entries.withLock { $0 = $0.filter { !isStale($0.key) } } }
 
-    func refresh(_ relation: Relation, _ coordinator: Coordinator) async -> RowStatistics? {
+    func refresh(_ relation: Relation, _ runtime: NodeRuntime) async -> RowStatistics? {
         var found: RowStatistics?
         // A plan can do without.
-        do { found = try await Self.sample(relation, coordinator) } catch { found = nil }
+        do { found = try await Self.sample(relation, runtime) } catch { found = nil }
         entries.withLock { entries in
             entries = entries.filter { $0.value.time >= .now - Self.ageMax }
             if entries.values.reduce(0, { $0 + ($1.statistics?.sample.byteCount ?? 0) }) > Self.bytesMax {

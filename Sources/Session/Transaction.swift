@@ -28,10 +28,10 @@ final class Transaction {
     var hasBegunWork: Bool = false
     var work: TransactionWork = TransactionWork()
     /// Its right to change tables. nil until it asks for one.
-    var turn: TableTurn?
+    var lock: TableLock?
     /// What it has found out from ``work``, by table.
-    var ownTables: [RelationID: OwnTable] = [:]
-    var room: MemoryBudget.Share?
+    var transactionTables: [RelationID: TransactionTable] = [:]
+    var reservation: MemoryBudget.Share?
     /// Its value of now(), in microseconds since 1970.
     let clock: Int64 = WallClock.microseconds
     var writeCount: Int32 = 0

@@ -10,8 +10,8 @@ struct TransactionWork {
         var records: TopicRecords = TopicRecords()
         /// The tables that statements have named.
         var tables: Set<RelationID> = []
-        /// Whether the commit must have the topic's turn.
-        var needsTurn: Bool = false
+        /// Whether the commit must have the topic's lock.
+        var needsLock: Bool = false
         /// Whether some were written after the transaction had altered their table.
         var isOfNewVersion: Bool = false
         /// The least event time among the rows. nil if none was written to a table in which rows can be late.

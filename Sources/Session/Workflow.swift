@@ -20,9 +20,9 @@ package protocol Workflow: Job {
 
 extension Workflow {
     package mutating func step() async throws -> Wake {
-        let (catalog, version) = await sessions.coordinator.catalog()
+        let (catalog, version) = await sessions.runtime.catalog()
         guard let record: Record = catalog.releases.job(number).flatMap(Self.record),
-            await sessions.coordinator.findsRows
+            await sessions.runtime.findsRows
         else {
             return .on(.catalog, within: .seconds(1))
         }

@@ -9,10 +9,10 @@ package struct AllSystemSchemas: SystemSchemas {
 
     package var objects: SystemObjects { SystemTable.objects }
 
-    package func fill(_ plan: QueryPlan, in context: SystemContext, _ loan: FunctionLoan) async throws(SessionError)
+    package func fill(_ plan: QueryPlan, in context: SystemContext, _ lease: FunctionLease) async throws(SessionError)
         -> QueryPlan
     {
-        try await context.fill(plan, loan)
+        try await context.fill(plan, lease)
     }
 }
 
@@ -22,8 +22,8 @@ extension Catalog {
 }
 
 extension SystemContext {
-    fileprivate func fill(_ given: QueryPlan, _ loan: FunctionLoan) async throws(SessionError) -> QueryPlan {
-        var plan: QueryPlan = try await lend(given, loan)
+    fileprivate func fill(_ given: QueryPlan, _ lease: FunctionLease) async throws(SessionError) -> QueryPlan {
+        var plan: QueryPlan = try await lend(given, lease)
         for (place, node) in given.graph.nodes.enumerated() {
             guard case .scan(let id) = node.kind, let table: SystemTable = SystemTable.byID[id] else { continue }
             var context: SystemContext = self
@@ -31,15 +31,15 @@ extension SystemContext {
             plan.graph.nodes[place].kind = .values(try await table.rows(context, given.columnsRead(of: node)))
         }
         for (place, recursion) in (given.recursions ?? []).enumerated() {
-            plan.recursions?[place].base = try await fill(recursion.base, loan)
-            plan.recursions?[place].step = try await fill(recursion.step, loan)
+            plan.recursions?[place].base = try await fill(recursion.base, lease)
+            plan.recursions?[place].step = try await fill(recursion.step, lease)
         }
         plan.readsSystem = nil
         return plan
     }
 
     /// Calls with constant arguments become their values, so that look-ups and indexes can use them.
-    private func lend(_ given: QueryPlan, _ loan: FunctionLoan) async throws(SessionError) -> QueryPlan {
+    private func lend(_ given: QueryPlan, _ lease: FunctionLease) async throws(SessionError) -> QueryPlan {
         var found: [String: (function: SystemFunction, body: SystemFunction.Body)] = [:]
         for name in Set(given.graph.nodes.flatMap { $0.kind.expressions.flatMap(\.systemNames) }) {
             if let function: SystemFunction = SystemFunction.byName[name] {
@@ -62,7 +62,7 @@ extension SystemContext {
                     if name == SystemSignature.toOID { unknown = unknown ?? error }
                 }
             }
-            return .call(loan.lend(function.scalar(operands.map(\.type), type, body)), operands, type: type)
+            return .call(lease.lend(function.scalar(operands.map(\.type), type, body)), operands, type: type)
         }
         var plan: QueryPlan = given
         for (place, node) in given.graph.nodes.enumerated() {

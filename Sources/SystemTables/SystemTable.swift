@@ -15,7 +15,8 @@ struct SystemTable: Sendable {
     var oid: Int?
 
     /// To add one, add it to the list of its schema.
-    static let all: [SystemTable] = ofRelations + ofTypes + ofServer + ofDefaults + empty + ofStandard + OwnState.tables
+    static let all: [SystemTable] =
+        ofRelations + ofTypes + ofServer + ofDefaults + empty + ofStandard + InternalSchema.tables
 
     static let byID: [RelationID: SystemTable] = Dictionary(uniqueKeysWithValues: all.map { ($0.relation.id, $0) })
 

@@ -119,7 +119,7 @@ import Testing
                 for (_, records) in try set.next().records + set.next().records {
                     #expect(ReadRecords(records, table).lines.count == records.count)
                 }
-                _ = try FileLook.describe(path)
+                _ = try FileSniffer.describe(path)
                 read += 1
             } catch {
                 #expect(error.message.contains(path))

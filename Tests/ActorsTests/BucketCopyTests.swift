@@ -1,4 +1,4 @@
-// Local copies of a bucket's files: finds pieces that are downloaded twice when a recovery interrupts the fetch ahead, and
+// Local copies of a bucket's files: finds chunks that are downloaded twice when a recovery interrupts the fetch ahead, and
 // callers that wait for a request which has failed.
 import Actors
 import Glibc

@@ -1,7 +1,7 @@
 import Actors
 import Testing
 
-/// The worker's thread and the doorbell: what would hang or be lost if a wake-up went missing.
+/// The worker's thread and the signal: what would hang or be lost if a wake-up went missing.
 @Suite struct ExecutorTests {
     private actor Counter {
         nonisolated let executor: WorkerExecutor
@@ -67,17 +67,17 @@ import Testing
         #expect(await counter.count == 1_600)
     }
 
-    @Test func ringsBeforeAWaitAreNotLost() async {
-        let bell = Doorbell()
-        bell.ring()
-        bell.ring()
-        await bell.wait()
+    @Test func notificationsBeforeAWaitAreNotLost() async {
+        let signal = AsyncSignal()
+        signal.notify()
+        signal.notify()
+        await signal.wait()
         await withTaskGroup(of: Void.self) { group in
-            group.addTask { await bell.wait() }
-            bell.ring()
+            group.addTask { await signal.wait() }
+            signal.notify()
         }
         // Only the time-out ends this one.
-        await bell.wait(atMost: .milliseconds(5))
+        await signal.wait(atMost: .milliseconds(5))
     }
 
     /// Long waits share a timer, which fires before their time.
@@ -86,7 +86,7 @@ import Testing
             for limit in [Duration.milliseconds(2050), .milliseconds(2300)] {
                 group.addTask {
                     let began = ContinuousClock.now
-                    await Doorbell().wait(atMost: limit)
+                    await AsyncSignal().wait(atMost: limit)
                     #expect(.now - began >= limit)
                 }
             }
@@ -94,9 +94,9 @@ import Testing
     }
 
     @Test func aCancelledWaitEnds() async {
-        let bell = Doorbell()
+        let signal = AsyncSignal()
         await withTaskGroup(of: Void.self) { group in
-            group.addTask { await bell.wait() }
+            group.addTask { await signal.wait() }
             group.cancelAll()
         }
     }

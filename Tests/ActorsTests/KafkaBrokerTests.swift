@@ -96,7 +96,7 @@ private let brokers = ProcessInfo.processInfo.environment["KAFKA_BROKERS"]
             for number in 0..<count { records.append(value: Array("{\"a\":\(number)}".utf8)) }
             _ = try await producer.append([KafkaAppend(topic: topic, partition: 1, records: records)])
         }
-        func made(start: String, found: [String] = []) throws -> any OutsideTopic {
+        func made(start: String, found: [String] = []) throws -> any ExternalTopic {
             let table = TableSchema(
                 name: "t", topic: topic, columns: [ColumnSchema(name: "a", type: .bigint)], primaryKey: [],
                 format: .json, connector: "kafka",
@@ -180,12 +180,12 @@ private let brokers = ProcessInfo.processInfo.environment["KAFKA_BROKERS"]
         let source = try ConnectorRegistry.shared.source(schema, created: 0)
         let log = MemoryLog()
         try await log.createTopic(topic, TopicConfiguration(partitions: 1))
-        let bell = Doorbell()
+        let signal = AsyncSignal()
         let writer = try await ConnectorWriter(
-            log: log, topic: topic, partitionCount: 1, appended: { _, _ in bell.ring() })
+            log: log, topic: topic, partitionCount: 1, appended: { _, _ in signal.notify() })
         let run = Task { try await source.run(writer) }
-        while !Task.isCancelled, await writer.position != KafkaPosition(places: [KafkaPlace(next: end)]).bytes {
-            await bell.wait()
+        while !Task.isCancelled, await writer.position != KafkaPosition(places: [KafkaReadPosition(next: end)]).bytes {
+            await signal.wait()
         }
         run.cancel()
         try await run.value

@@ -61,7 +61,7 @@ import Testing
         #expect(texts[0].utf8.count < 5_000 && texts[1] == "{}")
     }
 
-    /// The bug: a replay that reads other pieces gives records other append times, and with them other orders.
+    /// The bug: a replay that reads other chunks gives records other append times, and with them other orders.
     @Test func batchesOfAVirtualTopicDoNotDependOnWhatIsReadAtOnce() {
         let (offsets, seconds): ([Int64], [Int64]) = ([10, 11, 12, 15, 16, 17, 18], [1, 1, 2, 2, 2, 9, 9])
         let form = KafkaMessages(Self.schema([("a", .bigint)], [:]), JSONRecordFormat())
@@ -182,27 +182,29 @@ import Testing
 
     /// The bug: a partition that a broker does not name for a moment is read again from its beginning.
     @Test func aPartitionThatIsNotNamedStaysWhereItWas() {
-        let landmark = KafkaLandmark(offset: 5, epoch: 2, hash: .max)
-        var position = KafkaPosition(places: [KafkaPlace(next: 7, landmark: landmark), KafkaPlace(next: 20)])
-        position.move(to: [KafkaPlace(next: 9)])
-        #expect(position.places == [KafkaPlace(next: 9, landmark: landmark), KafkaPlace(next: 20)])
-        position.move(to: [9, 20, 0].map { KafkaPlace(next: $0) })
+        let sentinel = KafkaSentinel(offset: 5, epoch: 2, hash: .max)
+        var position = KafkaPosition(places: [
+            KafkaReadPosition(next: 7, sentinel: sentinel), KafkaReadPosition(next: 20),
+        ])
+        position.move(to: [KafkaReadPosition(next: 9)])
+        #expect(position.places == [KafkaReadPosition(next: 9, sentinel: sentinel), KafkaReadPosition(next: 20)])
+        position.move(to: [9, 20, 0].map { KafkaReadPosition(next: $0) })
         #expect(position.places.map(\.next) == [9, 20, 0])
     }
 
     @Test func aPositionKeepsTheFormThatOlderReleasesRead() throws {
-        let landmark = KafkaLandmark(offset: 18, epoch: -1, hash: .max)
+        let sentinel = KafkaSentinel(offset: 18, epoch: -1, hash: .max)
         let position = KafkaPosition(
-            id: "a+b/c", places: [KafkaPlace(next: 7), KafkaPlace(next: 20, landmark: landmark)])
+            id: "a+b/c", places: [KafkaReadPosition(next: 7), KafkaReadPosition(next: 20, sentinel: sentinel)])
         #expect(position.bytes == Array("1 7 20".utf8))
         #expect(try KafkaPosition(position.bytes, identity: position.identity) == position)
-        #expect(try KafkaPosition(position.bytes, identity: nil).places == [7, 20].map { KafkaPlace(next: $0) })
+        #expect(try KafkaPosition(position.bytes, identity: nil).places == [7, 20].map { KafkaReadPosition(next: $0) })
         #expect(try KafkaPosition(nil, identity: nil).places.isEmpty)
         #expect(throws: ConnectorError.self) { try KafkaPosition(Array("2 7".utf8), identity: nil) }
     }
 
     @Test func aGapIsNamed() {
-        let position = KafkaPosition(id: "x", places: [7, 20].map { KafkaPlace(next: $0) })
+        let position = KafkaPosition(id: "x", places: [7, 20].map { KafkaReadPosition(next: $0) })
         let gaps = position.gaps([1: .truncated(at: 4), 0: .deleted(earliest: 12)])
         #expect(gaps[0].text == "the records 7 to 11 of partition 0 were deleted before they were read")
         #expect(gaps[1].partition == 1 && gaps[1].text.hasSuffix("have lost its records from 4 on"))

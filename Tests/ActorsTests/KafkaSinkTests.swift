@@ -306,7 +306,7 @@ private actor SlowOutput: KafkaOutput {
     }
 
     /// The bug: a thousand rows of 10 KB are one transaction, which slow brokers never take, so the sink stands still.
-    @Test func wideRowsGoOutInPieces() async throws {
+    @Test func wideRowsGoOutInChunks() async throws {
         let output = SlowOutput(bytesMax: 600_000)
         let target = KafkaSink(Self.sink(key: [0], "at_least_once"), output: output)
         let (keys, texts) = (ColumnBuilder(type: .bigint), ColumnBuilder(type: .text))
@@ -355,8 +355,8 @@ private actor SlowOutput: KafkaOutput {
         for text in ["", "a,1,2", "a,1,2,3", "a,x,2,1", "a,1,0,0", "a,1,2,1,-5", "a,1,2,1,5,6"] {
             #expect(KafkaSinkNote(text) == nil, "\(text)")
         }
-        let mark = KafkaSinkMark(epoch: 12, arrived: 4)
-        #expect(KafkaSinkMark(Array(mark.text.utf8)) == mark)
-        #expect(KafkaSinkMark([]) == nil)
+        let mark = KafkaSinkMarker(epoch: 12, arrived: 4)
+        #expect(KafkaSinkMarker(Array(mark.text.utf8)) == mark)
+        #expect(KafkaSinkMarker([]) == nil)
     }
 }

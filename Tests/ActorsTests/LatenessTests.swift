@@ -23,7 +23,7 @@ import Testing
     }
 
     private static func floor(_ time: Int64) -> RecordSet {
-        RecordSet(marks: [.floor(column: RecordMark.column(of: table()), time: time)])
+        RecordSet(marks: [.floor(column: RecordMarker.column(of: table()), time: time)])
     }
 
     /// The times of the accepted records, and the offsets and messages of the others.
@@ -49,7 +49,7 @@ import Testing
     @Test func theWatermarkWaitsForAnnouncedOriginsUntilTheyEnd() {
         let (a, b, c) = (Origin(id: 1), Origin(id: 2), Origin(id: 3))
         let decoder = SourceDecoder(schema: Self.table(), partition: 0)
-        var marks = OriginMarks(Self.table())
+        var marks = OriginMarkers(Self.table())
         func send(_ times: [Int64], from origin: Origin) -> [Int64] {
             Self.judge(marks.marked(Self.records(times), from: origin, in: 0), by: decoder).accepted
         }
@@ -68,7 +68,7 @@ import Testing
     @Test func anAnnouncedOriginIsAwaitedUnlessItsSourceCallsItIdle() {
         let (a, b) = (Origin(id: 1), Origin(id: 2))
         let decoder = SourceDecoder(schema: Self.table(), partition: 0)
-        var marks = OriginMarks(Self.table())
+        var marks = OriginMarkers(Self.table())
         func awaited(after time: Int64, from origin: Origin) -> Int64? {
             _ = Self.judge(marks.marked(Self.records([time]), from: origin, in: 0), by: decoder)
             return decoder.origins.awaited
@@ -89,7 +89,7 @@ import Testing
 
     @Test func anOldTableIsJudgedByItsPartition() {
         let table = Self.table(rules: ReadingRules.lenient)
-        var marks = OriginMarks(table)
+        var marks = OriginMarkers(table)
         #expect(marks.marked(Self.records([1]), from: Origin(id: 1), in: 0) == Self.records([1]))
         let marked = Self.records([5, 4]).marked(only: [Origin(id: 1), Origin(id: 2)])
         let refused = Self.judge(marked, by: SourceDecoder(schema: table, partition: 0)).refused
@@ -107,7 +107,7 @@ import Testing
     }
 
     private static func randomLog(_ random: inout SeededRandom) -> RecordSet {
-        var (log, marks) = (RecordSet(), OriginMarks(table()))
+        var (log, marks) = (RecordSet(), OriginMarkers(table()))
         for step in 0..<Int64(40) {
             let origin = Origin(id: .random(in: 1...4, using: &random))
             var some = records(

@@ -28,7 +28,7 @@ import Testing
     @Test func eachOptionSaysWhatItNames() {
         for connector in connectors {
             for option in options(of: connector) {
-                let found: [OutsideUse] = connector.uses([option.key ?? "": "file:/a"])
+                let found: [ExternalUse] = connector.uses([option.key ?? "": "file:/a"])
                 let name: Comment = "\(connector.name): \(option.name)"
                 switch option.type {
                 case .secret: #expect(found.contains(.secret("file:/a")), name)

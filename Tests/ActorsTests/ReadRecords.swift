@@ -45,11 +45,11 @@ struct ReadRecords {
             let input = FormatInput(table, layout: layout)
             let reader = format.reader(input)
             var (builder, lengths, position, toSkip) = (RecordBuilder(input), [RecordSet.Lengths](), 0, layout.skipped)
-            while let piece = reader.next(in: text, from: position, isLast: true) {
-                position = piece.end
-                guard !piece.record.isEmpty else { continue }
+            while let chunk = reader.next(in: text, from: position, isLast: true) {
+                position = chunk.end
+                guard !chunk.record.isEmpty else { continue }
                 toSkip -= 1
-                if toSkip < 0 { lengths.append(.init(reading: piece.record, key: nil, with: reader, into: &builder)) }
+                if toSkip < 0 { lengths.append(.init(reading: chunk.record, key: nil, with: reader, into: &builder)) }
             }
             return RecordSet(bytes: builder.bytes, lengths: lengths)
         }

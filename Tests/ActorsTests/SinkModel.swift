@@ -30,8 +30,8 @@ final class ModelInput: SinkFeed {
 
     private let state: Mutex<State>
     private let epochsMax: Int
-    /// Rung when it is over.
-    let end = Doorbell()
+    /// Notified when it is over.
+    let end = AsyncSignal()
 
     /// Whether a batch may have a row that goes from one worker to another, which it lacks with other workers.
     private let movesRows: Bool
@@ -70,8 +70,8 @@ final class ModelInput: SinkFeed {
     func wait(after epoch: Epoch) async {
         if commit() { return }
         state.withLock { $0.isOver = true }
-        end.ring()
-        await Doorbell().wait()
+        end.notify()
+        await AsyncSignal().wait()
     }
 
     func changes(

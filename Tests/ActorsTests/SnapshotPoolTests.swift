@@ -53,14 +53,14 @@ import Testing
             self.pool = pool
             reading = Task { await pool.service.run() }
             let known = Dictionary(uniqueKeysWithValues: known.map { ($0.partition.partition, $0) })
-            var table = LaneSetup.Table(
+            var table = DataflowSetup.Table(
                 schema: schema, node: OperatorID(1), start: known.mapValues(\.position), keepsDeadLetters: true)
             table.known = known
-            let topic = LaneSetup.Source(
+            let topic = DataflowSetup.Source(
                 topic: try ConnectorRegistry.shared.plan(of: schema), name: "t", partitionCount: partitions,
                 tables: [table])
-            await pool.openLane(.main)
-            shards = try await pool.install(LaneSetup(nodes: nodes, sources: [topic]), into: .main)
+            await pool.openDataflow(.main)
+            shards = try await pool.install(DataflowSetup(nodes: nodes, sources: [topic]), into: .main)
             if let source { try await pool.restore(source, from: SnapshotStore(folder: folder)) }
         }
 
@@ -68,7 +68,7 @@ import Testing
             step += 1
             let bounds = (0..<partitions).map { (TopicPartition("t", $0), SourceBound(end: end, readAheadEnd: end)) }
             var plan = StepPlan(
-                lane: .main, step: step, epoch: epoch, bounds: Dictionary(uniqueKeysWithValues: bounds),
+                dataflow: .main, step: step, epoch: epoch, bounds: Dictionary(uniqueKeysWithValues: bounds),
                 forgetBefore: min(epoch - 1, 1))
             plan.snapshot = snapshot
             reports = try await pool.run(plan).flatMap(\.sources)
@@ -129,7 +129,7 @@ import Testing
         return log
     }
 
-    @Test func epochsGoOnWhileAnotherLaneReadsASnapshot() async throws {
+    @Test func epochsGoOnWhileAnotherDataflowReadsASnapshot() async throws {
         let folder = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         let (log, count) = (try await Self.filledLog(), 50_000)
@@ -144,24 +144,24 @@ import Testing
         let files = try await run.pool.writeSnapshot(to: store, run: "r", epoch: 1).map { [$0.file] }
         var (epoch, hasOverlapped): (Epoch, Bool) = (1, false)
         while !hasOverlapped {
-            let (pool, lane) = (run.pool, LaneID(Int(epoch.rawValue)))
-            await pool.openLane(lane)
-            let shards = try await pool.install(LaneSetup(nodes: Self.nodes, sources: []), into: lane)
+            let (pool, dataflow) = (run.pool, DataflowID(Int(epoch.rawValue)))
+            await pool.openDataflow(dataflow)
+            let shards = try await pool.install(DataflowSetup(nodes: Self.nodes, sources: []), into: dataflow)
             var source = SnapshotSource(epoch: 1, clock: nil, owners: pool.placement.owners, files: files)
-            source.lane = lane
+            source.dataflow = dataflow
             let restore = Task { [source] in try await pool.restore(source, from: store) }
-            // A lane has no statistics while it reads a snapshot.
+            // A dataflow has no statistics while it reads a snapshot.
             repeat {
-                let wasReading = await pool.statistics(of: lane).isEmpty
+                let wasReading = await pool.statistics(of: dataflow).isEmpty
                 epoch += 1
                 try await run.run(epoch: epoch, to: Int64(count))
-                if wasReading, await pool.statistics(of: lane).isEmpty { hasOverlapped = true }
-            } while await pool.statistics(of: lane).allSatisfy({ $0.stateEntries == 0 })
+                if wasReading, await pool.statistics(of: dataflow).isEmpty { hasOverlapped = true }
+            } while await pool.statistics(of: dataflow).allSatisfy({ $0.stateEntries == 0 })
             try await restore.value
             for view: RelationID in ["rows", "counts"] {
                 #expect(await shards[0].views[view]?.size.rows == run.shards[0].views[view]?.size.rows)
             }
-            await pool.closeLane(lane)
+            await pool.closeDataflow(dataflow)
         }
         await run.end()
         try FileManager.default.removeItem(atPath: folder)

@@ -5,8 +5,8 @@ import Testing
 /// Which views must make room. Finds a view that is given up although old rows could go, and one that is counted twice.
 @Suite("Memory of views")
 struct ViewMemoryTests {
-    private let first = ViewMemory.Place(worker: 0, lane: .main)
-    private let second = ViewMemory.Place(worker: 1, lane: .main)
+    private let first = ViewMemory.Slot(worker: 0, dataflow: .main)
+    private let second = ViewMemory.Slot(worker: 1, dataflow: .main)
 
     @Test("the largest view goes, on all workers")
     func largest() {
@@ -25,7 +25,7 @@ struct ViewMemoryTests {
     func building() {
         let memory = ViewMemory(limit: 100)
         #expect(memory.note(["old": 98], at: first) == .init())
-        let aside = ViewMemory.Place(worker: 0, lane: LaneID(1))
+        let aside = ViewMemory.Slot(worker: 0, dataflow: DataflowID(1))
         #expect(memory.note(["new": 3], at: aside) == .init(overgrown: ["new": 3]))
         #expect(memory.note(["old": 99], at: first) == .init())
     }
@@ -56,7 +56,7 @@ struct ViewMemoryTests {
     @Test("a limit that was removed does not hold because an idle lane still knows it")
     func formerLimit() {
         let memory = ViewMemory(limit: 100)
-        let aside = ViewMemory.Place(worker: 0, lane: LaneID(1))
+        let aside = ViewMemory.Slot(worker: 0, dataflow: DataflowID(1))
         #expect(memory.note(["a": 20], at: aside) == .init())
         #expect(memory.note(["b": 1], limits: ["a": 10], at: first) == .init())
         #expect(memory.note(["a": 20], at: aside) == .init())

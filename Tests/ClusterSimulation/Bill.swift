@@ -40,7 +40,7 @@ package struct Bill: Sendable {
         switch pending {
         case .control(let record): log.add(Self.size { try ControlCodec.encode(record) }, times: 1 + readers)
         case .epoch(let record, _, _, _): log.add(Self.size { try ControlCodec.encode(record) })
-        case .sign(let term, _): log.add(ControlCodec.encodeSign(term: term).count, times: 1 + readers)
+        case .heartbeat(let term, _): log.add(ControlCodec.encodeHeartbeat(term: term).count, times: 1 + readers)
         case .unknownKind, .trim: break
         }
     }
@@ -75,9 +75,9 @@ package struct Bill: Sendable {
         var tallies: [BarrierTally] = (0..<nodes).map {
             BarrierTally(node: $0, of: nodes, collector: 0, workers: workers)
         }
-        for node in 0..<nodes { tallies[node].open(plan.lane) }
+        for node in 0..<nodes { tallies[node].open(plan.dataflow) }
         for stage in 1...2 {
-            let edge = BarrierTally.Edge(lane: plan.lane, step: plan.step, number: stage)
+            let edge = BarrierTally.Edge(dataflow: plan.dataflow, step: plan.step, number: stage)
             if stage + 1 < nodes {
                 let row = Delta(columns: [Column(nulls: 1, of: .bigint)], count: 1)
                 let rows = NodeFrame.Rows(

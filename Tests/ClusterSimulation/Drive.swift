@@ -21,14 +21,14 @@ final class Drive {
     var offer: EpochRecord?
     /// Calls without an answer, by number.
     var calls: [Int: DriverCall] = [:]
-    /// By lane, its last command's number and who has not carried it out.
-    var pending: [LaneID: (order: Int, nodes: Set<NodeID>)] = [:]
+    /// By dataflow, its last command's number and who has not carried it out.
+    var pending: [DataflowID: (order: Int, nodes: Set<NodeID>)] = [:]
     private let mutant: Mutant?
     var saving: Saving?
-    /// By lane: what it is to read once it is installed, its own views, and the one that its step gives up.
-    var restores: [LaneID: SnapshotSource] = [:]
-    var views: [LaneID: Set<RelationID>] = [:]
-    var troubles: [LaneID: Trouble] = [:]
+    /// By dataflow: what it is to read once it is installed, its own views, and the one that its step gives up.
+    var restores: [DataflowID: SnapshotSource] = [:]
+    var views: [DataflowID: Set<RelationID>] = [:]
+    var troubles: [DataflowID: Trouble] = [:]
     var shards = SinkShards()
     /// By sink: the logs that no task has taken yet, and the tasks.
     var logs: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
@@ -58,24 +58,24 @@ final class Drive {
     var isReady: Bool { driver.isCaughtUp }
     var progress: EpochProgress { driver.progress }
 
-    func makeOffer(after last: EpochRecord?, _ fold: ControlState) {
-        offer = last.flatMap { driver.record(after: $0, fold) }
+    func makeOffer(after last: EpochRecord?, _ controlState: ControlState) {
+        offer = last.flatMap { driver.record(after: $0, controlState) }
     }
 
-    func handle(_ event: EpochDriver.Event, fold: ControlState, now: Instant) -> [EpochDriver.Effect] {
+    func handle(_ event: EpochDriver.Event, controlState: ControlState, now: Instant) -> [EpochDriver.Effect] {
         switch (mutant, event) {
-        case (.ignoreLostMember, .failed(let lane, let error)) where error.code == .superseded:
-            return driver.handle(.done(lane, []), fold: fold, now: now)
+        case (.ignoreLostMember, .failed(let dataflow, let error)) where error.code == .superseded:
+            return driver.handle(.done(dataflow, []), controlState: controlState, now: now)
         case (.commitBeforeDurable, .done(.main, _)) where record != nil:
             record = nil
-            let effects = driver.handle(event, fold: fold, now: now)
-            return effects + driver.handle(.recorded, fold: fold, now: now)
+            let effects = driver.handle(event, controlState: controlState, now: now)
+            return effects + driver.handle(.recorded, controlState: controlState, now: now)
         case (.activateEarly, .done(.main, _)) where isReady && record == nil:
-            let effects = driver.handle(event, fold: fold, now: now)
-            var notice = driver.notice(fold)
+            let effects = driver.handle(event, controlState: controlState, now: now)
+            var notice = driver.notice(controlState)
             notice.activeSince = notice.activeSince.mapValues { min($0, notice.epoch) }
             return [.publish(notice)] + effects
-        default: return driver.handle(event, fold: fold, now: now)
+        default: return driver.handle(event, controlState: controlState, now: now)
         }
     }
 }
@@ -84,7 +84,7 @@ final class Drive {
 struct DriverCall {
     enum Command {
         case begin
-        case work(EpochDriver.Command, LaneID, order: Int)
+        case work(EpochDriver.Command, DataflowID, order: Int)
         case notice(CommitNotice)
         case write(epoch: Epoch, run: String)
 
@@ -119,7 +119,7 @@ enum DriveStep {
     case saved(Epoch)
     /// The epoch's record was appended, and nobody has said what came of it.
     case append(EpochRecord)
-    case suspend(ControlRecord.Suspend, LaneID)
+    case suspend(ControlRecord.Suspend, DataflowID)
     case openSink(SinkDefinition)
     /// The next step of a sink's task.
     case sink(Int64)
@@ -131,28 +131,31 @@ enum DriveStep {
 
 /// What a node's workers have done in a generation.
 struct Workers {
-    /// Of the main lane's last step.
+    /// Of the main dataflow's last step.
     private(set) var epoch: Epoch = -1
     private(set) var frontier: Int64 = 0
     /// From which epoch on a view has its rows: `.max` until a step was run with its operators. Views that are gone stay here, since a
     /// notice may be late.
     private(set) var views: [RelationID: Epoch] = [:]
-    /// The views of each other lane, with their first records.
-    private var built: [LaneID: [RelationID: Int64]] = [:]
+    /// The views of each other dataflow, with their first records.
+    private var built: [DataflowID: [RelationID: Int64]] = [:]
     /// For each view, the first record that its rows are made of.
     private(set) var from: [RelationID: Int64] = [:]
-    /// Where each lane reads on.
-    private var positions: [LaneID: Int64] = [:]
+    /// Where each dataflow reads on.
+    private var positions: [DataflowID: Int64] = [:]
     /// What the last step with a snapshot has put out.
     private(set) var saved: (epoch: Epoch, state: SavedState)?
     private(set) var transfers: [(epoch: Epoch, owners: KeyOwners)] = []
     private(set) var hasPaused = false
 
-    func state(of lane: LaneID) -> SavedState { SavedState(frontier: positions[lane] ?? 0, from: built[lane] ?? [:]) }
+    func state(of dataflow: DataflowID) -> SavedState {
+        SavedState(frontier: positions[dataflow] ?? 0, from: built[dataflow] ?? [:])
+    }
 
     /// Returns what is wrong with it, if anything is. Records below `trimmed` are gone.
     mutating func carryOut(
-        _ command: EpochDriver.Command, _ lane: LaneID, trimmed: Int64, disk: [String: SavedState], kept: SavedState?
+        _ command: EpochDriver.Command, _ dataflow: DataflowID, trimmed: Int64, disk: [String: SavedState],
+        kept: SavedState?
     ) -> String? {
         if hasPaused { return "it works after its pause" }
         switch command {
@@ -163,18 +166,18 @@ struct Workers {
                 guard case .view(let view) = node.kind, setup.copies?.views.contains(view.id) != true else { continue }
                 firsts[view.id] = node.inputs == [OperatorID(1)] && isNew ? start : 0
             }
-            if isNew { positions[lane] = start }
-            if lane == .main { add(firsts) } else { built[lane] = firsts }
+            if isNew { positions[dataflow] = start }
+            if dataflow == .main { add(firsts) } else { built[dataflow] = firsts }
         case .restore(let source):
             guard let state = kept ?? source.files.first?.first.flatMap({ disk[$0] }),
                 source.files.joined().allSatisfy({ disk[$0] != nil })
             else { return "the snapshot of epoch \(source.epoch) is gone" }
-            let position = positions[lane] ?? 0
+            let position = positions[dataflow] ?? 0
             guard position == state.frontier else {
                 return "it reads on at \(position) after a snapshot that ends at \(state.frontier)"
             }
-            guard lane == .main else {
-                for (name, first) in state.from where built[lane]?[name] != nil { built[lane]?[name] = first }
+            guard dataflow == .main else {
+                for (name, first) in state.from where built[dataflow]?[name] != nil { built[dataflow]?[name] = first }
                 return nil
             }
             (epoch, frontier) = (source.epoch, state.frontier)
@@ -183,13 +186,13 @@ struct Workers {
             add(built.removeValue(forKey: other) ?? [:])
         case .close(let other), .joinSlice(_, let other): built[other] = nil
         case .run(let plan):
-            let position = positions[lane] ?? 0
+            let position = positions[dataflow] ?? 0
             let end = max(position, plan.bounds[World.input]?.end ?? 0)
             guard end == position || position >= trimmed else {
                 return "it reads record \(position), which was deleted"
             }
-            positions[lane] = end
-            guard lane == .main else { return nil }
+            positions[dataflow] = end
+            guard dataflow == .main else { return nil }
             epoch = plan.epoch
             frontier = plan.bounds[World.input]?.end ?? (plan.isBrief == true ? frontier : 0)
             for (name, first) in views where first == .max { views[name] = epoch }

@@ -10,10 +10,10 @@ enum SimulationEvent {
     case timer(Int, at: Int64)
     case read(Int, boot: Int)
     indirect case append(Pending)
-    indirect case gossip(MembershipMessage, from: Int, to: Int, life: NodeID)
+    indirect case gossip(MembershipMessage, from: Int, to: Int, target: NodeID)
     indirect case command(DriverCall, to: Int)
     case answer(Int, boot: Int, call: Int, isDone: Bool)
-    indirect case frame(Generation, from: Int, sender: NodeID, to: Int, life: NodeID)
+    indirect case frame(Generation, from: Int, sender: NodeID, to: Int, target: NodeID)
     case undeliverable(Int, boot: Int, sequence: UInt32)
     case closed(Int, NodeName)
     /// The workers are done with what a call told them.
@@ -60,7 +60,7 @@ enum Pending {
     case control(ControlRecord)
     case unknownKind
     /// Of a term; or the question for one.
-    case sign(Term, isQuestion: Bool)
+    case heartbeat(Term, isQuestion: Bool)
     /// No append, but it goes the same way.
     case trim(below: Int64)
     /// By the driver of that many; of which machine's boot.
@@ -82,7 +82,7 @@ final class Core {
     }
 
     func handle(_ event: ClusterNode.Event, now: Instant, using random: inout SeededRandom) -> [ClusterNode.Effect] {
-        let effects = node.handle(event, fold: state, now: now, using: &random)
+        let effects = node.handle(event, controlState: state, now: now, using: &random)
         own = node.own
         isCoordinator = own != nil && state.cluster.lead == own
         gate = node.gate
@@ -130,7 +130,7 @@ final class Machine {
 
     // What the process has read.
     var controlOffset = 0
-    var signs = 0
+    var heartbeats = 0
 
     /// The generation that the process takes part in, and what it knows as committed in it.
     var part: (generation: Generation, committed: Epoch) = (0, -1)

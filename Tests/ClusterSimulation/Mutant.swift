@@ -12,9 +12,9 @@ package enum Mutant: String, Sendable, CaseIterable {
     case acknowledgeBeforeFold
     /// Nobody probes for others.
     case forgetIndirectProbe
-    /// The same join twice makes two lives.
+    /// The same join twice makes two incarnations.
     case doubleJoin
-    /// Records of ended lives count.
+    /// Records of ended incarnations count.
     case acceptEndedAuthor
     /// A record that was lost is not appended again.
     case neverRepeat
@@ -34,13 +34,13 @@ package enum Mutant: String, Sendable, CaseIterable {
     case commitWithoutReports
     /// A node reads an assignment wrongly.
     case misreadAssignment
-    /// The log is trimmed behind a folded state that was not read back as accepted.
+    /// The log is trimmed behind a compacted state that was not read back as accepted.
     case trimUnread
-    /// A node makes a folded state though it has skipped records of a later release.
+    /// A node makes a compacted state though it has skipped records of a later release.
     case foldUnknown
     /// A statement is decided that an older member cannot read.
     case deployUnreadable
-    /// A paused process goes on in its old life when it wakes up.
+    /// A paused process goes on in its old incarnation when it wakes up.
     case forgetTheLog
     /// A snapshot counts when the driver's own workers have written their files.
     case manifestBeforeFiles

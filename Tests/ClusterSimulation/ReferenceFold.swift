@@ -4,7 +4,7 @@ internal import Log
 
 /// The control log's rules once more, written from the design alone: which records count. Every node's verdict is held against it.
 struct ReferenceFold {
-    struct Life {
+    struct Registration {
         var incarnation: Int64
         var directory: String
         var nonce: String
@@ -12,7 +12,7 @@ struct ReferenceFold {
         var isDraining = false
     }
 
-    private(set) var lives: [String: Life] = [:]
+    private(set) var registrations: [String: Registration] = [:]
     private(set) var newest: [String: Int64] = [:]
     private(set) var hasID = false
     private(set) var term: Term = 0
@@ -25,15 +25,17 @@ struct ReferenceFold {
     /// Those that are kept.
     private var snapshots: [(run: String, epoch: Epoch, term: Term)] = []
 
-    func life(_ incarnation: Incarnation) -> Life? { lives.values.first { $0.incarnation == incarnation.rawValue } }
+    func registration(_ incarnation: Incarnation) -> Registration? {
+        registrations.values.first { $0.incarnation == incarnation.rawValue }
+    }
 
     func name(_ incarnation: Incarnation) -> String? {
-        lives.first { $0.value.incarnation == incarnation.rawValue }?.key
+        registrations.first { $0.value.incarnation == incarnation.rawValue }?.key
     }
 
     /// Whether the record counts; then it has been folded.
     mutating func fold(_ record: ClusterRecord, offset: Int64) -> Bool {
-        if let author = record.author, life(author) == nil { return false }
+        if let author = record.author, registration(author) == nil { return false }
         switch record {
         case .found:
             guard !hasID else { return false }
@@ -41,31 +43,35 @@ struct ReferenceFold {
             return true
         case .join(let join):
             let name = join.name.text
-            if let life = lives[name], life.nonce == join.nonce || life.directory != join.directory { return false }
+            if let registration = registrations[name],
+                registration.nonce == join.nonce || registration.directory != join.directory
+            {
+                return false
+            }
             guard (join.after?.rawValue ?? -1) == (newest[name] ?? -1) else { return false }
-            lives[name] = Life(incarnation: offset, directory: join.directory, nonce: join.nonce)
+            registrations[name] = Registration(incarnation: offset, directory: join.directory, nonce: join.nonce)
             newest[name] = offset
             return true
         case .admit(let admit):
-            guard admit.term == term, admit.author.rawValue == lead, let name = name(admit.life),
-                lives[name]?.isAdmitted == false
+            guard admit.term == term, admit.author.rawValue == lead, let name = name(admit.incarnation),
+                registrations[name]?.isAdmitted == false
             else { return false }
-            lives[name]?.isAdmitted = true
+            registrations[name]?.isAdmitted = true
             return true
         case .leave(let leave): return end(leave.author)
         case .remove(let remove):
             if let term = remove.term, term != self.term || remove.author.rawValue != lead { return false }
-            return end(remove.life)
+            return end(remove.incarnation)
         case .lead(let record):
             guard record.term == term + 1, record.after == term, let name = name(record.author) else { return false }
             term += 1
             lead = record.author.rawValue
-            lives[name]?.isAdmitted = true
+            registrations[name]?.isAdmitted = true
             return true
         case .assign(let assign):
             guard assign.term == term, assign.author.rawValue == lead, assign.after == generation,
                 assign.assignment.generation == generation + 1,
-                assign.assignment.workers.allSatisfy({ life($0.node.incarnation)?.isAdmitted == true })
+                assign.assignment.workers.allSatisfy({ registration($0.node.incarnation)?.isAdmitted == true })
             else { return false }
             generation += 1
             assignment = assign.assignment
@@ -80,10 +86,12 @@ struct ReferenceFold {
             assignment?.tasks = place.tasks
             return true
         case .drain(let drain):
-            guard let name = name(drain.life), lives[name]?.isDraining != drain.isDraining else { return false }
-            lives[name]?.isDraining = drain.isDraining
+            guard let name = name(drain.incarnation), registrations[name]?.isDraining != drain.isDraining else {
+                return false
+            }
+            registrations[name]?.isDraining = drain.isDraining
             return true
-        case .moveLead(let move): return life(move.to) != nil
+        case .moveLead(let move): return registration(move.to) != nil
         case .rebalance: return true
         case .plan(let plan):
             return plan.term == term && plan.author.rawValue == lead && generation > 0
@@ -97,7 +105,7 @@ struct ReferenceFold {
 
     /// Whether a change of the catalog counts: one that was decided at the newest version fits.
     mutating func change(after version: Int64, by author: Incarnation?, offset: Int64) -> Bool {
-        let isKnown = if let author { life(author) != nil } else { newest.isEmpty }
+        let isKnown = if let author { registration(author) != nil } else { newest.isEmpty }
         guard isKnown, version == catalogVersion else { return false }
         catalogVersion = offset
         return true
@@ -108,7 +116,7 @@ struct ReferenceFold {
 
     /// Whether a snapshot counts: it is the newest, and the one that it adds to is kept.
     mutating func snapshot(_ record: ControlRecord.Snapshot) -> Bool {
-        guard let author = record.author, life(author) != nil, let made = record.made,
+        guard let author = record.author, registration(author) != nil, let made = record.made,
             record.gone.allSatisfy({ epoch in snapshots.contains { $0.epoch == epoch } })
         else { return false }
         if let last = snapshots.last, made.epoch <= last.epoch || made.term < last.term { return false }
@@ -126,7 +134,7 @@ struct ReferenceFold {
 
     private mutating func end(_ incarnation: Incarnation) -> Bool {
         guard let name = name(incarnation) else { return false }
-        lives[name] = nil
+        registrations[name] = nil
         return true
     }
 }

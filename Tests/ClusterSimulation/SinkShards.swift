@@ -133,22 +133,22 @@ struct SinkShard {
     }
 }
 
-/// The shards of all sinks in the lanes of one generation.
+/// The shards of all sinks in the dataflows of one generation.
 struct SinkShards {
-    private struct Lane {
+    private struct WorkerDataflow {
         var position: Int64
         var shards: [RelationID: SinkShard] = [:]
         var remembersRows = false
     }
 
-    private var lanes: [LaneID: Lane] = [:]
-    private var departed: [LaneID: SinkShard] = [:]
+    private var dataflows: [DataflowID: WorkerDataflow] = [:]
+    private var departed: [DataflowID: SinkShard] = [:]
     private var installs = 0
     /// What the last step with a snapshot has put out.
     private(set) var saved: [RelationID: SinkShard] = [:]
 
     mutating func take(_ sink: RelationID, after epoch: Epoch, upTo end: Epoch) -> Rows? {
-        lanes[.main]?.shards[sink]?.take(after: epoch, upTo: end)
+        dataflows[.main]?.shards[sink]?.take(after: epoch, upTo: end)
     }
 
     /// Returns what is wrong with it, if anything is.
@@ -157,14 +157,15 @@ struct SinkShards {
     ///   - inputs: the relation of each node.
     ///   - snapshot: what a restore reads.
     mutating func carryOut(
-        _ command: EpochDriver.Command, _ lane: LaneID, inputs: [OperatorID: RelationID], spoiled: Set<RelationID>,
+        _ command: EpochDriver.Command, _ dataflow: DataflowID, inputs: [OperatorID: RelationID],
+        spoiled: Set<RelationID>,
         snapshot: [RelationID: SinkShard]
     ) -> String? {
         switch command {
         case .install(let setup, let isNew):
             let start = setup.sources.flatMap(\.tables).map { $0.start[0] ?? 0 }.min() ?? 0
-            if isNew { lanes[lane] = Lane(position: start) }
-            lanes[lane]?.remembersRows = setup.copies?.departure?.remembersRows == true
+            if isNew { dataflows[dataflow] = WorkerDataflow(position: start) }
+            dataflows[dataflow]?.remembersRows = setup.copies?.departure?.remembersRows == true
             installs += 1
             for node in setup.nodes {
                 guard case .sink(let sink) = node.kind, let input = inputs[node.inputs[0]] else { continue }
@@ -176,48 +177,49 @@ struct SinkShards {
                 let term = Rows.Term(
                     logic: Rows.logic(of: input), first: input == "t" ? start : 0, end: 0, place: installs)
                 if let handover = setup.handover {
-                    guard let old = lanes[lane]?.shards.removeValue(forKey: handover.former.sink) else {
+                    guard let old = dataflows[dataflow]?.shards.removeValue(forKey: handover.former.sink) else {
                         return "the main lane has no changes of \(handover.former.sink.rawValue)"
                     }
                     var shard = SinkShard(node: node.id, term: term, feeding: .flows, after: old)
-                    shard.takeOver(from: old, at: lanes[lane]?.position ?? 0, epoch: handover.epoch + 1)
-                    lanes[lane]?.shards[sink.id] = shard
+                    shard.takeOver(from: old, at: dataflows[dataflow]?.position ?? 0, epoch: handover.epoch + 1)
+                    dataflows[dataflow]?.shards[sink.id] = shard
                     continue
                 }
-                lanes[lane]?.shards[sink.id] = SinkShard(
+                dataflows[dataflow]?.shards[sink.id] = SinkShard(
                     node: node.id, term: term, feeding: isFed || input == "t" ? .begins : .awaitsSeed,
                     after: former ?? nil)
             }
         case .restore(let source):
-            for sink in (lanes[lane]?.shards ?? [:]).keys.sorted() {
+            for sink in (dataflows[dataflow]?.shards ?? [:]).keys.sorted() {
                 guard var shard = snapshot[sink] else { return "snapshot \(source.epoch) lacks \(sink.rawValue)" }
                 for epoch in (source.cuts[sink] ?? []).sorted() { shard.cut(upTo: epoch) }
-                if lane != .main { shard.settle() }
-                lanes[lane]?.shards[sink] = shard
+                if dataflow != .main { shard.settle() }
+                dataflows[dataflow]?.shards[sink] = shard
             }
         case .run(let plan): run(plan, spoiled: spoiled)
         case .adopt(_, _, let other):
-            let shards = lanes.removeValue(forKey: other)?.shards ?? [:]
-            lanes[.main]?.shards.merge(shards) { $1 }
-        case .remove(let ids, _, _): for id in ids { lanes[.main]?.shards[id] = nil }
-        case .close(let other), .joinSlice(_, let other): lanes[other] = nil
+            let shards = dataflows.removeValue(forKey: other)?.shards ?? [:]
+            dataflows[.main]?.shards.merge(shards) { $1 }
+        case .remove(let ids, _, _): for id in ids { dataflows[.main]?.shards[id] = nil }
+        case .close(let other), .joinSlice(_, let other): dataflows[other] = nil
         }
         return nil
     }
 
     private mutating func run(_ plan: StepPlan, spoiled: Set<RelationID>) {
-        guard var lane = lanes.removeValue(forKey: plan.lane) else { return }
-        for id in (plan.setAside ?? []).flatMap(\.names) { lane.shards[id] = nil }
-        let records = lane.position..<max(lane.position, plan.bounds[World.input]?.end ?? 0)
-        lane.position = records.upperBound
-        for id in Array(lane.shards.keys) {
-            lane.shards[id]?.run(plan, records, isSpoiled: spoiled.contains(id), remembersRows: lane.remembersRows)
-            if let epoch = plan.cuts?[id] { lane.shards[id]?.cut(upTo: epoch) }
+        guard var dataflow = dataflows.removeValue(forKey: plan.dataflow) else { return }
+        for id in (plan.setAside ?? []).flatMap(\.names) { dataflow.shards[id] = nil }
+        let records = dataflow.position..<max(dataflow.position, plan.bounds[World.input]?.end ?? 0)
+        dataflow.position = records.upperBound
+        for id in Array(dataflow.shards.keys) {
+            dataflow.shards[id]?.run(
+                plan, records, isSpoiled: spoiled.contains(id), remembersRows: dataflow.remembersRows)
+            if let epoch = plan.cuts?[id] { dataflow.shards[id]?.cut(upTo: epoch) }
         }
-        if plan.departs == true { departed[plan.lane] = lane.shards.values.first }
+        if plan.departs == true { departed[plan.dataflow] = dataflow.shards.values.first }
         if plan.snapshot != nil || plan.move?.pauses == true {
-            saved = lane.shards.mapValues { $0.saved(at: plan.epoch) }
+            saved = dataflow.shards.mapValues { $0.saved(at: plan.epoch) }
         }
-        lanes[plan.lane] = lane
+        dataflows[plan.dataflow] = dataflow
     }
 }

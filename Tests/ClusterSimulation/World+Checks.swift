@@ -40,7 +40,7 @@ extension World {
         guard let name = deploy.operations.deployments.first?.relation.name, let known = Int64(name.dropFirst()) else {
             return
         }
-        for (name, life) in reference.lives where life.incarnation < known {
+        for (name, registration) in reference.registrations where registration.incarnation < known {
             if machines.contains(where: { $0.isOld && $0.name.text == name }) {
                 fail(
                     "one catalog",
@@ -59,12 +59,12 @@ extension World {
     }
 
     /// No one takes over from a coordinator that acts, unless an operator says so.
-    mutating func checkLead(_ lead: ClusterRecord.Lead, after former: Int64, leadLives: Bool) {
-        guard leadLives, !lead.reason.hasPrefix("the lead was handed"), lead.term > 1 else { return }
+    mutating func checkLead(_ lead: ClusterRecord.Lead, after former: Int64, isLeadCurrent: Bool) {
+        guard isLeadCurrent, !lead.reason.hasPrefix("the lead was handed"), lead.term > 1 else { return }
         // The proposer's silence ended when it appended; slow appends and fast clocks take their part.
         // What came while its record was on its way it could not know.
         let onItsWay = plan.logDelayMost + 20_000
-        let known = signsOfLead.last { now - $0 >= onItsWay } ?? 0
+        let known = heartbeatsOfLead.last { now - $0 >= onItsWay } ?? 0
         // Silence counts from a question on.
         let asked = questions.first { $0 > known } ?? now
         let silence = now - asked
@@ -91,8 +91,8 @@ extension World {
         }
     }
 
-    mutating func receiveFrame(_ generation: Generation, sender: NodeID, to index: Int, life: NodeID) {
-        guard let gate = machines[index].core?.gate, machines[index].core?.own == life else { return }
+    mutating func receiveFrame(_ generation: Generation, sender: NodeID, to index: Int, target: NodeID) {
+        guard let gate = machines[index].core?.gate, machines[index].core?.own == target else { return }
         var verdict = gate.judge(generation, from: sender)
         if mutant == .acceptOldGeneration { verdict = .accepted }
         switch verdict {
@@ -176,7 +176,7 @@ extension World {
         coverage.answers += 1
         guard Int(generation.rawValue) < assignments.count else { return }
         let age = now - assignments[Int(generation.rawValue)].readable
-        if age > settings.life.lease * 12 / 10 {
+        if age > settings.lifecycle.lease * 12 / 10 {
             fail("C3", "\(machines[index].name) answers in generation \(generation), \(age / 1_000) ms after its end")
         }
     }
@@ -184,7 +184,7 @@ extension World {
     // MARK: C4, accurate
 
     mutating func checkRemoval(_ remove: ClusterRecord.Remove, _ before: ReferenceFold) {
-        guard remove.reason.hasPrefix("gossip considers it dead"), let name = before.name(remove.life),
+        guard remove.reason.hasPrefix("gossip considers it dead"), let name = before.name(remove.incarnation),
             let victim = machines.firstIndex(where: { $0.name.text == name })
         else { return }
         if let killed = killedAt.removeValue(forKey: victim) {
@@ -193,7 +193,7 @@ extension World {
         if plan.isCalm { return fail("C4", "\(name) is removed, and nothing was ever wrong") }
         guard
             let remover = machines.firstIndex(where: {
-                before.life(remove.author) != nil && $0.name.text == before.name(remove.author)
+                before.registration(remove.author) != nil && $0.name.text == before.name(remove.author)
             })
         else { return }
         // Both were well for long enough, and so was the network.
@@ -224,9 +224,9 @@ extension World {
     /// broken, one view of membership, epochs that advance.
     mutating func checkLiveness() {
         let healthy = machines.indices.filter { plan.remnants[$0] == nil }
-        let lives = healthy.compactMap { machines[$0].core?.own }
-        guard lives.count == healthy.count else { return fail("C5", "a healthy process has no life") }
-        guard let lead = machines[healthy[0]].core?.state.cluster.currentLead?.node, lives.contains(lead) else {
+        let nodes = healthy.compactMap { machines[$0].core?.own }
+        guard nodes.count == healthy.count else { return fail("C5", "a healthy process has no life") }
+        guard let lead = machines[healthy[0]].core?.state.cluster.currentLead?.node, nodes.contains(lead) else {
             return fail("C5", "no healthy node coordinates")
         }
         guard let assignment = assignments.last?.assignment else { return fail("C5", "nothing is assigned") }
@@ -248,7 +248,8 @@ extension World {
             {
                 continue
             }
-            guard assignment.contains(own) || core.state.cluster.life(own.incarnation)?.isDraining == true else {
+            guard assignment.contains(own) || core.state.cluster.registration(own.incarnation)?.isDraining == true
+            else {
                 return fail("C5", "\(own) owns nothing in generation \(assignment.generation)")
             }
             if machines[index].served <= servedBeforeEnd[index], assignment.contains(own) {
@@ -257,7 +258,7 @@ extension World {
             checkView(of: index, healthy)
         }
         checkMoveHasEnded()
-        for node in assignment.nodes where !lives.contains(node) {
+        for node in assignment.nodes where !nodes.contains(node) {
             fail("C5", "\(node), which is broken, owns vnodes in generation \(assignment.generation)")
         }
     }
@@ -276,8 +277,8 @@ extension World {
     }
 
     private func status(_ other: Int, to index: Int) -> MemberStatus? {
-        guard let life = machines[other].core?.own, let member = machines[index].core?.node.membership?[life.name],
-            member.node == life
+        guard let peer = machines[other].core?.own, let member = machines[index].core?.node.membership?[peer.name],
+            member.node == peer
         else { return nil }
         return member.status
     }
@@ -289,15 +290,15 @@ extension World {
             return fail("C6", "\(membership.own) has asked others to probe, but its requests were not sent")
         }
         for other in healthy {
-            guard let life = machines[other].core?.own else { continue }
-            guard let member = membership[life.name], member.node == life else {
-                if !isPairCut(index, other) { fail("C6", "\(membership.own) does not know \(life)") }
+            guard let peer = machines[other].core?.own else { continue }
+            guard let member = membership[peer.name], member.node == peer else {
+                if !isPairCut(index, other) { fail("C6", "\(membership.own) does not know \(peer)") }
                 continue
             }
             // While messages are lost, suspicions come and are refuted; one that lasts is a disagreement.
             let isDoubt = member.status == .suspect && now - machines[index].agreedAt < 10_000_000
             if member.status != .alive, !isDoubt, !isPairCut(index, other) {
-                fail("C6", "\(membership.own) thinks \(life) \(member.status)")
+                fail("C6", "\(membership.own) thinks \(peer) \(member.status)")
             }
         }
     }

@@ -23,8 +23,8 @@ extension World {
     mutating func interpret(_ index: Int, _ effect: ClusterNode.Effect) {
         switch effect {
         case .append(let record): send(record, by: index)
-        case .appendSign(let term): sendToLog(.sign(term, isQuestion: false), by: index)
-        case .appendQuestion(let term): sendToLog(.sign(term, isQuestion: true), by: index)
+        case .appendHeartbeat(let term): sendToLog(.heartbeat(term, isQuestion: false), by: index)
+        case .appendQuestion(let term): sendToLog(.heartbeat(term, isQuestion: true), by: index)
         case .appendFold:
             if let state = machines[index].core?.state { sendToLog(.control(.state(state.folded)), by: index) }
         case .trim(let offset): sendToLog(.trim(below: offset), by: index)
@@ -90,7 +90,7 @@ extension World {
             }
             return
         }
-        deliver(.gossip(message, from: from, to: to, life: node), from, to)
+        deliver(.gossip(message, from: from, to: to, target: node), from, to)
     }
 
     private mutating func memberChanged(_ index: Int, _ node: NodeID, _ from: MemberStatus, _ to: MemberStatus) {

@@ -119,7 +119,7 @@ extension World {
     mutating func resume(_ node: Int) {
         machines[node].pauses -= 1
         guard machines[node].pauses == 0, machines[node].isUp else { return }
-        if let own = machines[node].core?.own, reference.life(own.incarnation) == nil { occurred(.zombieWoke) }
+        if let own = machines[node].core?.own, reference.registration(own.incarnation) == nil { occurred(.zombieWoke) }
         if mutant == .forgetTheLog { machines[node].ignoresLog = true }
         let waiting = machines[node].waiting
         machines[node].waiting = []
@@ -157,7 +157,8 @@ extension World {
         case .remove:
             request(
                 .remove(
-                    ClusterRecord.Remove(life: own.incarnation, reason: "asked", author: own.incarnation, term: nil)))
+                    ClusterRecord.Remove(
+                        incarnation: own.incarnation, reason: "asked", author: own.incarnation, term: nil)))
         case .leave:
             machines[node].isLeaving = true
             feed(node, .leave(reason: "asked"))
@@ -176,7 +177,7 @@ extension World {
 
     private func drain(_ own: NodeID, _ isDraining: Bool) -> ClusterRecord.Drain {
         ClusterRecord.Drain(
-            life: own.incarnation, isDraining: isDraining, author: own.incarnation, reason: "asked")
+            incarnation: own.incarnation, isDraining: isDraining, author: own.incarnation, reason: "asked")
     }
 
     private mutating func request(_ record: ClusterRecord) {
@@ -212,7 +213,8 @@ extension World {
         }
         // Who was drained by an operator may own again.
         for index in machines.indices {
-            guard let life = machines[index].core?.own.flatMap({ reference.life($0.incarnation) }), life.isDraining,
+            guard let registration = machines[index].core?.own.flatMap({ reference.registration($0.incarnation) }),
+                registration.isDraining,
                 !machines[index].isLeaving, let own = machines[index].core?.own
             else { continue }
             request(.drain(drain(own, false)))

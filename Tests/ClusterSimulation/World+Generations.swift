@@ -79,7 +79,7 @@ extension World {
             // A replay takes longer.
             time += machines[index].random.below(plan.epoch <= 0 ? 400_000 : 20_000)
             // Every other backfill lasts long enough for checkpoints.
-            if sinks.isOn, !isLiveness, plan.lane.rawValue % 2 == 1, plan.snapshot == nil { time += 2_200_000 }
+            if sinks.isOn, !isLiveness, plan.dataflow.rawValue % 2 == 1, plan.snapshot == nil { time += 2_200_000 }
             sendFrames(index, call.generation)
         }
         queue.push(.processed(index, boot: machines[index].boot, call), at: now + time)
@@ -91,7 +91,7 @@ extension World {
         for _ in 0..<min(3, nodes.count - 1) {
             let node = nodes[trafficRandom.below(nodes.count)]
             guard let to = machine(named: node.name), to != index else { continue }
-            deliver(.frame(generation, from: index, sender: own, to: to, life: node), index, to)
+            deliver(.frame(generation, from: index, sender: own, to: to, target: node), index, to)
         }
     }
 
@@ -108,7 +108,7 @@ extension World {
         if case .write(let epoch, let run) = call.command {
             return answer(call, at: index, isDone: writeFiles(own, call.generation, epoch, run))
         }
-        guard case .work(var command, let lane, _) = call.command else {
+        guard case .work(var command, let dataflow, _) = call.command else {
             return answer(call, at: index, isDone: false)
         }
         if mutant == .restoreWithoutSeek, case .install(var setup, let isNew) = command {
@@ -127,7 +127,7 @@ extension World {
         }
         let (trimmed, disk) = (inputsTrimmed, disk)
         let problem = progress[call.generation, default: [:]][own, default: Workers()].carryOut(
-            command, lane, trimmed: trimmed, disk: disk, kept: kept)
+            command, dataflow, trimmed: trimmed, disk: disk, kept: kept)
         if let problem {
             // A replay that had begun before fails, and the next generation begins behind what was deleted.
             let isOlder = assignments[Int(call.generation.rawValue) - 1].readable < inputsTrimmedAt
@@ -202,16 +202,16 @@ extension World {
         case .notice: break
         case .write(let epoch, _): written(index, drive, by: call.node, epoch, isDone: isDone)
         case .begin: self.drive(index, isDone ? .began(call.node) : .unreached(call.node, gone))
-        case .work(let command, let lane, let order):
-            guard drive.pending[lane]?.order == order else { return }
+        case .work(let command, let dataflow, let order):
+            guard drive.pending[dataflow]?.order == order else { return }
             guard isDone else {
-                drive.pending[lane] = nil
-                return self.drive(index, .failed(lane, gone))
+                drive.pending[dataflow] = nil
+                return self.drive(index, .failed(dataflow, gone))
             }
-            drive.pending[lane]?.nodes.remove(call.node)
-            guard drive.pending[lane]?.nodes.isEmpty == true else { return }
-            drive.pending[lane] = nil
-            commanded(index, drive, command, lane)
+            drive.pending[dataflow]?.nodes.remove(call.node)
+            guard drive.pending[dataflow]?.nodes.isEmpty == true else { return }
+            drive.pending[dataflow] = nil
+            commanded(index, drive, command, dataflow)
         }
     }
 
@@ -219,8 +219,8 @@ extension World {
 
     /// Hands the event to the process' driver and carries out what it wants.
     mutating func drive(_ index: Int, _ event: EpochDriver.Event) {
-        guard let drive = machines[index].drive, let fold = machines[index].core?.state else { return }
-        for effect in drive.handle(event, fold: fold, now: machines[index].local(now)) {
+        guard let drive = machines[index].drive, let controlState = machines[index].core?.state else { return }
+        for effect in drive.handle(event, controlState: controlState, now: machines[index].local(now)) {
             // What one asks for may have ended it.
             guard machines[index].drive === drive, violation == nil else { return }
             interpret(index, drive, effect)
@@ -238,16 +238,18 @@ extension World {
                 step(index, .endWait(time), in: max(machines[index].time(of: time) - now, 1))
             }
             drive.isLooking = true
-            if plan.sharesSyncs, let fold = machines[index].core?.state { drive.makeOffer(after: ledger.last, fold) }
+            if plan.sharesSyncs, let controlState = machines[index].core?.state {
+                drive.makeOffer(after: ledger.last, controlState)
+            }
         case .hurry: if drive.isLooking { look(index) }
         case .fix(let frontier, _): step(index, .event(.fixed(frontier, clock: nil)), in: 10)
         case .record(let record):
             drive.record = record
             append(index, record)
             if mutant == .acknowledgeBeforeFold { step(index, .recorded(record), in: 1) }
-        case .command(let command, let lane): self.command(index, drive, command, lane)
+        case .command(let command, let dataflow): self.command(index, drive, command, dataflow)
         case .save(let manifest, let content): save(index, drive, manifest, content)
-        case .checkpoint(let lane, let draft, let content): checkpoint(index, drive, lane, draft, content)
+        case .checkpoint(let dataflow, let draft, let content): checkpoint(index, drive, dataflow, draft, content)
         case .noteMove(let record, let handover):
             step(index, .noteMove(record, handover), in: 500 + logRandom.below(plan.logDelayMost))
         case .publish(var notice):
@@ -258,8 +260,8 @@ extension World {
             serve(index, notice)
             checkVersion(index, drive, notice)
             for node in drive.nodes where node != drive.own { call(index, node, .notice(notice)) }
-        case .suspend(let record, let lane):
-            step(index, .suspend(record, lane), in: 500 + sinks.random.below(plan.logDelayMost))
+        case .suspend(let record, let dataflow):
+            step(index, .suspend(record, dataflow), in: 500 + sinks.random.below(plan.logDelayMost))
         case .openSink(let sink): step(index, .openSink(sink), in: 500 + sinks.random.below(plan.logDelayMost))
         case .runSink(let sink, let since): runSink(index, drive, sink, since: since)
         case .stopSink(let id):
@@ -318,7 +320,7 @@ extension World {
             if drive.isLooking, drive.wakesAt == time, machines[index].core?.state.cluster.move != nil { look(index) }
         case .look:
             guard machines[index].logCuts == 0 else { return self.step(index, .look, in: 300_000) }
-            self.drive(index, .looked(EpochDriver.Look(ends: [Self.input: inputs])))
+            self.drive(index, .looked(EpochDriver.InputPoll(ends: [Self.input: inputs])))
         case .recorded(let record):
             guard drive.record == record else { return }
             drive.record = nil
@@ -326,7 +328,7 @@ extension World {
         case .fenced: self.drive(index, .failed(.main, CoordinationError(.stopped, "another writer follows")))
         case .append(let record): if drive.record == record { append(index, record) }
         case .saved(let epoch): readBack(index, drive, epoch)
-        case .suspend(let record, let lane): suspend(index, drive, record, lane)
+        case .suspend(let record, let dataflow): suspend(index, drive, record, dataflow)
         case .openSink(let sink): openSink(index, drive, sink)
         case .sink(let id): sinkStep(index, drive, id)
         case .crash: crashInRelease(index)
@@ -381,7 +383,7 @@ extension World {
         ledger.append(record)
         occurred(.epochRecordedWithInput)
         drive.isLooking = false
-        var found = EpochDriver.Look(ends: [Self.input: inputs])
+        var found = EpochDriver.InputPoll(ends: [Self.input: inputs])
         found.isRecorded = true
         step(index, .event(.looked(found)), in: 200 + logRandom.below(plan.logDelayMost))
     }
@@ -399,7 +401,7 @@ extension World {
         if state.idle.contains(input.id) { return nil }
         // Some statements have something in them that only the newer build knows.
         let isNew = !isOld && changeRandom.chance(300)
-        if isNew, mutant != .deployUnreadable, !state.cluster.lives.allSatisfy({ reads($0.node) }) {
+        if isNew, mutant != .deployUnreadable, !state.cluster.registrations.allSatisfy({ reads($0.node) }) {
             occurred(.statementRefusedForOlderMember)
             return nil
         }
@@ -426,7 +428,7 @@ extension World {
         }
     }
 
-    /// A process that is started again may run the newer build; the older one cannot begin from a folded state that it does not understand.
+    /// A process that is started again may run the newer build; the older one cannot begin from a compacted state that it does not understand.
     mutating func upgrade(_ index: Int) {
         guard machines[index].isOld, machines[index].boot > 1 else { return }
         let cannotBegin = trimmed > 0 && Self.isNew(control[trimmed].entry)

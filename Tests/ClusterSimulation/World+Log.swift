@@ -61,14 +61,14 @@ extension World {
             occurred(.unknownKindSkipped)
             coverage.refused[Coverage.RecordKind.unknown.rawValue] += 1
             fold(counts: false)
-        case .sign(let term, let isQuestion):
-            signs.append((term, isQuestion))
+        case .heartbeat(let term, let isQuestion):
+            heartbeats.append((term, isQuestion))
             if term != reference.term { break }
             if isQuestion {
                 if questions.count >= 64 { questions.removeFirst(32) }
                 questions.append(now)
             } else {
-                lastSignOfLead = now
+                lastHeartbeatOfLead = now
             }
         case .trim(let offset): trim(Int(offset))
         case .epoch(let record, let writer, let index, let boot):
@@ -104,13 +104,13 @@ extension World {
         switch record {
         case .cluster(let cluster):
             let lead = reference.lead
-            let leadLives = reference.life(Incarnation(lead)) != nil
+            let isLeadCurrent = reference.registration(Incarnation(lead)) != nil
             let before = reference
             let counts = reference.fold(cluster, offset: Int64(offset))
             let kind = kind(of: cluster)
             if counts {
                 coverage.accepted[kind.rawValue] += 1
-                accepted(cluster, offset, before: before, leadLives: leadLives)
+                accepted(cluster, offset, before: before, isLeadCurrent: isLeadCurrent)
             } else {
                 coverage.refused[kind.rawValue] += 1
                 refused(cluster)
@@ -153,7 +153,7 @@ extension World {
             if case .suspend = record { judge(.suspend, counts) } else { judge(.resume, counts) }
         case .access: preconditionFailure("no simulated client logs in")
         case .phases: preconditionFailure("no simulated source has a phase")
-        case .trap: preconditionFailure("no simulated worker traps")
+        case .crash: preconditionFailure("no simulated worker traps")
         }
     }
 
@@ -178,8 +178,8 @@ extension World {
         }
     }
 
-    private mutating func accepted(_ record: ClusterRecord, _ offset: Int, before: ReferenceFold, leadLives: Bool) {
-        if let author = record.author, author.rawValue == before.lead { lastSignOfLead = now }
+    private mutating func accepted(_ record: ClusterRecord, _ offset: Int, before: ReferenceFold, isLeadCurrent: Bool) {
+        if let author = record.author, author.rawValue == before.lead { lastHeartbeatOfLead = now }
         switch record {
         case .lead(let lead):
             if leadsOfTerms.updateValue(lead.author, forKey: lead.term) != nil {
@@ -187,8 +187,8 @@ extension World {
             }
             if lead.reason.hasPrefix("the lead was handed") { occurred(.leadMoved) }
             if lead.reason.hasSuffix("silent in the log") { occurred(.leadTookOverAfterSilence) }
-            checkLead(lead, after: before.lead, leadLives: leadLives)
-            lastSignOfLead = now
+            checkLead(lead, after: before.lead, isLeadCurrent: isLeadCurrent)
+            lastHeartbeatOfLead = now
         case .assign(let assign):
             assignments.append((assign.assignment, now))
             drivers[assign.assignment.generation] = assign.author
@@ -198,7 +198,7 @@ extension World {
             if remove.term != nil { checkRemoval(remove, before) }
             if remove.reason.hasPrefix("its reports") { occurred(.unreportedRemoved) }
         case .leave(let leave):
-            if before.life(leave.author)?.isDraining == true { occurred(.drained) }
+            if before.registration(leave.author)?.isDraining == true { occurred(.drained) }
         case .join(let join):
             if !acceptedNonces.insert(join.nonce).inserted { fail("C1", "nonce \(join.nonce) has two lives") }
         case .place, .found, .admit, .drain, .moveLead, .rebalance, .moved: break
@@ -206,7 +206,7 @@ extension World {
     }
 
     private mutating func refused(_ record: ClusterRecord) {
-        if let author = record.author, reference.life(author) == nil { occurred(.recordOfEndedAuthorRefused) }
+        if let author = record.author, reference.registration(author) == nil { occurred(.recordOfEndedAuthorRefused) }
         switch record {
         case .lead: occurred(.staleLeadRefused)
         case .assign: occurred(.assignRefused)
@@ -232,9 +232,9 @@ extension World {
         machines[index].readAt = .max
         defer { wake(index, in: 1_000_000) }
         guard machines[index].logCuts == 0, !machines[index].ignoresLog else { return }
-        let newSigns = signs[machines[index].signs...]
-        machines[index].signs = signs.count
-        for (term, isQuestion) in newSigns { feed(index, isQuestion ? .asked(term: term) : .signed(term: term)) }
+        let newHeartbeats = heartbeats[machines[index].heartbeats...]
+        machines[index].heartbeats = heartbeats.count
+        for (term, isQuestion) in newHeartbeats { feed(index, isQuestion ? .asked(term: term) : .signed(term: term)) }
         readControl(index)
     }
 
@@ -298,14 +298,14 @@ extension World {
             join.nonce += "\(machines[index].controlOffset)"
             join.after = state.newest(join.name)
             return .record(.cluster(.join(join)))
-        case (.acceptEndedAuthor, .remove(var remove)) where state.life(remove.author) == nil:
+        case (.acceptEndedAuthor, .remove(var remove)) where state.registration(remove.author) == nil:
             remove.author = state.lead?.incarnation ?? remove.author
             remove.term = nil
             return .record(.cluster(.remove(remove)))
-        case (.acceptEndedAuthor, .moveLead(var move)) where state.life(move.author) == nil:
+        case (.acceptEndedAuthor, .moveLead(var move)) where state.registration(move.author) == nil:
             move.author = state.lead?.incarnation ?? move.author
             return .record(.cluster(.moveLead(move)))
-        case (.acceptEndedAuthor, .rebalance(var rebalance)) where state.life(rebalance.author) == nil:
+        case (.acceptEndedAuthor, .rebalance(var rebalance)) where state.registration(rebalance.author) == nil:
             rebalance.author = state.lead?.incarnation ?? rebalance.author
             return .record(.cluster(.rebalance(rebalance)))
         default: return entry

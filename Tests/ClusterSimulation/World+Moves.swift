@@ -136,17 +136,17 @@ extension World {
     // MARK: Checkpoints
 
     mutating func checkpoint(
-        _ index: Int, _ drive: Drive, _ lane: LaneID, _ draft: Checkpoint, _ content: SnapshotContent
+        _ index: Int, _ drive: Drive, _ dataflow: DataflowID, _ draft: Checkpoint, _ content: SnapshotContent
     ) {
         var made = draft
         var content = content
         content.owners = drive.progress.owners
-        made.manifest.run = "\(drive.writer)-b\(lane.rawValue)"
+        made.manifest.run = "\(drive.writer)-b\(dataflow.rawValue)"
         made.manifest.workers = 1
         contents[made.manifest.allFiles[0]] = content
-        disk[made.manifest.stateFiles[0][0]] = progress[drive.generation]?[drive.own]?.state(of: lane)
+        disk[made.manifest.stateFiles[0][0]] = progress[drive.generation]?[drive.own]?.state(of: dataflow)
         sinks.saved[made.manifest.stateFiles[0][0]] = drive.shards.saved
         mayCrash(.killedAfterCheckpoint, drive, chance: 300, after: 2_000_000)
-        step(index, .event(.checkpointed(lane, made)), in: 1_000 + logRandom.below(300_000 as Int64))
+        step(index, .event(.checkpointed(dataflow, made)), in: 1_000 + logRandom.below(300_000 as Int64))
     }
 }

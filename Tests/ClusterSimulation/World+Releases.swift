@@ -44,7 +44,7 @@ extension World {
     private mutating func nextStep(_ state: ControlState) -> [CatalogOperation]? {
         let serving = Self.released.compactMap { state.catalog[named: $0] }
         guard !serving.isEmpty else { return views(state, for: []).map(CatalogOperation.create) }
-        let others = state.catalog.ordered.filter { $0.standby != nil }
+        let others = state.catalog.ordered.filter { $0.inactive != nil }
         guard var release = state.catalog.releases.all.last, !others.isEmpty else {
             return stage(state, source: "first")
         }
@@ -59,8 +59,9 @@ extension World {
         for (old, new) in zip(serving, others) {
             operations += [
                 .bind(old.id, name: old.id.rawValue, statement: ""),
-                .standBy(old.id, Standby(release.state == .switched ? .previous : .staged, serving: new.id)),
-                .bind(new.id, name: old.name, statement: ""), .standBy(new.id, nil),
+                .setInactive(
+                    old.id, InactiveVersion(release.state == .switched ? .previous : .staged, serving: new.id)),
+                .bind(new.id, name: old.name, statement: ""), .setInactive(new.id, nil),
             ]
             for sink in state.catalog.ordered where sink.kind == .sink && sink.dependencies == [old.id] {
                 let skipped = operations.deployments.count
@@ -80,7 +81,7 @@ extension World {
         return views(state, for: serving).map(CatalogOperation.create) + [.release(release)]
     }
 
-    /// Versions that stand by for those that serve, or else the first ones.
+    /// Versions that are inactive for those that serve, or else the first ones.
     private func views(_ state: ControlState, for serving: [Relation]) -> [Deployment] {
         guard var input = state.catalog["t"] else { preconditionFailure("the table is always there") }
         return Self.released.enumerated().map { place, name in
@@ -92,7 +93,7 @@ extension World {
             input = Relation(
                 id: id, name: serving.isEmpty ? name : id.rawValue, kind: .materializedView, columns: input.columns,
                 node: node.id, dependencies: [input.id], statement: "")
-            if !serving.isEmpty { input.standby = Standby(.staged, serving: serving[place].id) }
+            if !serving.isEmpty { input.inactive = InactiveVersion(.staged, serving: serving[place].id) }
             return Deployment(relation: input, graph: Graph(nodes: [node]))
         }
     }
@@ -129,7 +130,7 @@ extension World {
         }
         if release.state == .switched, release.isKept { occurred(.releaseSwitched) }
         if release.state == .rolledBack, release.isKept { occurred(.releaseRolledBack) }
-        let others = folded.catalog.ordered.filter { $0.standby != nil }
+        let others = folded.catalog.ordered.filter { $0.inactive != nil }
         if folded.catalog.releases.all.count(where: \.isKept) > 1 || others.count > Self.released.count {
             fail("R2", "release \(release.number) was accepted beside another one")
         }

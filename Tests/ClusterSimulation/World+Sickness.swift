@@ -70,7 +70,7 @@ extension World {
         }
     }
 
-    /// P1: while one node is sick, fresh rows return in time. P2: no healthy node loses its life or its work.
+    /// P1: while one node is sick, fresh rows return in time. P2: no healthy node loses its incarnation or its work.
     mutating func checkProgress() {
         guard let sickness = plan.sickness, !isLiveness || !sick.isEmpty, let assignment = assignments.last?.assignment
         else { return }

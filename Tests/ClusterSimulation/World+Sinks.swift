@@ -242,7 +242,7 @@ extension World {
         }
         guard !isLiveness, sinks.random.chance(70) else { return nil }
         let idle = state.idle
-        let inputs = state.catalog.ordered.filter { $0.kind != .sink && $0.standby == nil && !idle.contains($0.id) }
+        let inputs = state.catalog.ordered.filter { $0.kind != .sink && $0.inactive == nil && !idle.contains($0.id) }
         let input = inputs[sinks.random.below(inputs.count)]
         let all = state.catalog.ordered.filter { $0.kind == .sink }
         var operations: [CatalogOperation] = [.create(sink(of: input, state))]

@@ -52,7 +52,7 @@ package struct World {
     var control: [(entry: ControlEntry, time: Int64)] = []
     /// Records below were trimmed.
     var trimmed = 0
-    var signs: [(term: Term, isQuestion: Bool)] = []
+    var heartbeats: [(term: Term, isQuestion: Bool)] = []
     /// The epochs' topic.
     var ledger: [EpochRecord] = []
     /// Records that clients have appended, to one partition.
@@ -78,7 +78,7 @@ package struct World {
     var assignments: [(assignment: Assignment, readable: Int64)] = []
     /// By generation, whose assignment it was.
     var drivers: [Generation: Incarnation] = [:]
-    /// What the workers of a life have done in a generation.
+    /// What the workers of an incarnation have done in a generation.
     var progress: [Generation: [NodeID: Workers]] = [:]
     /// What each generation has left that has paused, and who has written each file of a snapshot.
     var handovers: [Generation: (Handover, [RelationID: SinkShard])] = [:]
@@ -97,15 +97,15 @@ package struct World {
     // For the invariants.
     var leadsOfTerms: [Term: Incarnation] = [:]
     var acceptedNonces: Set<String> = []
-    var lastSignOfLead: Int64 = 0 {
+    var lastHeartbeatOfLead: Int64 = 0 {
         didSet {
-            if signsOfLead.count >= 32 { signsOfLead.removeFirst(16) }
-            signsOfLead.append(lastSignOfLead)
+            if heartbeatsOfLead.count >= 32 { heartbeatsOfLead.removeFirst(16) }
+            heartbeatsOfLead.append(lastHeartbeatOfLead)
         }
     }
     /// The newest of them.
-    var signsOfLead: [Int64] = []
-    /// When the coordinator was asked for a sign: the newest.
+    var heartbeatsOfLead: [Int64] = []
+    /// When the coordinator was asked for a heartbeat: the newest.
     var questions: [Int64] = []
     var killedAt: [Int: Int64] = [:]
     /// The nodes of the plan's sickness, when it began, and when all others last began to serve a newer epoch.
@@ -217,16 +217,16 @@ package struct World {
             guard machines[index].boot == boot else { return }
             read(index)
         case .append(let pending): append(pending)
-        case .gossip(let message, let from, let to, let life):
-            // A message for an earlier life of the name reaches the process all the same.
-            if machines[to].core?.own != life { occurred(.messageToEarlierLife) }
+        case .gossip(let message, let from, let to, let target):
+            // A message for an earlier incarnation of the name reaches the process all the same.
+            if machines[to].core?.own != target { occurred(.messageToEarlierLife) }
             _ = from
             feed(to, .membership(message))
         case .command(let call, let to): serve(call, at: to)
         case .answer(let index, let boot, let call, let isDone):
             if machines[index].boot == boot { answered(index, call, isDone: isDone) }
-        case .frame(let generation, _, let sender, let to, let life):
-            receiveFrame(generation, sender: sender, to: to, life: life)
+        case .frame(let generation, _, let sender, let to, let target):
+            receiveFrame(generation, sender: sender, to: to, target: target)
         case .undeliverable(let index, let boot, let sequence):
             guard machines[index].boot == boot else { break }
             // In one seed of three, the hosts of ended processes say that their ports are closed.
@@ -256,7 +256,7 @@ package struct World {
         machines[index].timerAt = .max
         machines[index].readAt = .max
         machines[index].controlOffset = trimmed
-        machines[index].signs = signs.count
+        machines[index].heartbeats = heartbeats.count
         machines[index].part = (0, -1)
         machines[index].drive = nil
         machines[index].served = 0

@@ -12,9 +12,9 @@ import Testing
         }
     }
 
-    private static func candidate(_ index: Int, _ life: Int, workers: Int) -> AssignmentPlanner.Candidate {
+    private static func candidate(_ index: Int, _ incarnation: Int, workers: Int) -> AssignmentPlanner.Candidate {
         guard let name = NodeName("n\(index)") else { preconditionFailure("a name") }
-        return .init(node: NodeID(name, Incarnation(Int64(life))), workers: workers, zone: "z\(index % 2)")
+        return .init(node: NodeID(name, Incarnation(Int64(incarnation))), workers: workers, zone: "z\(index % 2)")
     }
 
     @Test func aRecoveryMovesOnlyLostVNodesAndKeepsUnevenShares() {

@@ -3,7 +3,7 @@ import Dataflow
 import Testing
 
 @Suite struct BarrierTallyTests {
-    private static let edge = BarrierTally.Edge(lane: .main, step: 1, number: 3)
+    private static let edge = BarrierTally.Edge(dataflow: .main, step: 1, number: 3)
 
     /// Workers finish and frames arrive in any order. Between two nodes, the order is kept.
     @Test(arguments: 1...6) func aNodeFinishesOnceAndOnlyWithAllItsRows(nodes: Int) throws {
@@ -58,7 +58,7 @@ import Testing
         }
     }
 
-    @Test func aClosedLaneLeavesNothing() {
+    @Test func aClosedDataflowLeavesNothing() {
         var tally = BarrierTally(node: 0, of: 3, collector: 0, workers: 1)
         var effects = BarrierTally.Effects()
         tally.open(.main)

@@ -28,45 +28,45 @@ struct ChangeTests {
     }
 
     @Test func aChangeCountsWholeOrNotAtAll() {
-        var fold = running().fold
-        let before = fold.catalog
+        var controlState = running().controlState
+        let before = controlState.catalog
         let clash = replacement + [.bind("t", name: "v", statement: "")]
-        let refused = fold.apply(.record(.change(.init(after: 0, operations: clash))), offset: 1, appendTime: 0)
+        let refused = controlState.apply(.record(.change(.init(after: 0, operations: clash))), offset: 1, appendTime: 0)
         #expect(refused == .rejected("relation \"v\" exists already"))
-        #expect(fold.catalog == before)
+        #expect(controlState.catalog == before)
         #expect(
-            fold.apply(.record(.change(.init(after: 0, operations: replacement))), offset: 2, appendTime: 0)
+            controlState.apply(.record(.change(.init(after: 0, operations: replacement))), offset: 2, appendTime: 0)
                 == .accepted)
-        #expect(fold.catalog[named: "v"]?.id == "w")
-        #expect(fold.catalog[named: "w"] == nil && fold.catalog["v"] == nil)
+        #expect(controlState.catalog[named: "v"]?.id == "w")
+        #expect(controlState.catalog[named: "w"] == nil && controlState.catalog["v"] == nil)
     }
 
     @Test func namesAndIDsSurviveAFoldedState() throws {
         var bench = running()
         bench.change(.change(.init(after: 0, operations: replacement)))
         var later = ControlState(.shared)
-        let entry = ControlCodec.decode(try ControlCodec.encode(.state(bench.fold.folded)))
+        let entry = ControlCodec.decode(try ControlCodec.encode(.state(bench.controlState.folded)))
         #expect(later.apply(entry, offset: 9, appendTime: 0) == .accepted)
-        #expect(later.catalog == bench.fold.catalog)
+        #expect(later.catalog == bench.controlState.catalog)
         #expect(later.catalog[named: "v"]?.firstName == "w")
         #expect(later.wire == WireVersions.current.lowest)
     }
 
     @Test func schemasAndCommentsSurviveAFoldedState() throws {
-        var fold = running().fold
+        var controlState = running().controlState
         let moves: [CatalogOperation] = [
             .setSchema(Namespace(name: "s", number: 9)), .move("t", schema: "s", name: "t", statement: ""),
             .comment("t", .whole, text: "kept"),
             .addConstraint("t", Constraint(name: "c", kind: .unique, columns: [0])),
         ]
         let emptied = ControlRecord.change(.init(after: 0, operations: moves + [.dropSchema("s")]))
-        #expect(fold.apply(.record(emptied), offset: 1, appendTime: 0) == .rejected(#""s.t" is in schema "s""#))
+        #expect(controlState.apply(.record(emptied), offset: 1, appendTime: 0) == .rejected(#""s.t" is in schema "s""#))
         let change = ControlCodec.decode(try ControlCodec.encode(.change(.init(after: 0, operations: moves))))
-        #expect(fold.apply(change, offset: 2, appendTime: 0) == .accepted)
+        #expect(controlState.apply(change, offset: 2, appendTime: 0) == .accepted)
         var later = ControlState(.shared)
-        let entry = ControlCodec.decode(try ControlCodec.encode(.state(fold.folded)))
+        let entry = ControlCodec.decode(try ControlCodec.encode(.state(controlState.folded)))
         #expect(later.apply(entry, offset: 9, appendTime: 0) == .accepted)
-        #expect(later.catalog == fold.catalog)
+        #expect(later.catalog == controlState.catalog)
         #expect(later.catalog[named: "s.t"]?.comment == "kept")
         #expect(later.catalog[named: "t"] == nil)
     }
@@ -97,7 +97,7 @@ struct ChangeTests {
 
     @Test func aReplacedViewGoesOnlyOnceTheNewOneIsPublished() throws {
         var bench = running()
-        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.dataflow != .main } else { false } }
         bench.change(.change(.init(after: 0, operations: replacement)))
         bench.append(10)
         #expect(bench.notices.last?.switching == [1])
@@ -117,7 +117,7 @@ struct ChangeTests {
     @Test func aReplacedViewOutlivesOtherDrops() {
         var bench = running()
         bench.deploy([Fixture.view("other", id: 10, of: table)])
-        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.dataflow != .main } else { false } }
         bench.change(
             .change(.init(after: 1, operations: [.drop(["v"]), .create(Fixture.view("w", id: 20, of: table))])))
         bench.change(.change(.init(after: 2, dropping: ["other"])))
@@ -127,7 +127,7 @@ struct ChangeTests {
 
     @Test func aReplacedViewGoesBeforeItsInput() {
         var bench = running()
-        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.dataflow != .main } else { false } }
         bench.change(.change(.init(after: 0, operations: replacement)))
         bench.change(.change(.init(after: 1, dropping: ["w", "t"])))
         bench.holds = { _ in false }

@@ -9,21 +9,21 @@ import Testing
 
 /// The only node of a cluster, whose ``MemberPort`` others can call.
 struct ClusterNode: Sendable {
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let actors: ClusterActorSystem
     let port: MemberPort
 
     /// The process of a node `name` on `log` that does not run yet.
     static func made(
         _ log: any EventLog, name: String = "only", directory: String = "d",
-        configure: (inout CoordinatorConfiguration) -> Void = { _ in }
+        configure: (inout RuntimeConfiguration) -> Void = { _ in }
     ) async throws -> ClusterNode {
         let name = try #require(NodeName(name))
         let unjoined = NodeID(name, PeerIdentity.noIncarnation)
         let actors = ClusterActorSystem(node: unjoined, table: await MemberPort.table()) { (_) throws(CallError) in
             throw CallError(.unavailable, "there is no other node")
         }
-        let seat = ClusterSeat(
+        let clusterContext = ClusterContext(
             name: name, directory: directory,
             description: NodeDescription(cluster: Endpoint(host: "127.0.0.1", port: 1), workers: 2), actors: actors,
             fetchRows: { (_, _, _) async throws(CoordinationError) in
@@ -31,27 +31,27 @@ struct ClusterNode: Sendable {
             },
             gossip: { _, _, _ in }, located: { own, _ in actors.setNode(own ?? unjoined) }, acceptEdges: { _ in },
             connectEdges: { (_) async throws(CallError) in throw CallError(.unavailable, "there is no other node") })
-        var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
+        var configuration = RuntimeConfiguration(workers: 2, connectors: .standard())
         configuration.viewTime = .ample
         // Other tests of the process may keep the node from reading the log for a while.
-        configuration.node.life.lease = .max
+        configuration.node.lifecycle.lease = .max
         configure(&configuration)
-        let coordinator = Coordinator(log: log, configuration: configuration, logger: Self.logger, cluster: seat)
-        let port = actors.named(MemberPort.name) { coordinator.memberPort(in: $0) }
-        return ClusterNode(coordinator: coordinator, actors: actors, port: port)
+        let runtime = NodeRuntime(log: log, configuration: configuration, logger: Self.logger, cluster: clusterContext)
+        let port = actors.named(MemberPort.name) { runtime.memberPort(in: $0) }
+        return ClusterNode(runtime: runtime, actors: actors, port: port)
     }
 
     /// Runs the node `name` on `log` for the length of `body`.
     static func with<Result: Sendable>(
-        _ log: any EventLog, name: String = "only", configure: (inout CoordinatorConfiguration) -> Void = { _ in },
+        _ log: any EventLog, name: String = "only", configure: (inout RuntimeConfiguration) -> Void = { _ in },
         _ body: @Sendable (ClusterNode) async throws -> Result
     ) async throws -> Result {
         let node = try await made(log, name: name, configure: configure)
-        let coordinator = node.coordinator
-        _ = try await coordinator.clusterID()
+        let runtime = node.runtime
+        _ = try await runtime.clusterID()
         return try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            guard await coordinator.waitUntilReady(atMost: .ample) else {
+            group.addTask { try await runtime.run() }
+            guard await runtime.waitUntilReady(atMost: .ample) else {
                 try await group.next()
                 throw CoordinationError(.timeout, "the coordinator did not become ready")
             }

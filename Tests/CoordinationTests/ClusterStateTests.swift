@@ -6,7 +6,7 @@ import Coordination
 import Log
 import Testing
 
-/// The cluster's part of the fold, record by record. Catches an old term, life or generation that still counts, and bytes
+/// The cluster's part of the fold, record by record. Catches an old term, incarnation or generation that still counts, and bytes
 /// of version 1 that do not decode any more.
 @Suite struct ClusterStateTests {
     private var state = ControlState(.shared)
@@ -31,14 +31,15 @@ import Testing
         .lead(ClusterRecord.Lead(term: term, after: term - 1, author: Incarnation(author), reason: "r"))
     }
 
-    private static func admit(_ life: Int64, by author: Int64, term: Term) -> ClusterRecord {
-        .admit(ClusterRecord.Admit(life: Incarnation(life), author: Incarnation(author), term: term))
+    private static func admit(_ incarnation: Int64, by author: Int64, term: Term) -> ClusterRecord {
+        .admit(ClusterRecord.Admit(incarnation: Incarnation(incarnation), author: Incarnation(author), term: term))
     }
 
-    private static func remove(_ life: Int64, by author: Int64, term: Term?) -> ClusterRecord {
+    private static func remove(_ incarnation: Int64, by author: Int64, term: Term?) -> ClusterRecord {
         .remove(
             ClusterRecord.Remove(
-                life: Incarnation(life), reason: "dead to gossip", author: Incarnation(author), term: term))
+                incarnation: Incarnation(incarnation), reason: "dead to gossip", author: Incarnation(author), term: term
+            ))
     }
 
     private static func assign(_ nodes: [NodeID], after: Generation, by author: Int64, term: Term) -> ClusterRecord {
@@ -65,7 +66,7 @@ import Testing
         #expect(isAccepted(Self.join("b", nonce: "n2", after: nil)))
         #expect(isAccepted(Self.lead(1, by: 0)))
         #expect(
-            isAccepted(.admit(ClusterRecord.Admit(life: Incarnation(1), author: Incarnation(0), term: 1))))
+            isAccepted(.admit(ClusterRecord.Admit(incarnation: Incarnation(1), author: Incarnation(0), term: 1))))
         #expect(isAccepted(Self.assign(nodes, after: 0, by: 0, term: 1)))
         let assigned = try #require(state.cluster.assignment)
         func place(_ tasks: [(String, NodeID)], generation: Generation = 1, by author: Int64 = 0) -> ClusterRecord {
@@ -88,16 +89,16 @@ import Testing
         #expect(placed.owners == assigned.owners && placed.generation == 1)
     }
 
-    @Test mutating func aLifeIsTheOffsetOfItsJoin() {
+    @Test mutating func anIncarnationIsTheOffsetOfItsJoin() {
         #expect(isAccepted(Self.join("a", nonce: "n1", after: nil)))
-        #expect(state.cluster.lives.map(\.node) == [NodeID(Self.name("a"), Incarnation(0))])
+        #expect(state.cluster.registrations.map(\.node) == [NodeID(Self.name("a"), Incarnation(0))])
         // The same attempt again, one that expects too little, another directory.
         #expect(!isAccepted(Self.join("a", nonce: "n1", after: nil)))
         #expect(fold(Self.join("a", nonce: "n2", after: nil)) == .stale(expected: -1))
         #expect(!isAccepted(Self.join("a", nonce: "n2", after: 0, directory: "other")))
         #expect(isAccepted(Self.join("a", nonce: "n2", after: 0)))
-        #expect(state.cluster.lives.map(\.node.incarnation.rawValue) == [4])
-        // What the ended life still appends does not count.
+        #expect(state.cluster.registrations.map(\.node.incarnation.rawValue) == [4])
+        // What the ended incarnation still appends does not count.
         #expect(!isAccepted(Self.lead(1, by: 0)))
         #expect(isAccepted(Self.lead(1, by: 4)))
     }
@@ -188,7 +189,7 @@ import Testing
                 Self.lead(2, by: 5), #"{"body":{"after":1,"author":5,"reason":"r","term":2},"kind":"lead","version":1}"#
             ),
             (
-                .drain(.init(life: Incarnation(1), isDraining: true, author: Incarnation(2), reason: "r")),
+                .drain(.init(incarnation: Incarnation(1), isDraining: true, author: Incarnation(2), reason: "r")),
                 #"{"body":{"author":2,"isDraining":true,"life":1,"reason":"r"},"kind":"drain","version":1}"#
             ),
             (
@@ -232,7 +233,7 @@ import Testing
         #expect(ControlHistory.decision(entries) == nil)
         for record in [
             Self.admit(0, by: 0, term: 1),
-            .drain(.init(life: Incarnation(0), isDraining: true, author: Incarnation(0), reason: "r")),
+            .drain(.init(incarnation: Incarnation(0), isDraining: true, author: Incarnation(0), reason: "r")),
         ] { add(record, at: 1_000) }
         add(Self.assign([NodeID(Self.name("a"), Incarnation(0))], after: 0, by: 0, term: 1), at: 1_250)
         #expect(ControlHistory.decision(entries)?.microseconds == 250)

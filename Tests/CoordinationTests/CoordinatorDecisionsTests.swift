@@ -25,18 +25,18 @@ import Testing
         }
         let author = nodes[0].incarnation
         fold(.lead(.init(term: 1, after: 0, author: author, reason: "r")))
-        for node in nodes[1...] { fold(.admit(.init(life: node.incarnation, author: author, term: 1))) }
+        for node in nodes[1...] { fold(.admit(.init(incarnation: node.incarnation, author: author, term: 1))) }
         let first = AssignmentPlanner.plan(
             candidates: nodes[..<3].map { .init(node: $0, workers: 1) }, tasks: [], previous: nil, start: .beginning)
         fold(.assign(.init(assignment: first, after: 0, author: author, term: 1, reason: "r")))
-        fold(.remove(.init(life: nodes[2].incarnation, reason: "r", author: author, term: 1)))
+        fold(.remove(.init(incarnation: nodes[2].incarnation, reason: "r", author: author, term: 1)))
 
         let now = Instant(microseconds: 0)
         let members = zip([nodes[0], nodes[1], nodes[3]], [.alive, b, d]).map {
             CoordinatorDecisions.Facts.Member(node: $0, status: $1, answered: now)
         }
         var decisions = CoordinatorDecisions(now: now)
-        let facts = CoordinatorDecisions.Facts(own: nodes[0], fold: state, lastRead: now, members: members)
+        let facts = CoordinatorDecisions.Facts(own: nodes[0], controlState: state, lastRead: now, members: members)
         for case .append(.assign(let assign)) in decisions.handle(.look, facts: facts, now: now) {
             return assign.assignment.nodes.map(\.name.text)
         }

@@ -5,7 +5,7 @@ import FoundationEssentials
 import Log
 import Testing
 
-/// The same as on a log in memory, on the embedded one: what is durable is what a coordinator finds that opens the directory again.
+/// The same as on a log in memory, on the embedded one: what is durable is what a node runtime finds that opens the directory again.
 @Suite struct EmbeddedTests {
     private let table = Fixture.table("t", id: 1)
 
@@ -26,22 +26,22 @@ import Testing
         let counts = Fixture.count("c", id: 4, of: table)
         try await withDirectory { directory in
             let log = try EmbeddedLog(directory: directory)
-            let first = try await Pipeline.with(log, workers: workers) { coordinator in
-                try await Pipeline.deploy([table, view, counts], to: coordinator)
+            let first = try await Pipeline.with(log, workers: workers) { runtime in
+                try await Pipeline.deploy([table, view, counts], to: runtime)
                 var frontier = Frontier()
                 for first in stride(from: 0, to: 100, by: 10) {
-                    let receipt = try await Pipeline.append(lines(first..<first + 10), to: "t", of: coordinator)
+                    let receipt = try await Pipeline.append(lines(first..<first + 10), to: "t", of: runtime)
                     frontier = frontier.merging(receipt.frontier)
-                    let read = try await coordinator.read(["v", "c"], after: frontier)
+                    let read = try await runtime.read(["v", "c"], after: frontier)
                     #expect(Pipeline.rows("v", in: read) == texts(0..<first + 10))
                     #expect(Pipeline.rows("c", in: read).count == first + 10)
                 }
-                return try await coordinator.read(["v"], after: frontier)
+                return try await runtime.read(["v"], after: frontier)
             }
             // The first one's log stays open, as a process that was killed leaves it: nothing is flushed at the end.
             let again = try EmbeddedLog(directory: directory)
-            try await Pipeline.with(again, workers: 3) { coordinator in
-                let read = try await coordinator.read(["v", "c"])
+            try await Pipeline.with(again, workers: 3) { runtime in
+                let read = try await runtime.read(["v", "c"])
                 #expect(read.epoch >= first.epoch)
                 #expect(read.frontier.covers(first.frontier))
                 #expect(Pipeline.rows("v", in: read) == texts(0..<100))
@@ -57,14 +57,14 @@ import Testing
         try await withDirectory { directory in
             let log = try EmbeddedLog(directory: directory)
             let other = try EmbeddedLog(directory: directory)
-            try await Pipeline.with(log) { coordinator in
-                try await Pipeline.deploy([table, view], to: coordinator)
+            try await Pipeline.with(log) { runtime in
+                try await Pipeline.deploy([table, view], to: runtime)
                 let writer = try await other.openWriter("other")
                 var records = RecordSet()
                 for line in lines(0..<10) { records.append(value: Array(line.utf8)) }
                 let append = PartitionAppend(partition: TopicPartition("t", 2), records: records)
                 _ = try await writer.append([append], idempotency: nil)
-                let read = try await coordinator.read(["v"], after: Frontier([append.partition: 10]))
+                let read = try await runtime.read(["v"], after: Frontier([append.partition: 10]))
                 #expect(Pipeline.rows("v", in: read) == texts(0..<10))
             }
             await other.close()
@@ -76,13 +76,13 @@ import Testing
         let view = Fixture.view("v", id: 2, of: table)
         try await withDirectory { directory in
             let log = try EmbeddedLog(directory: directory)
-            try await Pipeline.with(log) { coordinator in
-                try await Pipeline.deploy([table, view], to: coordinator)
+            try await Pipeline.with(log) { runtime in
+                try await Pipeline.deploy([table, view], to: runtime)
                 let receipts = try await withThrowingTaskGroup(of: AppendReceipt.self) { group in
                     for _ in 0..<8 {
                         group.addTask {
                             try await Pipeline.append(
-                                lines(0..<5), to: "t", of: coordinator,
+                                lines(0..<5), to: "t", of: runtime,
                                 key: AppendKey(key: "once", bodyHash: 1))
                         }
                     }
@@ -90,7 +90,7 @@ import Testing
                 }
                 #expect(Set(receipts.map(\.locations)).count == 1)
                 #expect(receipts.count { !$0.isRepeated } == 1)
-                let read = try await coordinator.read(["v"], after: receipts[0].frontier)
+                let read = try await runtime.read(["v"], after: receipts[0].frontier)
                 #expect(Pipeline.rows("v", in: read) == texts(0..<5))
             }
             await log.close()
@@ -104,14 +104,14 @@ import Testing
                 "bid", id: 1, connector: "generator", options: ["count": "20000", "partitions": "2", "seed": "5"],
                 columns: NexmarkGenerator.schemas["bid"] ?? [])
             let counts = Fixture.count("c", id: 2, of: bid)
-            try await Pipeline.with(log) { coordinator in
-                try await Pipeline.deploy([bid], to: coordinator)
-                try await Pipeline.deploy([counts, Fixture.sink("s", id: 9, of: bid)], to: coordinator)
-                #expect(try await coordinator.waitUntilDrained())
-                let status = await coordinator.status()
+            try await Pipeline.with(log) { runtime in
+                try await Pipeline.deploy([bid], to: runtime)
+                try await Pipeline.deploy([counts, Fixture.sink("s", id: 9, of: bid)], to: runtime)
+                #expect(try await runtime.waitUntilDrained())
+                let status = await runtime.status()
                 #expect(status.sinks["s"]?.rows == 18_400)
                 #expect(status.sources["bid"]?.counters.applied == 18_400)
-                let read = try await coordinator.read(["c"])
+                let read = try await runtime.read(["c"])
                 let total = (read.rows["c"] ?? []).reduce(into: Int64(0)) { sum, delta in
                     for row in 0..<delta.count {
                         if case .bigint(let count) = delta.columns[1].datum(at: row) { sum += count }

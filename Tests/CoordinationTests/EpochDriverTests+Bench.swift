@@ -10,7 +10,7 @@ extension EpochDriverTests {
     /// A driver with the log that it follows. Members do at once what they are told to, but for what a test holds back.
     struct Bench {
         var driver: EpochDriver
-        var fold = ControlState(.shared)
+        var controlState = ControlState(.shared)
         var end: Int64 = 0
         var now: Int64 = 0
         /// What was asked for, in order.
@@ -30,14 +30,16 @@ extension EpochDriverTests {
 
         mutating func deploy(_ deployments: [Deployment], topic: String = "t") {
             let record = ControlRecord.change(
-                .init(after: fold.catalogVersion, deployments: deployments, start: Frontier(), partitions: [topic: 1]))
+                .init(
+                    after: controlState.catalogVersion, deployments: deployments, start: Frontier(),
+                    partitions: [topic: 1]))
             change(record)
         }
 
         mutating func change(_ record: ControlRecord) {
-            let (before, offset) = (fold, fold.nextOffset)
-            #expect(fold.apply(.record(record), offset: offset, appendTime: 0) == .accepted)
-            if let change = Activation(version: offset, record: record, before: before, after: fold) {
+            let (before, offset) = (controlState, controlState.nextOffset)
+            #expect(controlState.apply(.record(record), offset: offset, appendTime: 0) == .accepted)
+            if let change = Activation(version: offset, record: record, before: before, after: controlState) {
                 handle(.accepted(change))
             }
         }
@@ -70,7 +72,7 @@ extension EpochDriverTests {
 
         mutating func handle(_ event: EpochDriver.Event) {
             now += 1
-            for effect in driver.handle(event, fold: fold, now: Instant(microseconds: now)) {
+            for effect in driver.handle(event, controlState: controlState, now: Instant(microseconds: now)) {
                 log.append(effect)
                 if holds(effect) { held.append(effect) } else { answer(effect) }
             }
@@ -83,10 +85,10 @@ extension EpochDriverTests {
             case .hurry: look()
             case .fix(let frontier, _): handle(.fixed(frontier, clock: clock))
             case .record: handle(.recorded)
-            case .suspend(let suspend, let lane):
+            case .suspend(let suspend, let dataflow):
                 change(.suspend(suspend))
-                handle(.suspended(lane))
-            case .command(_, let lane): handle(.done(lane, []))
+                handle(.suspended(dataflow))
+            case .command(_, let dataflow): handle(.done(dataflow, []))
             default: break
             }
         }

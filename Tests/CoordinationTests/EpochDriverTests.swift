@@ -119,7 +119,7 @@ import Testing
         bench.open()
         for _ in 0..<4 { bench.append(50) }
         let epoch = bench.driver.committed.epoch
-        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.dataflow != .main } else { false } }
         bench.deploy([Fixture.view("w", id: 4, of: table)])
         // Epochs go on meanwhile.
         bench.append(10)
@@ -128,7 +128,7 @@ import Testing
         bench.holds = { _ in false }
         bench.release { if case .command = $0 { true } else { false } }
         #expect(bench.isFinished(1))
-        let aside = bench.plans.filter { $0.lane != .main }
+        let aside = bench.plans.filter { $0.dataflow != .main }
         #expect(aside.last?.bounds[input]?.end == 210)
         #expect(bench.notices.last?.activeSince["w"] == epoch + 2)
         #expect(bench.notices.last?.epoch == epoch + 2)
@@ -153,8 +153,8 @@ import Testing
         bench.holds = { _ in false }
         bench.held.removeAll { if case .command = $0 { true } else { false } }
         bench.handle(.done(.main, overgrown(["v"])))
-        #expect(bench.fold.suspended["v"]?.epoch == 2)
-        #expect(bench.fold.idle == ["v", "reader"])
+        #expect(bench.controlState.suspended["v"]?.epoch == 2)
+        #expect(bench.controlState.idle == ["v", "reader"])
         let notice = try #require(bench.notices.first { $0.epoch == 3 })
         #expect(notice.activeSince.keys.sorted() == ["good", "t"])
         #expect(notice.stale?.mapValues(\.epoch) == ["v": 2, "reader": 2])
@@ -162,7 +162,7 @@ import Testing
         let aside = try #require(bench.plans.last?.setAside?.first)
         #expect(aside.nodes == Set([2, 3, 4, 5].map { OperatorID($0) }) && aside.epoch == 2)
         #expect(bench.plans.count { $0.setAside != nil } == 1)
-        let version = bench.fold.nextOffset
+        let version = bench.controlState.nextOffset
         bench.change(.resume(.init(views: ["v"])))
         #expect(bench.isFinished(version))
         #expect(bench.notices.last?.activeSince.keys.sorted() == ["good", "reader", "t", "v"])
@@ -170,14 +170,14 @@ import Testing
     }
 
     /// Whoever is told that it is suspended may resume it at once.
-    @Test(arguments: [false, true]) func aViewIsBuiltOnceIfItIsResumedBeforeItsLaneIsClosed(_ isClosing: Bool) {
+    @Test(arguments: [false, true]) func aViewIsBuiltOnceIfItIsResumedBeforeItsDataflowIsClosed(_ isClosing: Bool) {
         var bench = Bench()
         bench.open()
         bench.deploy([table])
         bench.append(10)
         bench.holds = { effect in
             switch effect {
-            case .command(.run, LaneID(1)), .command(.close, _): true
+            case .command(.run, DataflowID(1)), .command(.close, _): true
             case .hurry: !isClosing
             default: false
             }
@@ -185,7 +185,7 @@ import Testing
         bench.deploy([Fixture.view("w", id: 2, of: table)])
         bench.release { $0 == .hurry }
         bench.held.removeAll { if case .command(.run, _) = $0 { true } else { false } }
-        bench.handle(.done(LaneID(1), overgrown(["w"])))
+        bench.handle(.done(DataflowID(1), overgrown(["w"])))
         bench.change(.resume(.init(views: ["w"])))
         bench.holds = { _ in false }
         bench.release { if case .look = $0 { false } else { true } }
@@ -198,19 +198,19 @@ import Testing
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])
         bench.open()
         for _ in 0..<4 { bench.append(50) }
-        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.dataflow != .main } else { false } }
         bench.deploy([Fixture.view("w", id: 4, of: table)])
         bench.holds = { _ in false }
         bench.held.removeAll { if case .command = $0 { true } else { false } }
-        bench.handle(.done(LaneID(1), overgrown(["w"])))
-        #expect(bench.log.contains(.command(.close(LaneID(1)), .main)))
+        bench.handle(.done(DataflowID(1), overgrown(["w"])))
+        #expect(bench.log.contains(.command(.close(DataflowID(1)), .main)))
         let error = bench.log.compactMap { if case .finish(1, let error) = $0 { error } else { nil } }.first
         #expect(error?.code == .tooLarge)
-        #expect(bench.fold.idle == ["w"])
+        #expect(bench.controlState.idle == ["w"])
         #expect(bench.notices.last?.activeSince["w"] == nil)
         // A restart does not try again.
         var next = Bench()
-        next.fold = bench.fold
+        next.controlState = bench.controlState
         next.end = 200
         next.open(EpochRecord(epoch: 9, frontier: frontier(200), controlVersion: 0, generation: 2, term: 5))
         #expect(next.notices.last?.activeSince.keys.sorted() == ["t", "v"])
@@ -223,11 +223,11 @@ import Testing
     }
 
     private func isMainStep(_ effect: EpochDriver.Effect) -> Bool {
-        if case .command(.run(let plan), _) = effect { plan.lane == .main } else { false }
+        if case .command(.run(let plan), _) = effect { plan.dataflow == .main } else { false }
     }
 
     private func isAsideStep(_ effect: EpochDriver.Effect) -> Bool {
-        if case .command(.run(let plan), _) = effect { plan.lane != .main } else { false }
+        if case .command(.run(let plan), _) = effect { plan.dataflow != .main } else { false }
     }
 
     /// The epoch is committed without the view and what reads it. Their rows stay as of the one before, until they have caught up.
@@ -244,8 +244,8 @@ import Testing
         bench.held.removeAll(where: isMainStep)
         bench.handle(.done(.main, slow(["v"])))
         #expect(bench.log.contains(.heldUp(by: ["reader", "v"], pause: 0)))
-        #expect(bench.plans.last { $0.lane == .main }?.viewTime == 3_000_000)
-        #expect(bench.fold.suspended.isEmpty)
+        #expect(bench.plans.last { $0.dataflow == .main }?.viewTime == 3_000_000)
+        #expect(bench.controlState.suspended.isEmpty)
         let notice = try #require(bench.notices.first { $0.epoch == 3 })
         #expect(notice.activeSince.keys.sorted() == ["good", "t"])
         #expect(notice.stale?.mapValues(\.epoch) == ["v": 2, "reader": 2])
@@ -308,8 +308,8 @@ import Testing
             bench.handle(.done(.main, slow(["v"])))
         }
         #expect(bench.notices.last?.activeSince["v"] == nil)
-        let version = bench.fold.nextOffset
-        bench.change(.change(.init(after: bench.fold.catalogVersion, dropping: ["v"])))
+        let version = bench.controlState.nextOffset
+        bench.change(.change(.init(after: bench.controlState.catalogVersion, dropping: ["v"])))
         #expect(bench.isFinished(version))
         bench.deploy([Fixture.view("v", id: 8, of: table)])
         #expect(bench.notices.last?.activeSince.keys.sorted() == ["good", "t", "v"])
@@ -337,7 +337,7 @@ import Testing
         bench.open()
         bench.append(5)
         bench.holds = isAsideStep
-        let version = bench.fold.nextOffset
+        let version = bench.controlState.nextOffset
         bench.deploy([Fixture.join("j", id: 10, table, view)])
         #expect(bench.held.contains(where: isAsideStep))
         bench.holds = { if case .command(.run, _) = $0 { true } else { false } }
@@ -383,8 +383,8 @@ import Testing
         bench.held.removeAll(where: isMainStep)
         bench.handle(.done(.main, slow(["counts", "other"])))
         // It is dropped at once, although its build may never end.
-        let version = bench.fold.nextOffset
-        bench.change(.change(.init(after: bench.fold.catalogVersion, dropping: ["counts"])))
+        let version = bench.controlState.nextOffset
+        bench.change(.change(.init(after: bench.controlState.catalogVersion, dropping: ["counts"])))
         #expect(bench.isFinished(version))
         bench.holds = { _ in false }
         bench.release(isAsideStep)
@@ -399,7 +399,7 @@ import Testing
         bench.open()
         bench.append(5)
         bench.holds = isAsideStep
-        let version = bench.fold.nextOffset
+        let version = bench.controlState.nextOffset
         bench.deploy([Fixture.sharer("other", id: 7, of: counts)])
         #expect(bench.held.contains(where: isAsideStep))
         bench.holds = { if case .command(.run, _) = $0 { true } else { false } }
@@ -437,7 +437,7 @@ import Testing
         var bench = Bench()
         bench.deploy([table, Fixture.view("v", id: 2, of: table), Fixture.view("slow", id: 4, of: table)])
         bench.end = 50
-        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.dataflow != .main } else { false } }
         var last = EpochRecord(epoch: 9, frontier: frontier(50), controlVersion: 0, generation: 2, term: 5)
         last.building = ["slow"]
         bench.open(last)
@@ -465,13 +465,13 @@ import Testing
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])
         bench.open()
         for _ in 0..<4 { bench.append(50) }
-        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.lane != .main } else { false } }
+        bench.holds = { if case .command(.run(let plan), _) = $0 { plan.dataflow != .main } else { false } }
         bench.deploy([Fixture.view("w", id: 4, of: table)])
         bench.change(.change(.init(after: 1, dropping: ["w"])))
         #expect(bench.isFinished(2))
         bench.holds = { _ in false }
         bench.release { if case .command = $0 { true } else { false } }
-        #expect(bench.log.contains(.command(.close(LaneID(1)), .main)))
+        #expect(bench.log.contains(.command(.close(DataflowID(1)), .main)))
         #expect(bench.notices.last?.activeSince["w"] == nil)
     }
 
@@ -552,14 +552,14 @@ import Testing
     @Test func aGenerationGoesOnWhereASnapshotEnds() throws {
         var bench = Bench(recordsMax: 40)
         bench.deploy([table, Fixture.view("v", id: 2, of: table)])
-        let version = bench.fold.version
+        let version = bench.controlState.version
         bench.deploy([Fixture.view("later", id: 4, of: table)])
         bench.end = 200
         let manifest = SnapshotManifest(
             epoch: 5, frontier: frontier(100).token, clock: nil, controlVersion: version, files: [5])
         var content = SnapshotContent(reports: [report(100)])
         content.owners = Array(repeating: 0, count: 256)
-        let start = try SnapshotStart(manifest, content, bench.fold, owners: content.owners, clock: nil)
+        let start = try SnapshotStart(manifest, content, bench.controlState, owners: content.owners, clock: nil)
         #expect(start.relations == ["t", "v"])
         bench.holds = isAsideStep
         bench.open(
@@ -570,7 +570,7 @@ import Testing
         #expect(setup.sources.first?.tables.first?.start == [0: 100])
         #expect(setup.nodes.map(\.id) == [1, 2, 3].map { OperatorID($0) })
         #expect(bench.log.contains(.command(.restore(start.source), .main)))
-        let plans = bench.plans.filter { $0.lane == .main }
+        let plans = bench.plans.filter { $0.dataflow == .main }
         #expect(plans.map { $0.bounds[input]?.end } == [140, 180, 190, 200])
         #expect(plans.map(\.epoch) == [9, 9, 9, 10])
         let steps = bench.driver.recoverySteps(now: Instant(microseconds: .max))
@@ -591,11 +591,12 @@ import Testing
         bench.deploy([table, Fixture.sink("s", id: 2, of: table)])
         bench.end = 90
         let manifest = SnapshotManifest(
-            epoch: 5, frontier: frontier(50).token, clock: nil, controlVersion: bench.fold.version, files: [5])
+            epoch: 5, frontier: frontier(50).token, clock: nil, controlVersion: bench.controlState.version, files: [5])
         var content = SnapshotContent(reports: [report(50)])
         content.owners = Array(repeating: 0, count: 256)
         let sinks: [RelationID: SinkRecord] = ["s": SinkRecord(writer: 0, from: point(4, 40), to: point(7, 70))]
-        let start = try SnapshotStart(manifest, content, bench.fold, owners: content.owners, clock: nil, sinks: sinks)
+        let start = try SnapshotStart(
+            manifest, content, bench.controlState, owners: content.owners, clock: nil, sinks: sinks)
         #expect(start.source.cuts == ["s": [4]])
         bench.open(
             EpochRecord(epoch: 9, frontier: frontier(90), controlVersion: 0, generation: 2, term: 5), sinks: sinks,
@@ -604,8 +605,9 @@ import Testing
         #expect(bench.plans.map(\.epoch) == [7, 9])
         // A snapshot without the sink serves the others. The sink is built beside them.
         var without = manifest
-        without.without = bench.fold.catalog.ordered.filter { $0.name == "s" }.map(\.sequence)
-        let other = try SnapshotStart(without, content, bench.fold, owners: content.owners, clock: nil, sinks: sinks)
+        without.without = bench.controlState.catalog.ordered.filter { $0.name == "s" }.map(\.sequence)
+        let other = try SnapshotStart(
+            without, content, bench.controlState, owners: content.owners, clock: nil, sinks: sinks)
         #expect(other.relations == ["t"])
     }
 
@@ -614,13 +616,13 @@ import Testing
         var bench = Bench()
         bench.deploy([table])
         let manifest = SnapshotManifest(
-            epoch: 1, frontier: frontier(0).token, clock: nil, controlVersion: bench.fold.version, files: [1])
+            epoch: 1, frontier: frontier(0).token, clock: nil, controlVersion: bench.controlState.version, files: [1])
         bench.deploy([Fixture.table("later", id: 10)], topic: "later")
         var content = SnapshotContent(reports: [])
         content.owners = [Int32](repeating: 0, count: VNode.count)
         bench.open(
             EpochRecord(epoch: 1, frontier: frontier(0), controlVersion: 0, generation: 2, term: 5),
-            snapshot: try SnapshotStart(manifest, content, bench.fold, owners: content.owners, clock: nil))
-        #expect(bench.isFinished(bench.fold.version) && bench.driver.progress.pending.isEmpty)
+            snapshot: try SnapshotStart(manifest, content, bench.controlState, owners: content.owners, clock: nil))
+        #expect(bench.isFinished(bench.controlState.version) && bench.driver.progress.pending.isEmpty)
     }
 }

@@ -12,8 +12,8 @@ import Testing
 @Suite struct ExchangeEdgeTests {
     private static let generation: Generation = 6
 
-    private static func node(_ name: String, _ life: Int64) throws -> NodeID {
-        NodeID(try #require(NodeName(name)), Incarnation(life))
+    private static func node(_ name: String, _ incarnation: Int64) throws -> NodeID {
+        NodeID(try #require(NodeName(name)), Incarnation(incarnation))
     }
 
     /// Opens an edge; why it ends, in the end.

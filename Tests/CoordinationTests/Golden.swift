@@ -7,9 +7,9 @@ import Log
 
 /// Everything that nodes of version 1 send to each other, but for calls (``GoldenCalls``), and write to the cluster's topics.
 enum Golden {
-    static func node(_ name: String, _ life: Int64) throws -> NodeID {
+    static func node(_ name: String, _ incarnation: Int64) throws -> NodeID {
         guard let name = NodeName(name) else { throw GoldenSample.Mismatch("\(name) is not a name") }
-        return NodeID(name, Incarnation(life))
+        return NodeID(name, Incarnation(incarnation))
     }
 
     static func samples() async throws -> [GoldenSample] {
@@ -216,17 +216,17 @@ enum Golden {
             (.snapshot, .snapshot(.init(made: snapshot(), gone: [3], author: author))),
             (.trim, .trim(.init(below: Frontier([TopicPartition("t", 1): 4]), author: author))),
             (
-                .trap,
-                .trap(
-                    Trap(
+                .crash,
+                .crash(
+                    CrashRecord(
                         relations: ["c"], epoch: 9, from: Frontier(), to: Frontier([TopicPartition("t", 1): 4]), time: 7
                     ))
             ),
             (.state, .state(try folded(join, deploy, assignment))),
             (.found, .cluster(.found(.init(id: "c1", tzdata: "2025b")))), (.join, .cluster(.join(join))),
-            (.admit, .cluster(.admit(.init(life: Incarnation(1), author: author, term: 2)))),
+            (.admit, .cluster(.admit(.init(incarnation: Incarnation(1), author: author, term: 2)))),
             (.leave, .cluster(.leave(.init(author: author, reason: reason)))),
-            (.remove, .cluster(.remove(.init(life: Incarnation(1), reason: reason, author: author, term: 2)))),
+            (.remove, .cluster(.remove(.init(incarnation: Incarnation(1), reason: reason, author: author, term: 2)))),
             (.lead, .cluster(.lead(.init(term: 2, after: 1, author: author, reason: reason)))),
             (
                 .assign,
@@ -242,7 +242,7 @@ enum Golden {
             ),
             (
                 .drain,
-                .cluster(.drain(.init(life: Incarnation(1), isDraining: true, author: author, reason: reason)))
+                .cluster(.drain(.init(incarnation: Incarnation(1), isDraining: true, author: author, reason: reason)))
             ),
             (.moveLead, .cluster(.moveLead(.init(to: Incarnation(1), author: author, reason: reason)))),
             (.rebalance, .cluster(.rebalance(.init(author: author, reason: reason)))),
@@ -258,7 +258,7 @@ enum Golden {
         ]
         try GoldenSample.check(
             Set(records.map(\.0)), Set(ControlCodec.Kind.allCases).subtracting([.epoch, .access, .phases]))
-        return try records.map { try GoldenSample.record($0.0, $0.1) } + [try epoch(), try sign(), try question()]
+        return try records.map { try GoldenSample.record($0.0, $0.1) } + [try epoch(), try heartbeat(), try question()]
     }
 
     private static func snapshot() -> SnapshotManifest {
@@ -272,19 +272,19 @@ enum Golden {
     /// A node's fold with a bit of everything.
     private static func folded(
         _ join: ClusterRecord.Join, _ deploy: ControlRecord.Change, _ assignment: Assignment
-    ) throws -> FoldedState {
+    ) throws -> CompactedState {
         var state = ControlState(.shared)
-        let life = Incarnation(1)
+        let incarnation = Incarnation(1)
         var (join, deploy, assignment) = (join, deploy, assignment)
         join.after = nil
-        (deploy.after, deploy.author) = (-1, life)
-        let node = NodeID(join.name, life)
+        (deploy.after, deploy.author) = (-1, incarnation)
+        let node = NodeID(join.name, incarnation)
         assignment = AssignmentPlanner.plan(
             candidates: [.init(node: node, workers: 2)], tasks: [], previous: nil, start: .beginning)
         let records: [ControlRecord] = [
             .cluster(.found(.init(id: "c1", tzdata: "2025b"))), .cluster(.join(join)),
-            .cluster(.lead(.init(term: 1, after: 0, author: life, reason: "r"))),
-            .cluster(.assign(.init(assignment: assignment, after: 0, author: life, term: 1, reason: "r"))),
+            .cluster(.lead(.init(term: 1, after: 0, author: incarnation, reason: "r"))),
+            .cluster(.assign(.init(assignment: assignment, after: 0, author: incarnation, term: 1, reason: "r"))),
             .change(deploy),
         ]
         for (offset, record) in records.enumerated() {
@@ -307,15 +307,15 @@ enum Golden {
         }
     }
 
-    /// Of the topic of the coordinator's signs. A tick of the clock has no bytes: its append time is all of it.
-    private static func sign() throws -> GoldenSample {
-        let bytes = ControlCodec.encodeSign(term: 7)
+    /// Of the topic of the coordinator's heartbeats. A tick of the clock has no bytes: its append time is all of it.
+    private static func heartbeat() throws -> GoldenSample {
+        let bytes = ControlCodec.encodeHeartbeat(term: 7)
         return GoldenSample(
             name: "sign", bytes: bytes, next: Array(#"{"term":7,"unheardOf":8}"#.utf8)
         ) { bytes in
-            guard let term = ControlCodec.decodeSign(bytes) else { throw GoldenSample.Mismatch("no sign") }
+            guard let term = ControlCodec.decodeHeartbeat(bytes) else { throw GoldenSample.Mismatch("no sign") }
             try GoldenSample.check(term, 7)
-            return ControlCodec.encodeSign(term: term)
+            return ControlCodec.encodeHeartbeat(term: term)
         }
     }
 
@@ -326,7 +326,7 @@ enum Golden {
         ) { bytes in
             guard let term = ControlCodec.decodeQuestion(bytes) else { throw GoldenSample.Mismatch("no question") }
             // Builds that know no questions pass them over.
-            guard ControlCodec.decodeSign(bytes) == nil else { throw GoldenSample.Mismatch("a sign") }
+            guard ControlCodec.decodeHeartbeat(bytes) == nil else { throw GoldenSample.Mismatch("a sign") }
             try GoldenSample.check(term, 7)
             return ControlCodec.encodeQuestion(term: term)
         }

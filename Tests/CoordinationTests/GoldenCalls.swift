@@ -32,14 +32,14 @@ enum GoldenCalls {
     }
 
     private static let generation: Generation = 6
-    private static let lane = LaneID(2)
+    private static let dataflow = DataflowID(2)
     private static let files = TopicOpening(
         table: TableSchema(
             name: "", topic: "", columns: [], format: .csv, connector: "file",
             options: ["header": "false", "follow": "true"]), partitions: ["f.csv"], created: 14, layouts: nil)
     private static let partition = TopicPartition("t", 1)
     private static let plan = StepPlan(
-        lane: lane, step: 7, epoch: 9, bounds: [partition: SourceBound(end: 4, readAheadEnd: 6)],
+        dataflow: dataflow, step: 7, epoch: 9, bounds: [partition: SourceBound(end: 4, readAheadEnd: 6)],
         watermarks: ["t": 11], clock: 12,
         seeds: [StepPlan.Seed(view: "v", output: OperatorID(3), consumers: [OperatorID(4)], epoch: 8)],
         forgetBefore: -5)
@@ -59,7 +59,7 @@ enum GoldenCalls {
         activeSince: ["v": 8], isReady: true, replay: Progress(done: 1, total: 2),
         builds: ["w": Progress(done: 3, total: 4)])
 
-    private static func setup() throws -> LaneSetup {
+    private static func setup() throws -> DataflowSetup {
         let table = Fixture.table("t", id: 1)
         guard case .table(let schema) = table.relation.kind else { throw GoldenSample.Mismatch("not a table") }
         // A literal of 128 bits among the expressions.
@@ -68,13 +68,13 @@ enum GoldenCalls {
             id: OperatorID(2),
             kind: .filter(.literal(.numeric(wide), type: .numeric)), inputs: [OperatorID(1)],
             types: table.relation.columns.map(\.type), owner: "v")
-        var setup = LaneSetup(
+        var setup = DataflowSetup(
             nodes: table.graph.nodes + [filter],
             sources: [
-                LaneSetup.Source(
+                DataflowSetup.Source(
                     topic: try ConnectorRegistry.shared.plan(of: schema), name: "t", partitionCount: 2,
                     tables: [
-                        LaneSetup.Table(schema: schema, node: OperatorID(1), start: [1: 5], keepsDeadLetters: true)
+                        DataflowSetup.Table(schema: schema, node: OperatorID(1), start: [1: 5], keepsDeadLetters: true)
                     ])
             ])
         setup.looksUpCountedRows = false
@@ -132,8 +132,8 @@ enum GoldenCalls {
         ChangeRequest(after: 5, operations: [.create(Fixture.table("t", id: 1)), .drop(["v"])]))
 
     /// Version 1 has no checksum.
-    private static var firstReport: SpliceReport {
-        var report = SpliceReport()
+    private static var firstReport: PartialBackfillReport {
+        var report = PartialBackfillReport()
         report.checksum = nil
         return report
     }
@@ -176,7 +176,7 @@ enum GoldenCalls {
         return [
             hurry,
             try asking(
-                "position", [argument(question, isStruct: true)], SourceAnswer.mark(SourceMark(offsets: [5])),
+                "position", [argument(question, isStruct: true)], SourceAnswer.mark(SourceOffsets(offsets: [5])),
                 isStruct: false
             ) { try await $0.position(question) },
             plain("keepState", [argument(handover, isStruct: true)]) { try await $0.keepState(number, handover) },
@@ -186,23 +186,23 @@ enum GoldenCalls {
             try asking("load", [], NodeLoad(room: 9, hasDisk: true)) { try await $0.load() },
             plain("begin", []) { try await $0.begin(number) },
             plain("connect", []) { try await $0.connect(number) },
-            plain("openLane", [argument(lane, isStruct: true)]) { try await $0.openLane(number, lane) },
-            plain("closeLane", [argument(lane, isStruct: true)]) { try await $0.closeLane(number, lane) },
+            plain("openLane", [argument(dataflow, isStruct: true)]) { try await $0.openDataflow(number, dataflow) },
+            plain("closeLane", [argument(dataflow, isStruct: true)]) { try await $0.closeDataflow(number, dataflow) },
             plain("openFiles", [argument("f"), argument(files, isStruct: true), argument([Int: Int]())]) {
                 try await $0.openTopic(number, "f", files, marks: [:])
             },
             plain("closeFiles", [argument("f")]) { try await $0.closeTopic(number, "f") },
-            plain("install", [argument(setup, isStruct: true), argument(lane, isStruct: true)]) {
-                try await $0.install(number, setup, into: lane)
+            plain("install", [argument(setup, isStruct: true), argument(dataflow, isStruct: true)]) {
+                try await $0.install(number, setup, into: dataflow)
             },
-            plain("stage", [argument(setup, isStruct: true), argument(lane, isStruct: true)]) {
-                try await $0.stage(number, setup, for: lane)
+            plain("stage", [argument(setup, isStruct: true), argument(dataflow, isStruct: true)]) {
+                try await $0.stage(number, setup, for: dataflow)
             },
             plain("remove", [argument(Set(["v"])), argument(Set([OperatorID(4)]))]) {
                 try await $0.remove(number, ["v"], nodes: [OperatorID(4)])
             },
-            plain("adopt", [argument(Set([OperatorID(4)])), argument(Set(["t"])), argument(lane, isStruct: true)]) {
-                try await $0.adopt(number, [OperatorID(4)], tables: ["t"], from: lane)
+            plain("adopt", [argument(Set([OperatorID(4)])), argument(Set(["t"])), argument(dataflow, isStruct: true)]) {
+                try await $0.adopt(number, [OperatorID(4)], tables: ["t"], from: dataflow)
             },
             try asking("run", [generation, argument(plan, isStruct: true)], reports, isStruct: false) {
                 try await $0.run(number, plan)
@@ -215,14 +215,15 @@ enum GoldenCalls {
             try asking("sink", [generation, argument(SinkRequest.example, isStruct: true)], SinkAnswer()) {
                 try await $0.sink(number, .example)
             },
-            try asking("replay", [argument(Splice(), isStruct: true), argument(Int64(5))], firstReport) {
-                try await $0.replay(Splice(), after: 5)
+            try asking("replay", [argument(PartialBackfill(), isStruct: true), argument(Int64(5))], firstReport) {
+                try await $0.replay(PartialBackfill(), after: 5)
             },
             try asking(
-                "splice", [generation, argument(Splice(), isStruct: true), argument(lane, isStruct: true)],
+                "splice",
+                [generation, argument(PartialBackfill(), isStruct: true), argument(dataflow, isStruct: true)],
                 reports, isStruct: false
             ) {
-                try await $0.splice(number, Splice(), from: lane)
+                try await $0.mergeSlice(number, PartialBackfill(), from: dataflow)
             },
             commit,
             try asking(
@@ -234,7 +235,9 @@ enum GoldenCalls {
             try asking("measures", [argument(Measures.Wanted(history: ["v"]), isStruct: true)], Measures()) {
                 try await $0.measures(Measures.Wanted(history: ["v"]))
             },
-            try asking("news", [argument(Int64(6))], Int64(7), isStruct: false) { try await $0.news(after: 6) },
+            try asking("news", [argument(Int64(6))], Int64(7), isStruct: false) {
+                try await $0.statusVersion(after: 6)
+            },
             try asking("understands", [argument("{}")], true, isStruct: false) { try await $0.understands("{}") },
             try asking(
                 "write", [argument(WriteRequest.isOpen(holder: 7))], WriteAnswer.drawn(first: 8), isStruct: false

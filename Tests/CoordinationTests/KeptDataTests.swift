@@ -23,20 +23,20 @@ import Testing
         do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record("\(error)") }
     }
 
-    private func configure(_ configuration: inout CoordinatorConfiguration) {
+    private func configure(_ configuration: inout RuntimeConfiguration) {
         configuration.snapshots = SnapshotSettings(folder: folder, interval: .seconds(3_600))
     }
 
-    private func push(_ node: Coordinator, to topic: String = "t", view: RelationID = "v") async throws {
+    private func push(_ node: NodeRuntime, to topic: String = "t", view: RelationID = "v") async throws {
         let receipt = try await Pipeline.append((0..<50).map { #"{"k":\#($0),"v":"x"}"# }, to: topic, of: node)
         _ = try await node.read([view], after: receipt.frontier)
     }
 
-    private func rotate(_ node: Coordinator) async throws {
+    private func rotate(_ node: NodeRuntime) async throws {
         for _ in 0..<SnapshotSettings.keptDefault { _ = try await node.makeSnapshot() }
     }
 
-    private func count(_ name: RelationID, _ node: Coordinator) async throws -> Int {
+    private func count(_ name: RelationID, _ node: NodeRuntime) async throws -> Int {
         Pipeline.rows(name.rawValue, in: try await node.read([name])).count
     }
 
@@ -44,7 +44,7 @@ import Testing
     private var files: Set<String> { get throws { Set(try FileManager.default.contentsOfDirectory(atPath: folder)) } }
 
     /// Whether the records can be deleted now.
-    private func trims(_ node: Coordinator, heldBy reader: String) async throws -> Bool {
+    private func trims(_ node: NodeRuntime, heldBy reader: String) async throws -> Bool {
         do throws(CoordinationError) {
             try await node.trim(topic: "t", partition: 0, below: 50)
             return true
@@ -58,14 +58,14 @@ import Testing
 
     @Test(arguments: [false, true]) func aQueryKeepsTheRecordsThatItReads(inCluster: Bool) async throws {
         let isArmed = Atomic(false)
-        let (hasBegun, goesOn) = (Doorbell(), Doorbell())
+        let (hasBegun, goesOn) = (AsyncSignal(), AsyncSignal())
         let tampered = TamperedLog(log: log) { [place] partition, _ in
             guard partition == place, isArmed.exchange(false, ordering: .relaxed) else { return }
-            hasBegun.ring()
+            hasBegun.notify()
             await goesOn.wait()
         }
         log.advance(to: WallClock.microseconds)
-        let body: @Sendable (Coordinator) async throws -> Void = { [self] node in
+        let body: @Sendable (NodeRuntime) async throws -> Void = { [self] node in
             try await Pipeline.deploy([table, view], to: node)
             try await push(node)
             try await rotate(node)
@@ -75,13 +75,13 @@ import Testing
             #expect(try await !trims(node, heldBy: "a query"))
             // Only a cluster has other nodes that must know it.
             #expect(try await log.topics().contains { $0.name == "_dataprism.holds" } == inCluster)
-            goesOn.ring()
+            goesOn.notify()
             #expect(try await rows == 50)
             #expect(try await trims(node, heldBy: "nobody"))
             #expect(try await earliest == 50)
         }
         if inCluster {
-            try await ClusterNode.with(tampered, configure: configure) { try await body($0.coordinator) }
+            try await ClusterNode.with(tampered, configure: configure) { try await body($0.runtime) }
         } else {
             try await Pipeline.with(tampered, configure: configure, body)
         }
@@ -115,7 +115,7 @@ import Testing
             try await rotate(node)
             let epoch = try await node.makeSnapshot()
             let before = try files.filter { $0.contains("-\(epoch)-") }
-            let other = Coordinator(
+            let other = NodeRuntime(
                 log: log, configuration: .init(workers: 1, connectors: .standard()), logger: Logger(label: "test"))
             try await other.holdingSnapshots(for: "a backup") {
                 try await node.deleteSnapshot(try await node.makeSnapshot())

@@ -6,7 +6,7 @@ import Dataflow
 import Log
 import Testing
 
-/// A catalog of many relations: its indexes, and its folded state in pieces.
+/// A catalog of many relations: its indexes, and its compacted state in chunks.
 struct LargeCatalogTests {
     /// A fold, and the records that it has read.
     private struct Journal {
@@ -31,19 +31,19 @@ struct LargeCatalogTests {
             try change(names.enumerated().map { .create(Fixture.count($1, id: first + 3 * $0, of: table)) })
         }
 
-        /// Appends a mark, and returns the pieces that belong to it.
+        /// Appends a mark, and returns the chunks that belong to it.
         mutating func mark() async throws -> [[UInt8]] {
             let taken: ControlState = state
-            let verdict: ControlState.Verdict = append(try StatePieces.record(of: StatePieces.Mark(taken)))
+            let verdict: ControlState.Verdict = append(try StateChunks.record(of: StateChunks.Marker(taken)))
             #expect(verdict == .accepted)
-            return try StatePieces.records(of: try await StatePieces.text(of: taken), mark: state.version)
+            return try StateChunks.records(of: try await StateChunks.text(of: taken), mark: state.version)
         }
 
         /// What a node comes to that starts now, and the offset of the state that it begins with.
         func started() throws -> (state: ControlState, from: Int64) {
-            var search: StatePieces.Search = StatePieces.Search()
+            var search: StateChunks.Search = StateChunks.Search()
             for (offset, record) in zip(Int64(0)..., records) { search.add(record, offset: offset, time: 0) }
-            let found: StatePieces.Found = try #require(search.found())
+            let found: StateChunks.Found = try #require(search.found())
             var later: Journal = Journal()
             let verdict: ControlState.Verdict = later.state.begin(with: found)
             #expect(verdict == .accepted)
@@ -76,7 +76,7 @@ struct LargeCatalogTests {
         }
     }
 
-    /// Otherwise a node that starts from a folded state would judge a change differently.
+    /// Otherwise a node that starts from a compacted state would judge a change differently.
     @Test func whatMayBeSharedIsTheSameAsInACatalogThatIsReadAnew() {
         var catalog = CatalogState()
         catalog.apply(Self.table)
@@ -109,32 +109,32 @@ struct LargeCatalogTests {
         }
     }
 
-    @Test func aStartBeginsWithTheNewestStateThatHasAllItsPieces() async throws {
+    @Test func aStartBeginsWithTheNewestStateThatHasAllItsChunks() async throws {
         var log: Journal = Journal()
         try log.change([.create(Self.table)])
         try log.addViews((0..<1_000).map { "v\($0)" })
         #expect(log.state.isFoldDue(after: 256 << 10))
-        let pieces: [[UInt8]] = try await log.mark()
+        let chunks: [[UInt8]] = try await log.mark()
         let first: Int64 = log.state.version
-        #expect(pieces.count > 1 && pieces.allSatisfy { $0.count < StatePieces.bytesMax + 100 })
-        for (number, piece) in pieces.enumerated() {
-            #expect(log.state.pieces.whole == nil)
+        #expect(chunks.count > 1 && chunks.allSatisfy { $0.count < StateChunks.bytesMax + 100 })
+        for (number, chunk) in chunks.enumerated() {
+            #expect(log.state.chunks.whole == nil)
             try log.change([.drop([RelationID("v\(number)")])])
-            log.append(piece)
+            log.append(chunk)
         }
-        #expect(log.state.pieces.whole?.offset == first && !log.state.isFoldDue(after: 1))
+        #expect(log.state.chunks.whole?.offset == first && !log.state.isFoldDue(after: 1))
 
-        // The maker of the next one ends before its last piece.
-        for piece in try await log.mark().dropLast() { log.append(piece) }
+        // The maker of the next one ends before its last chunk.
+        for chunk in try await log.mark().dropLast() { log.append(chunk) }
         try log.addViews(["late"])
         var started: (state: ControlState, from: Int64) = try log.started()
         #expect(started.from == first && started.state.folded == log.state.folded)
-        #expect(log.state.pieces.whole?.offset == first && started.state.pieces.whole?.offset == first)
+        #expect(log.state.chunks.whole?.offset == first && started.state.chunks.whole?.offset == first)
 
         // A small record makes most of the state useless.
         try log.change([.drop((100..<1_000).map { RelationID("v\($0)") })])
         #expect(log.state.isFoldDue(after: 256 << 10))
-        for piece in try await log.mark() { log.append(piece) }
+        for chunk in try await log.mark() { log.append(chunk) }
         started = try log.started()
         #expect(started.from == log.state.version && started.state.folded == log.state.folded)
     }
@@ -142,19 +142,19 @@ struct LargeCatalogTests {
     @Test func aMarkOfAnotherStateDoesNotCount() throws {
         var log: Journal = Journal()
         try log.change([.create(Self.table)])
-        var mark: StatePieces.Mark = StatePieces.Mark(log.state)
+        var mark: StateChunks.Marker = StateChunks.Marker(log.state)
         mark.hash += 1
-        let differs: ControlState.Verdict = log.append(try StatePieces.record(of: mark))
+        let differs: ControlState.Verdict = log.append(try StateChunks.record(of: mark))
         #expect(differs == .rejected("its hash differs from this node's at that version"))
-        mark = StatePieces.Mark(log.state)
+        mark = StateChunks.Marker(log.state)
         try log.addViews(["v"])
-        let late: ControlState.Verdict = log.append(try StatePieces.record(of: mark))
+        let late: ControlState.Verdict = log.append(try StateChunks.record(of: mark))
         #expect(late == .stale(expected: 0))
     }
 
     @Test func nodesWithNewNamesMayComeAndGoForEver() async throws {
         var log: Journal = Journal()
-        for piece in try await log.mark() { log.append(piece) }
+        for chunk in try await log.mark() { log.append(chunk) }
         let description: NodeDescription = NodeDescription(cluster: Endpoint(host: "127.0.0.1", port: 1), workers: 1)
         for number in 0...ClusterState.namesMax {
             let name: NodeName = try #require(NodeName("n\(number)"))
@@ -165,7 +165,7 @@ struct LargeCatalogTests {
             let leave: ClusterRecord = .leave(.init(author: Incarnation(log.state.version), reason: "done"))
             log.append(try ControlCodec.encode(.cluster(leave)))
         }
-        #expect(log.state.cluster.lives.isEmpty && log.state.cluster.past.count == ClusterState.pastMax + 1)
+        #expect(log.state.cluster.registrations.isEmpty && log.state.cluster.past.count == ClusterState.pastMax + 1)
     }
 
     @Test func aChangeWithTooManyStepsIsRefused() {

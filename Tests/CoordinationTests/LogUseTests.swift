@@ -24,12 +24,12 @@ import Testing
         let path = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
         defer { do { try FileManager.default.removeItem(atPath: path) } catch { Issue.record("\(error)") } }
         let log = try EmbeddedLog(directory: path, options: EmbeddedLogOptions(synchronous: .off))
-        try await Pipeline.with(log) { coordinator in
-            try await Pipeline.deploy([table, view], to: coordinator)
+        try await Pipeline.with(log) { runtime in
+            try await Pipeline.deploy([table, view], to: runtime)
             func push(_ count: Int) async throws {
                 for number in 0..<count {
-                    let receipt = try await Pipeline.append([#"{"k":1,"v":"\#(number)"}"#], to: "t", of: coordinator)
-                    _ = try await coordinator.read(["c"], after: receipt.frontier)
+                    let receipt = try await Pipeline.append([#"{"k":1,"v":"\#(number)"}"#], to: "t", of: runtime)
+                    _ = try await runtime.read(["c"], after: receipt.frontier)
                 }
             }
             try await push(100)
@@ -51,13 +51,13 @@ import Testing
     /// Whoever creates a table learns at once that the disk is full, instead of waiting until somebody makes room.
     @Test func aTableIsRefusedWhileTheDiskIsFull() async throws {
         let log = MemoryLog()
-        try await Pipeline.with(log) { coordinator in
+        try await Pipeline.with(log) { runtime in
             log.fail("t", with: LogError(.diskFull, "no space"), times: 1)
             let error = await #expect(throws: CoordinationError.self) {
-                try await Pipeline.deploy([table], to: coordinator)
+                try await Pipeline.deploy([table], to: runtime)
             }
             #expect(error?.code == .diskFull && error?.message.contains("no space") == true)
-            try await Pipeline.deploy([table], to: coordinator)
+            try await Pipeline.deploy([table], to: runtime)
         }
     }
 
@@ -66,28 +66,28 @@ import Testing
         let log = MemoryLog()
         let lines = Mutex<[String]>([])
         let logger = Logger(label: "test") { _ in LineHandler { line in lines.withLock { $0.append(line) } } }
-        let coordinator = Coordinator(
-            log: log, configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()), logger: logger)
+        let runtime = NodeRuntime(
+            log: log, configuration: RuntimeConfiguration(workers: 1, connectors: .standard()), logger: logger)
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .ample))
-            try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table)], to: coordinator)
-            #expect(await coordinator.status().logTrouble == nil)
+            group.addTask { try await runtime.run() }
+            #expect(await runtime.waitUntilReady(atMost: .ample))
+            try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table)], to: runtime)
+            #expect(await runtime.status().logTrouble == nil)
             // No call works in between: trouble that comes back is told again.
             log.fail("", with: LogError(.diskFull, "no space"), times: .max)
             for _ in 0..<5 {
                 let error = await #expect(throws: CoordinationError.self) {
-                    _ = try await Pipeline.append([#"{"k":1}"#], to: "t", of: coordinator)
+                    _ = try await Pipeline.append([#"{"k":1}"#], to: "t", of: runtime)
                 }
                 #expect(error?.code == .diskFull)
             }
-            let status = await coordinator.status()
+            let status = await runtime.status()
             #expect(status.logTrouble?.kind == .diskFull && status.logTrouble?.message == "no space")
             #expect(status.isReady)
-            _ = try await coordinator.read(["v"])
+            _ = try await runtime.read(["v"])
             log.fail("", with: LogError(.diskFull, "no space"), times: 0)
             // Nobody appends: it is tried again and again by itself.
-            await until { await coordinator.status().logTrouble == nil }
+            await until { await runtime.status().logTrouble == nil }
             group.cancelAll()
         }
         let told = lines.withLock { $0 }.filter { $0.contains("the log") }

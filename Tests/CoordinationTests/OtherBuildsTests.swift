@@ -110,7 +110,7 @@ import Testing
         #expect(reader.gap?.contains("wings") == true)
     }
 
-    /// What is new decides nothing, but a folded state of this build would lose it.
+    /// What is new decides nothing, but a compacted state of this build would lose it.
     @Test func aLongerRecordCountsAndIsNotFolded() throws {
         let bytes = try ControlCodec.encode(try Self.join("a", wire: 2))
         let text = String(decoding: bytes, as: UTF8.self).replacing(#""nonce":"#, with: #""colour":"red","nonce":"#)
@@ -120,7 +120,7 @@ import Testing
         #expect(state.isComplete)
         state = ControlState(.shared)
         #expect(state.apply(entry, offset: 0, appendTime: 0) == .accepted)
-        #expect(state.cluster.lives.map(\.node.name.text) == ["a"] && !state.isComplete && state.gap == nil)
+        #expect(state.cluster.registrations.map(\.node.name.text) == ["a"] && !state.isComplete && state.gap == nil)
     }
 
     @Test func anEpochOfALaterReleaseIsNotPassedOver() throws {
@@ -181,7 +181,7 @@ import Testing
         #expect(fold(.cluster(.leave(.init(author: Incarnation(1), reason: "r"))), &state) == .accepted)
         #expect(fold(change, &state) == .accepted)
         #expect(Self.isRejected(fold(try Self.join("older", wire: 1), &state)))
-        // Whoever begins from the folded state refuses it, too; the first release cannot begin from it.
+        // Whoever begins from the compacted state refuses it, too; the first release cannot begin from it.
         let bytes = try ControlCodec.encode(.state(state.folded))
         #expect(String(decoding: bytes, as: UTF8.self).hasSuffix(#""kind":"state","version":2}"#))
         var reader = ControlState(.shared)
@@ -221,11 +221,11 @@ import Testing
     @Test func aNodeStopsWhereItCannotReadTheCatalog() async throws {
         let log = MemoryLog()
         let node = try await ClusterNode.made(log)
-        let coordinator = node.coordinator
-        _ = try await coordinator.clusterID()
+        let runtime = node.runtime
+        _ = try await runtime.clusterID()
         await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .ample))
+            group.addTask { try await runtime.run() }
+            #expect(await runtime.waitUntilReady(atMost: .ample))
             await #expect(throws: Never.self) { try await Self.append(Self.later, to: log) }
             let error = await #expect(throws: CoordinationError.self) { try await group.next() }
             #expect(error?.code == .log && error?.message.contains("run the release that wrote them") == true)
@@ -238,22 +238,22 @@ import Testing
     @Test func aMemberOfTheSameBuildNeedNotAnswer() async throws {
         let log = MemoryLog()
         try await ClusterNode.with(log) { node in
-            let coordinator = node.coordinator
-            let twin = try Self.join("twin", wire: WireVersions.current.highest)
-            try await Self.append(try ControlCodec.encode(twin), to: log)
-            await until { await coordinator.clusterStatus().members.count >= 2 }
-            try await Pipeline.deploy([Fixture.table("t", id: 1)], to: coordinator)
+            let runtime = node.runtime
+            let equivalent = try Self.join("twin", wire: WireVersions.current.highest)
+            try await Self.append(try ControlCodec.encode(equivalent), to: log)
+            await until { await runtime.clusterStatus().members.count >= 2 }
+            try await Pipeline.deploy([Fixture.table("t", id: 1)], to: runtime)
         }
     }
 
     @Test func aStatementIsRefusedWhileAMemberCannotReadIt() async throws {
         let log = MemoryLog()
         try await ClusterNode.with(log) { node in
-            let coordinator = node.coordinator
+            let runtime = node.runtime
             try await Self.append(try ControlCodec.encode(try Self.join("old", wire: 1)), to: log)
-            await until { await coordinator.clusterStatus().members.count >= 2 }
+            await until { await runtime.clusterStatus().members.count >= 2 }
             let error = await #expect(throws: CoordinationError.self) {
-                try await Pipeline.deploy([Fixture.table("t", id: 1)], to: coordinator)
+                try await Pipeline.deploy([Fixture.table("t", id: 1)], to: runtime)
             }
             #expect(error?.code == .refused && error?.message.contains("old#") == true)
             #expect(error?.message.contains("upgrade that node first") == true)

@@ -5,49 +5,49 @@ import Dataflow
 import Log
 import Logging
 
-/// Runs a coordinator for the length of a test body.
+/// Runs a node runtime for the length of a test body.
 enum Pipeline {
-    /// Starts a coordinator on `log`, waits until it is ready, runs `body`, and cancels it: what a kill leaves is what the log has.
+    /// Starts a node runtime on `log`, waits until it is ready, runs `body`, and cancels it: what a kill leaves is what the log has.
     static func with<Result: Sendable>(
-        _ log: any EventLog, workers: Int = 2, configure: (inout CoordinatorConfiguration) -> Void = { _ in },
-        _ body: @Sendable (Coordinator) async throws -> Result
+        _ log: any EventLog, workers: Int = 2, configure: (inout RuntimeConfiguration) -> Void = { _ in },
+        _ body: @Sendable (NodeRuntime) async throws -> Result
     ) async throws -> Result {
-        var configuration = CoordinatorConfiguration(workers: workers, connectors: .standard())
+        var configuration = RuntimeConfiguration(workers: workers, connectors: .standard())
         configuration.viewTime = .ample
         configure(&configuration)
         var logger = Logger(label: "test")
         logger.logLevel = .error
-        let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
+        let runtime = NodeRuntime(log: log, configuration: configuration, logger: logger)
         return try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            guard await coordinator.waitUntilReady(atMost: .ample) else {
+            group.addTask { try await runtime.run() }
+            guard await runtime.waitUntilReady(atMost: .ample) else {
                 try await group.next()
                 throw CoordinationError(.timeout, "the coordinator did not become ready")
             }
-            let result = try await body(coordinator)
+            let result = try await body(runtime)
             group.cancelAll()
             return result
         }
     }
 
     /// Creates relations in one go.
-    static func deploy(_ deployments: [Deployment], to coordinator: Coordinator) async throws {
-        let (_, version) = await coordinator.catalogState
-        try await coordinator.change(deployments.map(CatalogOperation.create), after: version)
+    static func deploy(_ deployments: [Deployment], to runtime: NodeRuntime) async throws {
+        let (_, version) = await runtime.catalogState
+        try await runtime.change(deployments.map(CatalogOperation.create), after: version)
     }
 
-    static func drop(_ names: [RelationID], from coordinator: Coordinator) async throws {
-        let (_, version) = await coordinator.catalogState
-        try await coordinator.change([.drop(names)], after: version)
+    static func drop(_ names: [RelationID], from runtime: NodeRuntime) async throws {
+        let (_, version) = await runtime.catalogState
+        try await runtime.change([.drop(names)], after: version)
     }
 
     /// Appends JSON lines to a topic.
     static func append(
-        _ lines: [String], to topic: String, of coordinator: Coordinator, key: AppendKey? = nil
+        _ lines: [String], to topic: String, of runtime: NodeRuntime, key: AppendKey? = nil
     ) async throws -> AppendReceipt {
         var records = RecordSet()
         for line in lines { records.append(value: Array(line.utf8)) }
-        return try await coordinator.append(topic: topic, records: records, idempotency: key)
+        return try await runtime.append(topic: topic, records: records, idempotency: key)
     }
 
     /// Rows of the table fixtures as texts `k:v`, sorted, each as often as its weight says.

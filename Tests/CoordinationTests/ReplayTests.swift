@@ -32,7 +32,7 @@ import Testing
     }
 
     /// A view over two appends, one before and one after the time 2,500,000. All kept snapshots cover both.
-    private func withNode(queries: Int = .max, _ body: @Sendable (Coordinator) async throws -> Void) async throws {
+    private func withNode(queries: Int = .max, _ body: @Sendable (NodeRuntime) async throws -> Void) async throws {
         try await Pipeline.with(log) {
             $0.snapshots = SnapshotSettings(folder: folder, interval: .seconds(3_600))
             $0.memory = MemoryBudget(others: queries)
@@ -51,7 +51,7 @@ import Testing
     }
 
     /// Returns how many rows or views it has found.
-    private static func perform(_ use: Use, on node: Coordinator) async throws -> Int? {
+    private static func perform(_ use: Use, on node: NodeRuntime) async throws -> Int? {
         switch use {
         case .earlierRows:
             let read = try await node.read(["v"], for: nil, at: .past(.time(2_500_000)), timeout: .ample)
@@ -66,7 +66,7 @@ import Testing
         }
     }
 
-    private func refusalOfTrim(below offset: Int64, _ node: Coordinator) async -> String? {
+    private func refusalOfTrim(below offset: Int64, _ node: NodeRuntime) async -> String? {
         do throws(CoordinationError) {
             try await node.trim(topic: "t", partition: 0, below: offset)
             return nil

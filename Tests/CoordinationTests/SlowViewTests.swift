@@ -27,20 +27,20 @@ import Testing
         let placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: 1)])
         let pool = WorkerPool(placement, member: 0, log: log, connectors: .shared, edgeBytesMax: 1 << 20)
         guard case .table(let schema) = table.relation.kind else { return }
-        let source = LaneSetup.Table(schema: schema, node: OperatorID(1), start: [:], keepsDeadLetters: true)
+        let source = DataflowSetup.Table(schema: schema, node: OperatorID(1), start: [:], keepsDeadLetters: true)
         let views = [Fixture.view("v", id: 2, of: table), Fixture.view("w", id: 4, of: table)]
-        await pool.openLane(.main)
+        await pool.openDataflow(.main)
         let shards = try await pool.install(
-            LaneSetup(
+            DataflowSetup(
                 nodes: ([table] + views).flatMap(\.graph.nodes),
                 sources: [
-                    LaneSetup.Source(
+                    DataflowSetup.Source(
                         topic: try ConnectorRegistry.shared.plan(of: schema), name: "t", partitionCount: 1,
                         tables: [source])
                 ]), into: .main)
         let reading = Task { await pool.service.run() }
         var plan = StepPlan(
-            lane: .main, step: 1, epoch: 1,
+            dataflow: .main, step: 1, epoch: 1,
             bounds: [TopicPartition("t", 0): SourceBound(end: 40_000, readAheadEnd: 40_000)])
         plan.viewTime = 1
         let report = try #require(try await pool.run(plan).first)
@@ -57,17 +57,17 @@ import Testing
         let placement = Placement(generation: 1, members: [Placement.Member(name: "", workers: 1)])
         let pool = WorkerPool(placement, member: 0, log: MemoryLog(), connectors: .shared, edgeBytesMax: 1 << 20)
         let view = Fixture.view("v", id: 2, of: table)
-        await pool.openLane(.main)
+        await pool.openDataflow(.main)
         let first = try await pool.install(
-            LaneSetup(nodes: table.graph.nodes + view.graph.nodes, sources: []), into: .main)
-        _ = try await pool.run(StepPlan(lane: .main, step: 1, epoch: 1, bounds: [:]))
+            DataflowSetup(nodes: table.graph.nodes + view.graph.nodes, sources: []), into: .main)
+        _ = try await pool.run(StepPlan(dataflow: .main, step: 1, epoch: 1, bounds: [:]))
         let old = try #require(first[0].views["v"])
         #expect(await old.rows(asOf: 1) != nil)
         await pool.remove(["v"], nodes: Set(view.graph.nodes.map(\.id)))
-        let second = try await pool.install(LaneSetup(nodes: view.graph.nodes, sources: []), into: .main)
+        let second = try await pool.install(DataflowSetup(nodes: view.graph.nodes, sources: []), into: .main)
         let new = try #require(second[0].views["v"])
         #expect(await new.rows(asOf: 1) == nil)
-        _ = try await pool.run(StepPlan(lane: .main, step: 2, epoch: 2, bounds: [:]))
+        _ = try await pool.run(StepPlan(dataflow: .main, step: 2, epoch: 2, bounds: [:]))
         #expect(await new.rows(asOf: 1) == nil)
         #expect(await new.rows(asOf: 2) != nil)
     }
@@ -94,19 +94,19 @@ import Testing
                 $0.memory = memory
                 $0.epochRecordsMax = 1_000
             }
-        ) { [view] coordinator in
-            try await Pipeline.deploy([table, view], to: coordinator)
+        ) { [view] runtime in
+            try await Pipeline.deploy([table, view], to: runtime)
             let receipt = try await Pipeline.append(
-                Array(repeating: line, count: 3_000) + [#"{"k":7,"v":"seven"}"#], to: "t", of: coordinator)
-            _ = try await coordinator.read(["v"], for: plan, after: receipt.frontier)
+                Array(repeating: line, count: 3_000) + [#"{"k":7,"v":"seven"}"#], to: "t", of: runtime)
+            _ = try await runtime.read(["v"], for: plan, after: receipt.frontier)
             for _ in 0..<40 {
-                _ = try await Pipeline.append(Array(repeating: line, count: 1_000), to: "t", of: coordinator)
+                _ = try await Pipeline.append(Array(repeating: line, count: 1_000), to: "t", of: runtime)
             }
             var read: ViewRead?
             while read?.stoppedTables != ["v"], !Task.isCancelled {
-                _ = try await Pipeline.append([line], to: "t", of: coordinator)
+                _ = try await Pipeline.append([line], to: "t", of: runtime)
                 do {
-                    read = try await coordinator.read(["v"], for: plan)
+                    read = try await runtime.read(["v"], for: plan)
                 } catch let error as CoordinationError {
                     #expect(error.code == .notReady)
                 }
@@ -123,21 +123,21 @@ import Testing
         let pool = WorkerPool(
             placement, member: 0, log: MemoryLog(), connectors: .shared, edgeBytesMax: 1 << 20, memory: memory)
         let view = Fixture.view("v", id: 2, of: table)
-        await pool.openLane(.main)
+        await pool.openDataflow(.main)
         let shards = try await pool.install(
-            LaneSetup(nodes: table.graph.nodes + view.graph.nodes, sources: []), into: .main)
+            DataflowSetup(nodes: table.graph.nodes + view.graph.nodes, sources: []), into: .main)
         let shard = try #require(shards[0].views["v"])
-        _ = try await pool.run(StepPlan(lane: .main, step: 1, epoch: 1, bounds: [:]))
+        _ = try await pool.run(StepPlan(dataflow: .main, step: 1, epoch: 1, bounds: [:]))
         let aside = StepPlan.SetAside(names: ["v"], nodes: Set(view.graph.nodes.map(\.id)), epoch: 1)
-        _ = try await pool.run(StepPlan(lane: .main, step: 2, epoch: 2, bounds: [:], setAside: [aside]))
+        _ = try await pool.run(StepPlan(dataflow: .main, step: 2, epoch: 2, bounds: [:], setAside: [aside]))
         #expect(await shard.rows(asOf: 1) != nil)
         var step: Int64 = 2
         while await !shard.isReleased {
             // Another worker needs more than there is.
             memory.admit(["large"])
-            _ = memory.note(["large": 2 << 20], at: ViewMemory.Place(worker: 1, lane: .main))
+            _ = memory.note(["large": 2 << 20], at: ViewMemory.Slot(worker: 1, dataflow: .main))
             step += 1
-            _ = try await pool.run(StepPlan(lane: .main, step: step, epoch: Epoch(step), bounds: [:]))
+            _ = try await pool.run(StepPlan(dataflow: .main, step: step, epoch: Epoch(step), bounds: [:]))
         }
         #expect(await shard.rows(asOf: 1) == nil)
     }
@@ -145,18 +145,18 @@ import Testing
     /// Whether a view is set aside depends on the machine; its rows do not.
     @Test func viewsHaveAllRowsInTheEnd() async throws {
         let views = [Fixture.view("v", id: 2, of: table), Fixture.count("c", id: 4, of: table)]
-        try await Pipeline.with(MemoryLog(), configure: { $0.viewTime = .milliseconds(2) }) { coordinator in
-            try await Pipeline.deploy([table] + views, to: coordinator)
+        try await Pipeline.with(MemoryLog(), configure: { $0.viewTime = .milliseconds(2) }) { runtime in
+            try await Pipeline.deploy([table] + views, to: runtime)
             var after = Frontier()
             for first in stride(from: 0, to: TestTier.size(40_000, 100_000), by: 20_000) {
-                let receipt = try await Pipeline.append(lines(first..<first + 20_000), to: "t", of: coordinator)
+                let receipt = try await Pipeline.append(lines(first..<first + 20_000), to: "t", of: runtime)
                 after = after.merging(receipt.frontier)
             }
             for name in ["v", "c"] {
                 var rows: [String]?
                 try await until {
                     do {
-                        rows = Pipeline.rows(name, in: try await coordinator.read([RelationID(name)], after: after))
+                        rows = Pipeline.rows(name, in: try await runtime.read([RelationID(name)], after: after))
                     } catch let error as CoordinationError {
                         #expect(error.code == .notReady)
                     }

@@ -54,8 +54,8 @@ import Testing
         #expect(control.deploy([table, Fixture.view("v", id: 2, of: table)]) == .accepted)
         func count(after range: Range<Int64>, in name: String = "v", time: Int64) -> Int {
             let (from, to) = (Frontier([place: range.lowerBound]), Frontier([place: range.upperBound]))
-            control.apply(.trap(Trap(relations: [RelationID(name)], epoch: 1, from: from, to: to, time: time)))
-            return control.state.traps[RelationID(name)]?.count ?? 0
+            control.apply(.crash(CrashRecord(relations: [RelationID(name)], epoch: 1, from: from, to: to, time: time)))
+            return control.state.crashes[RelationID(name)]?.count ?? 0
         }
         #expect(count(after: 5..<10, in: "t", time: 1) == 0)
         #expect(count(after: 5..<10, time: 1) == 1)
@@ -64,7 +64,7 @@ import Testing
         #expect(count(after: 0..<30, time: 3) == 2)
         var other = ControlState(.shared)
         #expect(other.apply(.record(.state(control.state.folded)), offset: 99, appendTime: 0) == .accepted)
-        #expect(other.traps == control.state.traps)
+        #expect(other.crashes == control.state.crashes)
     }
 
     @Test func aSnapshotFollowsTheOneThatItAddsTo() throws {
@@ -86,7 +86,7 @@ import Testing
         #expect(reason(control.apply(.snapshot(.init(made: nil, gone: [8])))).contains("epoch 8"))
         #expect(control.apply(.snapshot(.init(made: nil, gone: [4]))) == .accepted)
         #expect(control.state.snapshots.isEmpty)
-        // Whoever begins from a folded state knows the same.
+        // Whoever begins from a compacted state knows the same.
         control.apply(.snapshot(.init(made: control.manifest(10, to: 9))))
         var reader = ControlState(.shared)
         let bytes = try ControlCodec.encode(.state(control.state.folded))

@@ -26,15 +26,15 @@ import Testing
     }
 
     /// Snapshots in a folder, none of which comes by itself within a test.
-    private func configure(_ folder: String) -> @Sendable (inout CoordinatorConfiguration) -> Void {
+    private func configure(_ folder: String) -> @Sendable (inout RuntimeConfiguration) -> Void {
         { $0.snapshots = SnapshotSettings(folder: folder, interval: .seconds(3_600)) }
     }
 
-    private func push(_ range: Range<Int>, _ coordinator: Coordinator, _ views: [String] = ["v", "c"]) async throws
+    private func push(_ range: Range<Int>, _ runtime: NodeRuntime, _ views: [String] = ["v", "c"]) async throws
         -> ViewRead
     {
-        let receipt = try await Pipeline.append(lines(range), to: "t", of: coordinator)
-        return try await coordinator.read(views.map { RelationID($0) }, after: receipt.frontier)
+        let receipt = try await Pipeline.append(lines(range), to: "t", of: runtime)
+        return try await runtime.read(views.map { RelationID($0) }, after: receipt.frontier)
     }
 
     private func rows(_ read: ViewRead, _ views: [String] = ["v", "c"]) -> [[String]] {
@@ -47,24 +47,24 @@ import Testing
         let (view, counts) = (Fixture.view("v", id: 2, of: table), Fixture.count("c", id: 4, of: table))
         try await withFolder { folder in
             let log = MemoryLog(gap: 0)
-            let first = try await Pipeline.with(log, workers: before, configure: configure(folder)) { coordinator in
-                try await Pipeline.deploy([table, view, counts], to: coordinator)
-                _ = try await push(0..<300, coordinator)
-                let epoch = try await coordinator.makeSnapshot()
+            let first = try await Pipeline.with(log, workers: before, configure: configure(folder)) { runtime in
+                try await Pipeline.deploy([table, view, counts], to: runtime)
+                _ = try await push(0..<300, runtime)
+                let epoch = try await runtime.makeSnapshot()
                 // The one that came with the relations, and this one.
-                #expect(await coordinator.snapshotLines().map(\.epoch).last == epoch)
-                let check = try await coordinator.verifySnapshot(epoch)
+                #expect(await runtime.snapshotLines().map(\.epoch).last == epoch)
+                let check = try await runtime.verifySnapshot(epoch)
                 #expect(check.rows > 300 && check.files > before && check.views == nil)
-                #expect(try await coordinator.verifySnapshot(epoch, replays: true).views == 2)
-                return try await push(300..<400, coordinator)
+                #expect(try await runtime.verifySnapshot(epoch, replays: true).views == 2)
+                return try await push(300..<400, runtime)
             }
             try await log.trim(place, below: 300)
-            try await Pipeline.with(log, workers: after, configure: configure(folder)) { coordinator in
-                let read = try await coordinator.read(["v", "c"])
+            try await Pipeline.with(log, workers: after, configure: configure(folder)) { runtime in
+                let read = try await runtime.read(["v", "c"])
                 #expect(rows(read) == rows(first))
                 #expect(read.epoch >= first.epoch && read.frontier.covers(first.frontier))
-                #expect(await coordinator.status().sources["t"]?.counters.read == 400)
-                let next = try await push(400..<450, coordinator)
+                #expect(await runtime.status().sources["t"]?.counters.read == 400)
+                let next = try await push(400..<450, runtime)
                 #expect(rows(next)[0].count == 450)
             }
         }
@@ -75,19 +75,19 @@ import Testing
         let view = Fixture.view("v", id: 2, of: table)
         try await withFolder { folder in
             let log = MemoryLog(gap: 0)
-            let first = try await Pipeline.with(log, configure: configure(folder)) { coordinator in
-                try await Pipeline.deploy([table, view], to: coordinator)
-                let read = try await push(0..<100, coordinator, ["v"])
-                await coordinator.makeLastSnapshot()
-                let made = try #require(await coordinator.snapshotLines().last)
+            let first = try await Pipeline.with(log, configure: configure(folder)) { runtime in
+                try await Pipeline.deploy([table, view], to: runtime)
+                let read = try await push(0..<100, runtime, ["v"])
+                await runtime.makeLastSnapshot()
+                let made = try #require(await runtime.snapshotLines().last)
                 #expect(made.covered?.map(\.end) == [100])
-                await coordinator.makeLastSnapshot()
-                #expect(await coordinator.snapshotLines().last == made)
+                await runtime.makeLastSnapshot()
+                #expect(await runtime.snapshotLines().last == made)
                 return read
             }
             try await log.trim(place, below: 100)
-            try await Pipeline.with(log, configure: configure(folder)) { coordinator in
-                let read = try await coordinator.read(["v"])
+            try await Pipeline.with(log, configure: configure(folder)) { runtime in
+                let read = try await runtime.read(["v"])
                 #expect(rows(read, ["v"]) == rows(first, ["v"]))
             }
         }
@@ -98,14 +98,14 @@ import Testing
         let view = Fixture.view("v", id: 2, of: table)
         try await withFolder { folder in
             let log = MemoryLog(gap: 0)
-            let (first, epochs) = try await Pipeline.with(log, configure: configure(folder)) { coordinator in
-                try await Pipeline.deploy([table, view], to: coordinator)
+            let (first, epochs) = try await Pipeline.with(log, configure: configure(folder)) { runtime in
+                try await Pipeline.deploy([table, view], to: runtime)
                 var epochs: [Epoch] = []
                 for start in [0, 100] {
-                    _ = try await push(start..<start + 100, coordinator, ["v"])
-                    epochs.append(try await coordinator.makeSnapshot())
+                    _ = try await push(start..<start + 100, runtime, ["v"])
+                    epochs.append(try await runtime.makeSnapshot())
                 }
-                return (try await push(200..<250, coordinator, ["v"]), epochs)
+                return (try await push(200..<250, runtime, ["v"]), epochs)
             }
             let files = try FileManager.default.contentsOfDirectory(atPath: folder)
             for epoch in epochs.suffix(damaged) {
@@ -115,12 +115,12 @@ import Testing
                 bytes[bytes.count / 2] ^= 1
                 try bytes.write(to: URL(filePath: "\(folder)/\(name)"))
             }
-            try await Pipeline.with(log, configure: configure(folder)) { coordinator in
+            try await Pipeline.with(log, configure: configure(folder)) { runtime in
                 let error = await #expect(throws: CoordinationError.self) {
-                    _ = try await coordinator.verifySnapshot(epochs[1])
+                    _ = try await runtime.verifySnapshot(epochs[1])
                 }
                 #expect(error?.message.contains("-\(epochs[1])-") == true)
-                let read = try await coordinator.read(["v"])
+                let read = try await runtime.read(["v"])
                 #expect(rows(read, ["v"]) == rows(first, ["v"]))
             }
         }
@@ -131,20 +131,20 @@ import Testing
         let other = Fixture.view("v", id: 20, of: table)
         try await withFolder { folder in
             let log = MemoryLog(gap: 0)
-            let first = try await Pipeline.with(log, configure: configure(folder)) { coordinator in
-                try await Pipeline.deploy([table, view], to: coordinator)
-                _ = try await push(0..<100, coordinator, ["v"])
-                _ = try await coordinator.makeSnapshot()
-                return try await push(100..<150, coordinator, ["v"])
+            let first = try await Pipeline.with(log, configure: configure(folder)) { runtime in
+                try await Pipeline.deploy([table, view], to: runtime)
+                _ = try await push(0..<100, runtime, ["v"])
+                _ = try await runtime.makeSnapshot()
+                return try await push(100..<150, runtime, ["v"])
             }
             // A node without a folder makes none: the newest one lacks what is created and replaced now.
-            try await Pipeline.with(log) { coordinator in
-                try await Pipeline.drop(["v"], from: coordinator)
-                try await Pipeline.deploy([later, other], to: coordinator)
+            try await Pipeline.with(log) { runtime in
+                try await Pipeline.drop(["v"], from: runtime)
+                try await Pipeline.deploy([later, other], to: runtime)
             }
-            try await Pipeline.with(log, configure: configure(folder)) { coordinator in
-                await until { await coordinator.status().views.values.allSatisfy(\.isActive) }
-                let read = try await coordinator.read(["v", "later"])
+            try await Pipeline.with(log, configure: configure(folder)) { runtime in
+                await until { await runtime.status().views.values.allSatisfy(\.isActive) }
+                let read = try await runtime.read(["v", "later"])
                 #expect(rows(read, ["v"]) == rows(first, ["v"]))
                 #expect(Pipeline.rows("later", in: read).count == 37)
             }
@@ -155,33 +155,33 @@ import Testing
         let view = Fixture.view("v", id: 2, of: table)
         try await withFolder { folder in
             let log = MemoryLog(gap: 0)
-            let first = try await Pipeline.with(log, configure: configure(folder)) { coordinator in
-                try await Pipeline.deploy([table, view], to: coordinator)
-                let read = try await push(0..<100, coordinator, ["v"])
-                for _ in 0..<3 { _ = try await coordinator.makeSnapshot() }
+            let first = try await Pipeline.with(log, configure: configure(folder)) { runtime in
+                try await Pipeline.deploy([table, view], to: runtime)
+                let read = try await push(0..<100, runtime, ["v"])
+                for _ in 0..<3 { _ = try await runtime.makeSnapshot() }
                 let refusal = await #expect(throws: CoordinationError.self) {
-                    try await coordinator.trim(topic: "t", partition: 0, below: 101)
+                    try await runtime.trim(topic: "t", partition: 0, below: 101)
                 }
                 #expect(refusal?.code == .refused && refusal?.message.contains("oldest snapshot") == true)
-                try await coordinator.trim(topic: "t", partition: 0, below: 100)
+                try await runtime.trim(topic: "t", partition: 0, below: 100)
                 // A later view of the table begins with what is left. One of a view has all its rows.
-                try await Pipeline.deploy([Fixture.count("c", id: 10, of: table)], to: coordinator)
-                #expect(rows(try await coordinator.read(["c"]), ["c"]) == [[]])
-                #expect(await coordinator.catalogState.0["c"]?.since != nil)
-                try await Pipeline.deploy([Fixture.view("w", id: 20, of: view)], to: coordinator)
+                try await Pipeline.deploy([Fixture.count("c", id: 10, of: table)], to: runtime)
+                #expect(rows(try await runtime.read(["c"]), ["c"]) == [[]])
+                #expect(await runtime.catalogState.0["c"]?.since != nil)
+                try await Pipeline.deploy([Fixture.view("w", id: 20, of: view)], to: runtime)
                 return read
             }
             #expect(try await log.bounds([place])[place]?.earliest == 100)
-            try await Pipeline.with(log, configure: configure(folder)) { coordinator in
-                let read = try await coordinator.read(["v"])
+            try await Pipeline.with(log, configure: configure(folder)) { runtime in
+                let read = try await runtime.read(["v"])
                 #expect(rows(read, ["v"]) == rows(first, ["v"]))
-                let epoch = try #require(await coordinator.snapshotLines().last?.epoch)
+                let epoch = try #require(await runtime.snapshotLines().last?.epoch)
                 let refusal = await #expect(throws: CoordinationError.self) {
-                    try await coordinator.verifySnapshot(epoch, replays: true)
+                    try await runtime.verifySnapshot(epoch, replays: true)
                 }
                 #expect(refusal?.message.contains("\"t\"") == true)
-                await until { await coordinator.status().views.values.allSatisfy(\.isActive) }
-                let built = try await coordinator.read(["w"])
+                await until { await runtime.status().views.values.allSatisfy(\.isActive) }
+                let built = try await runtime.read(["w"])
                 #expect(rows(built, ["w"]) == rows(first, ["v"]))
             }
             // Without the folder, nothing is shown rather than less than there was.
@@ -190,29 +190,29 @@ import Testing
         }
     }
 
-    /// Each start is another life and another generation there.
+    /// Each start is another incarnation and another generation there.
     @Test func aNodeOfAClusterGoesOnToo() async throws {
         let (view, counts) = (Fixture.view("v", id: 2, of: table), Fixture.count("c", id: 4, of: table))
         try await withFolder { folder in
             let log = MemoryLog(gap: 0)
             let first = try await ClusterNode.with(log, configure: configure(folder)) { (node: ClusterNode) in
-                try await Pipeline.deploy([table, view, counts], to: node.coordinator)
-                _ = try await push(0..<100, node.coordinator)
-                _ = try await node.coordinator.makeSnapshot()
-                return try await push(100..<120, node.coordinator)
+                try await Pipeline.deploy([table, view, counts], to: node.runtime)
+                _ = try await push(0..<100, node.runtime)
+                _ = try await node.runtime.makeSnapshot()
+                return try await push(100..<120, node.runtime)
             }
             try await log.trim(place, below: 100)
             for _ in 0..<2 {
                 try await ClusterNode.with(log, configure: configure(folder)) { node in
-                    let read = try await node.coordinator.read(["v", "c"])
+                    let read = try await node.runtime.read(["v", "c"])
                     #expect(rows(read) == rows(first) && read.epoch >= first.epoch)
                 }
             }
             // Once records are deleted, builds that cannot read snapshots stay out.
             let state = try await ClusterNode.with(log, configure: configure(folder)) { (node: ClusterNode) in
-                for _ in 0..<3 { _ = try await node.coordinator.makeSnapshot() }
-                try await node.coordinator.trim(topic: "t", partition: 0, below: 120)
-                return try await node.coordinator.history().state
+                for _ in 0..<3 { _ = try await node.runtime.makeSnapshot() }
+                try await node.runtime.trim(topic: "t", partition: 0, below: 120)
+                return try await node.runtime.history().state
             }
             #expect(state.wire >= WireVersions.snapshots && state.snapshots.count == 3)
         }

@@ -23,10 +23,10 @@ import Testing
         let log = MemoryLog()
         let bid = bids(1, storage: "virtual", count: 20_000)
         let first = try await Pipeline.with(log, workers: workers, configure: { $0.epochRecordsMax = 1_500 }) {
-            coordinator in
-            try await Pipeline.deploy([bid, Fixture.sink("s", id: 2, of: bid)], to: coordinator)
-            #expect(try await coordinator.waitUntilDrained())
-            return await coordinator.status()
+            runtime in
+            try await Pipeline.deploy([bid, Fixture.sink("s", id: 2, of: bid)], to: runtime)
+            #expect(try await runtime.waitUntilDrained())
+            return await runtime.status()
         }
         let counters = first.sources["bid"]?.counters
         #expect(counters?.isBalanced == true)
@@ -57,11 +57,11 @@ import Testing
 
     @Test func aViewOnABusyGeneratorIsBuiltAside() async throws {
         let bid = bids(1, storage: "virtual", count: 30_000)
-        try await Pipeline.with(MemoryLog(), configure: { $0.epochRecordsMax = 500 }) { coordinator in
-            try await Pipeline.deploy([bid, Fixture.sink("s", id: 2, of: bid)], to: coordinator)
-            try await Pipeline.deploy([Fixture.sink("t", id: 3, of: bid)], to: coordinator)
-            #expect(try await coordinator.waitUntilDrained())
-            let status = await coordinator.status()
+        try await Pipeline.with(MemoryLog(), configure: { $0.epochRecordsMax = 500 }) { runtime in
+            try await Pipeline.deploy([bid, Fixture.sink("s", id: 2, of: bid)], to: runtime)
+            try await Pipeline.deploy([Fixture.sink("t", id: 3, of: bid)], to: runtime)
+            #expect(try await runtime.waitUntilDrained())
+            let status = await runtime.status()
             #expect(status.sinks["s"] == status.sinks["t"])
             #expect(status.sinks["s"]?.rows == 27_600)
         }
@@ -77,20 +77,20 @@ import Testing
         let sinks = tables.enumerated().map { index, table in
             Fixture.sink(table.relation.name + "_out", id: index * 2 + 2, of: table)
         }
-        try await Pipeline.with(MemoryLog()) { coordinator in
-            try await Pipeline.deploy(zip(tables, sinks).flatMap { [$0, $1] }, to: coordinator)
-            #expect(try await coordinator.waitUntilDrained())
-            let status = await coordinator.status()
+        try await Pipeline.with(MemoryLog()) { runtime in
+            try await Pipeline.deploy(zip(tables, sinks).flatMap { [$0, $1] }, to: runtime)
+            #expect(try await runtime.waitUntilDrained())
+            let status = await runtime.status()
             #expect(["person_out", "auction_out", "bid_out"].map { status.sinks[$0]?.rows } == [200, 600, 9_200])
             #expect(status.sources["person"]?.counters.skipped == 9_800)
         }
     }
 
     @Test func aMisspeltOptionIsRefusedByName() async throws {
-        try await Pipeline.with(MemoryLog()) { coordinator in
+        try await Pipeline.with(MemoryLog()) { runtime in
             let table = Fixture.table("t", id: 1, options: ["partition": "2"])
             let error = await #expect(throws: CoordinationError.self) {
-                try await Pipeline.deploy([table], to: coordinator)
+                try await Pipeline.deploy([table], to: runtime)
             }
             #expect(error?.message.contains("\"partition\"") == true)
         }
@@ -118,16 +118,16 @@ import Testing
         let log = MemoryLog()
         let bid = bids(1, storage: "stored", count: 30_000)
         // Dies somewhere in the middle, twice.
-        try await Pipeline.with(log) { coordinator in
-            try await Pipeline.deploy([bid], to: coordinator)
+        try await Pipeline.with(log) { runtime in
+            try await Pipeline.deploy([bid], to: runtime)
         }
-        try await Pipeline.with(log) { coordinator in
-            #expect(await coordinator.waitUntilReady(atMost: .ample))
+        try await Pipeline.with(log) { runtime in
+            #expect(await runtime.waitUntilReady(atMost: .ample))
             let partitions = (0..<3).map { TopicPartition("nexmark", $0) }
             try await until { try await log.bounds(partitions).values.reduce(0, { $0 + $1.end }) >= 5_000 }
         }
-        try await Pipeline.with(log) { coordinator in
-            let isDrained = try await coordinator.waitUntilDrained()
+        try await Pipeline.with(log) { runtime in
+            let isDrained = try await runtime.waitUntilDrained()
             #expect(isDrained)
         }
         var lines: [String] = []
@@ -196,10 +196,10 @@ import Testing
             let view = Fixture.view("v", id: 2, of: table)
             let expected = texts(0..<81)
             for attempt in 0..<2 {
-                try await Pipeline.with(log, configure: { $0.epochRecordsMax = 9 }) { coordinator in
-                    if attempt == 0 { try await Pipeline.deploy([table, view], to: coordinator) }
-                    #expect(try await coordinator.waitUntilDrained())
-                    #expect(Pipeline.rows("v", in: try await coordinator.read(["v"])) == expected)
+                try await Pipeline.with(log, configure: { $0.epochRecordsMax = 9 }) { runtime in
+                    if attempt == 0 { try await Pipeline.deploy([table, view], to: runtime) }
+                    #expect(try await runtime.waitUntilDrained())
+                    #expect(Pipeline.rows("v", in: try await runtime.read(["v"])) == expected)
                 }
             }
         }
@@ -214,25 +214,25 @@ import Testing
                 "t", id: 1, connector: "file",
                 options: ["path": path, "storage": storage, "follow": "true", "partitions": "1"])
             let view = Fixture.view("v", id: 2, of: table)
-            try await Pipeline.with(log) { coordinator in
-                try await Pipeline.deploy([table, view], to: coordinator)
-                try await Self.rows(5, of: coordinator)
-                #expect(Pipeline.rows("v", in: try await coordinator.read(["v"])) == texts(0..<5))
+            try await Pipeline.with(log) { runtime in
+                try await Pipeline.deploy([table, view], to: runtime)
+                try await Self.rows(5, of: runtime)
+                #expect(Pipeline.rows("v", in: try await runtime.read(["v"])) == texts(0..<5))
                 try append(#""v":"x5"}"# + "\n" + lines(6..<9), to: path)
-                try await Self.rows(9, of: coordinator)
-                #expect(Pipeline.rows("v", in: try await coordinator.read(["v"])) == texts(0..<9))
+                try await Self.rows(9, of: runtime)
+                #expect(Pipeline.rows("v", in: try await runtime.read(["v"])) == texts(0..<9))
             }
             try append(lines(9..<12), to: path)
-            try await Pipeline.with(log) { coordinator in
-                try await Self.rows(12, of: coordinator)
-                #expect(Pipeline.rows("v", in: try await coordinator.read(["v"])) == texts(0..<12))
+            try await Pipeline.with(log) { runtime in
+                try await Self.rows(12, of: runtime)
+                #expect(Pipeline.rows("v", in: try await runtime.read(["v"])) == texts(0..<12))
             }
         }
     }
 
     /// Waits until the view has this many rows.
-    private static func rows(_ count: Int, of coordinator: Coordinator) async throws {
-        try await until { Pipeline.rows("v", in: try await coordinator.read(["v"])).count >= count }
+    private static func rows(_ count: Int, of runtime: NodeRuntime) async throws {
+        try await until { Pipeline.rows("v", in: try await runtime.read(["v"])).count >= count }
     }
 
     /// The bug that this would catch: one changed file ends the run of everything.
@@ -244,49 +244,49 @@ import Testing
             let table = Fixture.table("t", id: 1, connector: "file", options: ["path": path, "storage": "virtual"])
             let other = Fixture.table("o", id: 10)
             let both = [table, Fixture.view("v", id: 2, of: table), other, Fixture.view("w", id: 11, of: other)]
-            try await Pipeline.with(log) { coordinator in
-                try await Pipeline.deploy(both, to: coordinator)
-                #expect(try await coordinator.waitUntilDrained())
+            try await Pipeline.with(log) { runtime in
+                try await Pipeline.deploy(both, to: runtime)
+                #expect(try await runtime.waitUntilDrained())
                 // What was read is recorded with the commit.
-                #expect(Pipeline.rows("v", in: try await coordinator.read(["v"])) == texts(0..<50))
-                let receipt = try await Pipeline.append([#"{"k":1,"v":"a"}"#], to: "o", of: coordinator)
-                _ = try await coordinator.read(["w"], after: receipt.frontier)
+                #expect(Pipeline.rows("v", in: try await runtime.read(["v"])) == texts(0..<50))
+                let receipt = try await Pipeline.append([#"{"k":1,"v":"a"}"#], to: "o", of: runtime)
+                _ = try await runtime.read(["w"], after: receipt.frontier)
             }
             for (text, reason) in [
                 (lines(1..<51), "has changed: its first 50 records differ from those read before"),
                 (lines(0..<10), "has 10 records, but 50 were read before"),
             ] {
                 try write(text, to: path)
-                try await Pipeline.with(log) { coordinator in
+                try await Pipeline.with(log) { runtime in
                     for name in ["v", "t.dead"] {
                         let refused = await #expect(throws: CoordinationError.self) {
-                            try await coordinator.read([RelationID(name)])
+                            try await runtime.read([RelationID(name)])
                         }
                         #expect(refused?.code == .sourceFailed)
                         #expect(refused?.message.contains(reason) == true)
                     }
-                    let status = await coordinator.status()
+                    let status = await runtime.status()
                     #expect(status.sources["t"]?.failure?.contains(reason) == true)
                     #expect(status.views["v"]?.failure?.contains(reason) == true)
                     #expect(status.sources["o"]?.failure == nil && status.views["w"]?.failure == nil)
                     // The other source goes on, over new epochs and with new views.
-                    let receipt = try await Pipeline.append([#"{"k":2,"v":"b"}"#], to: "o", of: coordinator)
-                    let read = try await coordinator.read(["w"], after: receipt.frontier)
+                    let receipt = try await Pipeline.append([#"{"k":2,"v":"b"}"#], to: "o", of: runtime)
+                    let read = try await runtime.read(["w"], after: receipt.frontier)
                     #expect(Pipeline.rows("w", in: read).contains("2:b"))
                     #expect(read.stoppedTables.isEmpty)
                     let again = await #expect(throws: CoordinationError.self) {
-                        try await Pipeline.deploy([Fixture.view("x", id: 30, of: table)], to: coordinator)
+                        try await Pipeline.deploy([Fixture.view("x", id: 30, of: table)], to: runtime)
                     }
                     #expect(again?.code == .sourceFailed)
                 }
             }
             // Dropped and created anew, the source reads the file as it is now.
-            try await Pipeline.with(log) { coordinator in
-                try await Pipeline.drop(["v", "t"], from: coordinator)
+            try await Pipeline.with(log) { runtime in
+                try await Pipeline.drop(["v", "t"], from: runtime)
                 let anew = Fixture.table("t", id: 40, connector: "file", options: ["path": path, "storage": "virtual"])
-                try await Pipeline.deploy([anew, Fixture.view("v", id: 41, of: anew)], to: coordinator)
-                #expect(try await coordinator.waitUntilDrained())
-                #expect(Pipeline.rows("v", in: try await coordinator.read(["v"])) == texts(0..<10))
+                try await Pipeline.deploy([anew, Fixture.view("v", id: 41, of: anew)], to: runtime)
+                #expect(try await runtime.waitUntilDrained())
+                #expect(Pipeline.rows("v", in: try await runtime.read(["v"])) == texts(0..<10))
             }
         }
     }
@@ -300,9 +300,9 @@ import Testing
                 "t", id: 1, connector: "file", options: ["path": path, "storage": "virtual", "follow": "true"])
             let other = Fixture.table("o", id: 10)
             let joined = Fixture.join("j", id: 20, table, other)
-            try await Pipeline.with(MemoryLog()) { coordinator in
-                try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table), other, joined], to: coordinator)
-                try await Self.rows(5, of: coordinator)
+            try await Pipeline.with(MemoryLog()) { runtime in
+                try await Pipeline.deploy([table, Fixture.view("v", id: 2, of: table), other, joined], to: runtime)
+                try await Self.rows(5, of: runtime)
                 switch how {
                 case "truncated": try write(lines(0..<4), to: path)
                 case "changed": try write(lines(3..<9), to: path)
@@ -311,17 +311,17 @@ import Testing
                     #expect(rename(path + ".new", path) == 0)
                 default: try FileManager.default.removeItem(atPath: path)
                 }
-                await until { await coordinator.status().sources["t"]?.failure != nil }
+                await until { await runtime.status().sources["t"]?.failure != nil }
                 let reason = ["truncated": "has been truncated", "changed": "has", "replaced": "has been replaced"][how]
-                #expect(await coordinator.status().sources["t"]?.failure?.contains(reason ?? "is missing") == true)
-                let read = try await coordinator.read(["v"])
+                #expect(await runtime.status().sources["t"]?.failure?.contains(reason ?? "is missing") == true)
+                let read = try await runtime.read(["v"])
                 #expect(Pipeline.rows("v", in: read) == texts(0..<5))
                 #expect(read.stoppedTables == ["t"])
-                let receipt = try await Pipeline.append([#"{"k":3,"v":"b"}"#], to: "o", of: coordinator)
-                let after = try await coordinator.read(["j"], after: receipt.frontier)
+                let receipt = try await Pipeline.append([#"{"k":3,"v":"b"}"#], to: "o", of: runtime)
+                let after = try await runtime.read(["j"], after: receipt.frontier)
                 #expect(Pipeline.rows("j", in: after) == ["3:x3"])
                 #expect(after.stoppedTables == ["t"])
-                #expect(await coordinator.status().views["j"]?.stoppedTables == ["t"])
+                #expect(await runtime.status().views["j"]?.stoppedTables == ["t"])
             }
         }
     }
@@ -367,18 +367,18 @@ import Testing
             Fixture.table("o", id: 10),
         ]
         let views = [Fixture.view("v", id: 2, of: tables[0]), Fixture.view("w", id: 11, of: tables[1])]
-        var sources: [LaneSetup.Source] = []
+        var sources: [DataflowSetup.Source] = []
         for table in tables {
             let schema = try schema(of: table)
             let node = OperatorID(schema.name == "t" ? 1 : 10)
-            let setup = LaneSetup.Table(schema: schema, node: node, start: [:], keepsDeadLetters: true)
+            let setup = DataflowSetup.Table(schema: schema, node: node, start: [:], keepsDeadLetters: true)
             sources.append(
-                LaneSetup.Source(
+                DataflowSetup.Source(
                     topic: try pool.connectors.plan(of: schema), name: schema.topic, partitionCount: 1, tables: [setup])
             )
         }
-        await pool.openLane(.main)
-        let setup = LaneSetup(nodes: (tables + views).flatMap(\.graph.nodes), sources: sources)
+        await pool.openDataflow(.main)
+        let setup = DataflowSetup(nodes: (tables + views).flatMap(\.graph.nodes), sources: sources)
         let shards = try await pool.install(setup, into: .main)
         let reading = Task { await pool.service.run() }
         let result = await Self.step(of: pool)
@@ -403,7 +403,7 @@ import Testing
             TopicPartition("o", 0): SourceBound(end: 1, readAheadEnd: 1),
         ]
         do throws(StepFailure) {
-            return .success(try await pool.run(StepPlan(lane: .main, step: 1, epoch: 1, bounds: bounds)))
+            return .success(try await pool.run(StepPlan(dataflow: .main, step: 1, epoch: 1, bounds: bounds)))
         } catch {
             return .failure(error)
         }
@@ -417,9 +417,9 @@ import Testing
             let table = Fixture.table(
                 "t", id: 1, connector: "file", options: ["path": path, "header": "true", "partitions": "1"],
                 format: .csv)
-            try await Pipeline.with(log) { coordinator in
-                try await Pipeline.deploy([table], to: coordinator)
-                #expect(try await coordinator.waitUntilDrained())
+            try await Pipeline.with(log) { runtime in
+                try await Pipeline.deploy([table], to: runtime)
+                #expect(try await runtime.waitUntilDrained())
             }
             let batches = try await log.read(TopicPartition("t", 0), from: 0, bytesMax: 1 << 20)
             let records = batches.flatMap { $0.records.records.map { String(decoding: $0.value ?? [], as: UTF8.self) } }

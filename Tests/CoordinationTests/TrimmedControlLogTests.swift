@@ -6,7 +6,7 @@ import Log
 import Simulation
 import Testing
 
-/// A control log that begins with a folded state: a node comes to the same fold from it, and what is not there any more is missed plainly.
+/// A control log that begins with a compacted state: a node comes to the same fold from it, and what is not there any more is missed plainly.
 @Suite struct TrimmedControlLogTests {
     private static let control = TopicPartition("_dataprism.control", 0)
 
@@ -19,7 +19,7 @@ import Testing
     }
 
     /// Appends the fold of the log's records as a record; its offset.
-    private static func appendFold(_ folded: FoldedState, to log: EmbeddedLog) async throws -> Int64 {
+    private static func appendFold(_ folded: CompactedState, to log: EmbeddedLog) async throws -> Int64 {
         let writer = try await log.openWriter("test")
         var records = RecordSet()
         records.append(value: try ControlCodec.encode(.state(folded)))
@@ -34,25 +34,25 @@ import Testing
             let table = Fixture.table("t", id: 1)
             let view = Fixture.view("v", id: 2, of: table)
             let (first, folded) = try await ClusterNode.with(log) { (node: ClusterNode) in
-                try await Pipeline.deploy([table, view], to: node.coordinator)
-                let receipt = try await Pipeline.append(rows, to: "t", of: node.coordinator)
-                _ = try await node.coordinator.read(["v"], after: receipt.frontier)
-                return (await node.coordinator.clusterStatus(), try await node.coordinator.history().state.folded)
+                try await Pipeline.deploy([table, view], to: node.runtime)
+                let receipt = try await Pipeline.append(rows, to: "t", of: node.runtime)
+                _ = try await node.runtime.read(["v"], after: receipt.frontier)
+                return (await node.runtime.clusterStatus(), try await node.runtime.history().state.folded)
             }
             let offset = try await Self.appendFold(folded, to: log)
             try await log.trim(Self.control, below: offset)
             try await ClusterNode.with(log) { node in
-                let coordinator = node.coordinator
-                #expect(await coordinator.catalogState.0.ordered.map(\.name) == ["t", "v"])
-                let status = await coordinator.clusterStatus()
+                let runtime = node.runtime
+                #expect(await runtime.catalogState.0.ordered.map(\.name) == ["t", "v"])
+                let status = await runtime.clusterStatus()
                 #expect(status.id == first.id && status.controlVersion > first.controlVersion)
                 #expect(status.generation > first.generation)
-                #expect(Pipeline.rows("v", in: try await coordinator.read(["v"])).count == rows.count)
-                let (entries, state) = try await coordinator.history(asOf: offset)
+                #expect(Pipeline.rows("v", in: try await runtime.read(["v"])).count == rows.count)
+                let (entries, state) = try await runtime.history(asOf: offset)
                 #expect(entries.map(\.kind) == ["state"] && entries.map(\.refusal) == [nil])
                 #expect(state.hash != 0 && state.cluster == folded.cluster && state.catalog == folded.catalog)
                 let error = await #expect(throws: CoordinationError.self) {
-                    _ = try await coordinator.history(asOf: offset - 1)
+                    _ = try await runtime.history(asOf: offset - 1)
                 }
                 #expect(error?.code == .refused && error?.message.contains("begins at offset \(offset)") == true)
             }
@@ -74,43 +74,43 @@ import Testing
             [PartitionAppend(partition: control, records: records)], idempotency: nil)
     }
 
-    /// The coordinator writes folded states and trims behind them; whoever comes later finds the same.
+    /// The coordinator writes compacted states and trims behind them; whoever comes later finds the same.
     @Test func theCoordinatorKeepsTheLogShort() async throws {
         try await Self.withLog { log in
             let interval: Int64 = 10
-            let short = { @Sendable (configuration: inout CoordinatorConfiguration) in
+            let short = { @Sendable (configuration: inout RuntimeConfiguration) in
                 configuration.node.decisions.foldInterval = interval
             }
             let table = Fixture.table("t", id: 1)
             let (hash, kept) = try await ClusterNode.with(log, configure: short) { (node: ClusterNode) in
-                let coordinator = node.coordinator
-                try await Pipeline.deploy([table], to: coordinator)
+                let runtime = node.runtime
+                try await Pipeline.deploy([table], to: runtime)
                 for index in 0..<30 {
                     try await Self.rebalance(node, log, "round \(index)")
                     // Each must be followed by its move, or they would all count as one.
                     try await until {
-                        let cluster = try await coordinator.history().state.cluster
+                        let cluster = try await runtime.history().state.cluster
                         return !cluster.wantsRebalance && cluster.move == nil
                     }
                 }
                 let bounds = try #require(try await log.bounds([Self.control])[Self.control])
-                let (entries, state) = try await coordinator.history()
+                let (entries, state) = try await runtime.history()
                 #expect(bounds.earliest > 0, "nothing was trimmed")
                 #expect(entries.first?.kind == "state" && entries.first?.refusal == nil)
                 // The log may be trimmed between the looks.
                 let later = try #require(try await log.bounds([Self.control])[Self.control])
                 #expect((bounds.earliest...later.earliest).contains(entries.first?.offset ?? -1))
-                // The next folded state and its trimming may be under way.
+                // The next compacted state and its trimming may be under way.
                 #expect(bounds.end - bounds.earliest <= 3 * interval)
-                // A reader that has the older of two folded states before it must not miss what follows it.
+                // A reader that has the older of two compacted states before it must not miss what follows it.
                 #expect(
                     entries.filter { $0.kind == "state" && $0.refusal == nil }.count >= 2,
                     "trimmed behind a folded state that no later one stands behind")
                 return (state.hash, state.folded)
             }
             try await ClusterNode.with(log, configure: short) { node in
-                #expect(await node.coordinator.catalogState.0.ordered.map(\.name) == ["t"])
-                let state = try await node.coordinator.history().state
+                #expect(await node.runtime.catalogState.0.ordered.map(\.name) == ["t"])
+                let state = try await node.runtime.history().state
                 #expect(state.version > kept.version && state.hash != hash && state.catalog == kept.catalog)
                 #expect(state.cluster.generation > kept.cluster.generation && state.cluster.id == kept.cluster.id)
             }
@@ -121,11 +121,11 @@ import Testing
     @Test func aNodeThatWasHeldUpForTooLongSaysSo() async throws {
         let log = MemoryLog()
         let node = try await ClusterNode.made(log)
-        let coordinator = node.coordinator
-        _ = try await coordinator.clusterID()
+        let runtime = node.runtime
+        _ = try await runtime.clusterID()
         await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .ample))
+            group.addTask { try await runtime.run() }
+            #expect(await runtime.waitUntilReady(atMost: .ample))
             log.skip(Self.control, 10)
             let error = await #expect(throws: CoordinationError.self) { try await group.next() }
             #expect(error?.code == .stopped && error?.message.contains("restart the node") == true)
@@ -135,11 +135,11 @@ import Testing
     @Test func aNodeWhoseLogHasLostDecisionsSaysSo() async throws {
         let log = MemoryLog()
         let node = try await ClusterNode.made(log)
-        let coordinator = node.coordinator
-        _ = try await coordinator.clusterID()
+        let runtime = node.runtime
+        _ = try await runtime.clusterID()
         await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .ample))
+            group.addTask { try await runtime.run() }
+            #expect(await runtime.waitUntilReady(atMost: .ample))
             log.lose(Self.control, from: 1)
             let error = await #expect(throws: CoordinationError.self) { try await group.next() }
             #expect(error?.code == .log && error?.message.contains("has lost records") == true)
@@ -160,7 +160,7 @@ import Testing
                 for index in 0..<20 {
                     try await Self.rebalance(node, log, "round \(index)")
                 }
-                let (entries, state) = try await node.coordinator.history()
+                let (entries, state) = try await node.runtime.history()
                 #expect(!state.isComplete && state.foldedAt == nil && !entries.contains { $0.kind == "state" })
                 #expect(try await log.bounds([Self.control])[Self.control]?.earliest == 0)
             }

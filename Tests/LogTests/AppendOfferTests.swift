@@ -28,7 +28,7 @@ import Testing
 
         /// It notes the ends that it is told.
         func offer(isDue: Bool = true) async throws -> AppendOffer {
-            let offer = AppendOffer(since: try await log.ends(since: AppendMark()).mark) {
+            let offer = AppendOffer(since: try await log.ends(since: AppendCursor()).mark) {
                 isDue
             } make: { ends in
                 append("\(ends[first] ?? 0) \(ends[second] ?? 0)", to: notes)

@@ -160,7 +160,7 @@ extension LogCopy {
         try self.init(in: target)
         let cut = try source.cut()
         for var rest in cut.compare([]).lacking {
-            while !rest.isEmpty, let (_, piece) = try source.take(from: &rest, of: cut) { try add(piece) }
+            while !rest.isEmpty, let (_, chunk) = try source.take(from: &rest, of: cut) { try add(chunk) }
         }
         try publish(cut)
     }

@@ -6,7 +6,7 @@ import Testing
 struct FairnessTests {
     /// SQLite's own lock let hundreds of commits pass a waiting process.
     @Test("beside a process that commits back to back, another one's commits wait for one or two")
-    func turns() async throws {
+    func writersAlternate() async throws {
         let directory = try TemporaryDirectory()
         defer { directory.remove() }
         let (loaded, quiet) = (try EmbeddedLog(directory: directory.path), try EmbeddedLog(directory: directory.path))

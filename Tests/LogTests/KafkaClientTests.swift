@@ -140,7 +140,7 @@ struct KafkaClientTests {
         _ = try await producer.append([KafkaAppend(topic: "t", partition: 0, records: Self.records(3))])
         await producer.close()
         kafka.delay(milliseconds: 150)
-        let reader = KafkaTopicReader(kafka.settings, topic: "t", aheadBytes: 0, patience: .milliseconds(40))
+        let reader = KafkaTopicReader(kafka.settings, topic: "t", aheadBytes: 0, timeout: .milliseconds(40))
         var count = 0
         while count == 0 {
             try Task.checkCancellation()

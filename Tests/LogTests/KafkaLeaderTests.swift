@@ -66,17 +66,17 @@ struct KafkaLeaderTests {
     }
 
     @Test("another record at a landmark's offset shows a loss, also if the partition has grown")
-    func landmark() async throws {
+    func sentinel() async throws {
         let kafka = try await cluster()
-        let consumer = try KafkaConsumer.asker(kafka.settings)
-        let found = try await answer { () async throws(LogError) in try await consumer.landmarks(from: [partition: 4]) }
-        var place = KafkaPlace(next: 5, landmark: found[partition])
+        let consumer = try KafkaConsumer.metadataClient(kafka.settings)
+        let found = try await answer { () async throws(LogError) in try await consumer.sentinels(from: [partition: 4]) }
+        var place = KafkaReadPosition(next: 5, sentinel: found[partition])
         for expected in [nil, KafkaLoss.replaced] {
             let losses = try await answer { () async throws(LogError) in
                 try await consumer.losses(of: "t", id: nil, at: [place]).losses
             }
             #expect(losses[0] == expected)
-            place.landmark?.hash &+= 1
+            place.sentinel?.hash &+= 1
         }
         await consumer.close()
         withExtendedLifetime(kafka) {}

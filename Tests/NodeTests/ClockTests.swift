@@ -126,13 +126,13 @@ import Testing
     ) async throws {
         var logger = Logger(label: "test")
         logger.logLevel = .error
-        let coordinator = Coordinator(
-            log: log, configuration: CoordinatorConfiguration(workers: workers, connectors: .standard()), logger: logger
+        let runtime = NodeRuntime(
+            log: log, configuration: RuntimeConfiguration(workers: workers, connectors: .standard()), logger: logger
         )
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            guard await coordinator.waitUntilReady(atMost: .ample) else { return try await group.next() ?? () }
-            try await body(Sessions(coordinator, system: AllSystemSchemas(), features: .all).open())
+            group.addTask { try await runtime.run() }
+            guard await runtime.waitUntilReady(atMost: .ample) else { return try await group.next() ?? () }
+            try await body(Sessions(runtime, system: AllSystemSchemas(), features: .all).open())
             group.cancelAll()
         }
     }

@@ -75,10 +75,10 @@ import Testing
                 "b    | 日本語日",
                 "     | 本語",
             ])
-        #expect(FittedTable.pieces("aaaaaaaaaa bb", 8) == ["aaaaaaaa", "aa bb"])
-        #expect(FittedTable.pieces("one  two three", 7) == ["one", "two", "three"])
-        #expect(FittedTable.pieces("日本", 1) == ["日", "本"])
-        #expect(FittedTable.pieces("", 5) == [""])
+        #expect(FittedTable.chunks("aaaaaaaaaa bb", 8) == ["aaaaaaaa", "aa bb"])
+        #expect(FittedTable.chunks("one  two three", 7) == ["one", "two", "three"])
+        #expect(FittedTable.chunks("日本", 1) == ["日", "本"])
+        #expect(FittedTable.chunks("", 5) == [""])
     }
 
     // MARK: Answers
@@ -145,17 +145,17 @@ import Testing
 
     @Test func aMarkStandsUnderThePlace() throws {
         let text = "SELECT a,\n       nope\nFROM t"
-        let place = try #require(ErrorPlace(18, in: text))
+        let place = try #require(ErrorPosition(18, in: text))
         #expect(place.line == 2 && place.column == 8)
         #expect(place.lines("line 2: ") == ["line 2:        nope", "               ^"])
-        #expect(ErrorPlace(1, in: "")?.lines("") == ["", "^"])
-        #expect(ErrorPlace(5, in: "abc") == nil)
-        #expect(ErrorPlace(0, in: "abc") == nil)
+        #expect(ErrorPosition(1, in: "")?.lines("") == ["", "^"])
+        #expect(ErrorPosition(5, in: "abc") == nil)
+        #expect(ErrorPosition(0, in: "abc") == nil)
         // Positions count characters, the mark columns.
-        #expect(ErrorPlace(4, in: "日本 x")?.lines("") == ["日本 x", "     ^"])
-        #expect(ErrorPlace(4, in: "a\r\nb")?.lines("") == ["b", "^"])
+        #expect(ErrorPosition(4, in: "日本 x")?.lines("") == ["日本 x", "     ^"])
+        #expect(ErrorPosition(4, in: "a\r\nb")?.lines("") == ["b", "^"])
         let long = String(repeating: "x", count: 500) + "!" + String(repeating: "y", count: 500)
-        let lines = try #require(ErrorPlace(501, in: long)).lines("")
+        let lines = try #require(ErrorPosition(501, in: long)).lines("")
         #expect(lines[0].count < 110 && Array(lines[0])[lines[1].count - 1] == "!")
     }
 

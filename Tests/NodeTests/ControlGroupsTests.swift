@@ -5,7 +5,7 @@ import Testing
 
 @testable import Node
 
-/// How many processors and how much memory a node may use, by files as Linux has them. Catches a container of two processors that runs 64 workers.
+/// How many CPUs and how much memory a node may use, by files as Linux has them. Catches a container of two CPUs that runs 64 workers.
 @Suite struct ControlGroupsTests {
     private struct Case: CustomTestStringConvertible, Sendable {
         var testDescription: String
@@ -15,7 +15,7 @@ import Testing
         var mounts: String
         /// Below the test's folder.
         var files: [String: String]
-        var processors: Int?
+        var cpus: Int?
         var memory: Int?
     }
 
@@ -30,15 +30,15 @@ import Testing
                 "cgroup/system.slice/dataprism.service/cpu.max": "400000 100000\n",
                 "cgroup/system.slice/memory.max": "max\n",
                 "cgroup/system.slice/dataprism.service/memory.max": "2147483648\n",
-            ], processors: 2, memory: 2_147_483_648),
+            ], cpus: 2, memory: 2_147_483_648),
         Case(
             testDescription: "version 2, a container that sees itself as the root", groups: "0::/\n",
             mounts: "31 23 0:28 / ROOT/cgroup ro - cgroup2 cgroup rw\n", files: ["cgroup/cpu.max": "200000 100000\n"],
-            processors: 2),
+            cpus: 2),
         Case(
             testDescription: "version 2 without a limit", groups: "0::/user.slice\n",
             mounts: "31 23 0:28 / ROOT/cgroup rw - cgroup2 cgroup rw\n",
-            files: ["cgroup/user.slice/cpu.max": "max 100000\n"], processors: nil),
+            files: ["cgroup/user.slice/cpu.max": "max 100000\n"], cpus: nil),
         Case(
             testDescription: "version 1, a container that sees its part of the tree",
             groups: "5:memory:/docker/1f2e\n4:cpu,cpuacct:/docker/1f2e\n",
@@ -47,7 +47,7 @@ import Testing
             files: [
                 "cpu/cpu.cfs_quota_us": "50000\n", "cpu/cpu.cfs_period_us": "100000\n",
                 "memory/memory.limit_in_bytes": "1000000000\n",
-            ], processors: 1, memory: 1_000_000_000),
+            ], cpus: 1, memory: 1_000_000_000),
         Case(
             testDescription: "version 1, a group below the root, beside an empty version 2",
             groups: "1:cpu:/jobs/a\n0::/\n",
@@ -56,13 +56,13 @@ import Testing
             files: [
                 "cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n",
                 "cpu/jobs/a/cpu.cfs_quota_us": "300000\n", "cpu/jobs/a/cpu.cfs_period_us": "100000\n",
-            ], processors: 3),
+            ], cpus: 3),
         Case(
             testDescription: "version 2, behind the many mounts of a Kubernetes node", groups: "0::/\n",
             mounts: (100..<400).map { "\($0) 1 0:\($0) / /var/lib/kubelet/pods/\($0) rw - tmpfs tmpfs rw\n" }.joined()
                 + "31 23 0:28 / ROOT/cgroup ro - cgroup2 cgroup rw\n",
             files: ["cgroup/memory.max": "536870912\n"], memory: 536_870_912),
-        Case(testDescription: "no control groups", groups: "", mounts: "", files: [:], processors: nil),
+        Case(testDescription: "no control groups", groups: "", mounts: "", files: [:], cpus: nil),
     ]
 
     @Test(arguments: cases) private func limits(_ example: Case) throws {
@@ -78,7 +78,7 @@ import Testing
             try Data(text.utf8).write(to: url)
         }
         let found = ControlGroups(process: root + "/proc")
-        #expect(found.processors == example.processors)
+        #expect(found.cpus == example.cpus)
         #expect(found.memory == example.memory)
         // A service with a limit of its own is no larger than that, whatever the machine has.
         if let memory = example.memory { #expect(MemoryLimit.standard(in: found) <= memory * 4 / 5) }
@@ -91,9 +91,9 @@ import Testing
     }
 
     @Test func workersByDefault() {
-        #expect(NodeSettings.defaultWorkers(processors: 8, allowed: nil) == 8)
-        #expect(NodeSettings.defaultWorkers(processors: 64, allowed: 2) == 2)
-        #expect(NodeSettings.defaultWorkers(processors: 2, allowed: 6) == 2)
-        #expect(NodeSettings.defaultWorkers(processors: 192, allowed: nil) == 64)
+        #expect(NodeSettings.defaultWorkers(cpus: 8, allowed: nil) == 8)
+        #expect(NodeSettings.defaultWorkers(cpus: 64, allowed: 2) == 2)
+        #expect(NodeSettings.defaultWorkers(cpus: 2, allowed: 6) == 2)
+        #expect(NodeSettings.defaultWorkers(cpus: 192, allowed: nil) == 64)
     }
 }

@@ -116,7 +116,7 @@ import Testing
                     WITH (connector = 'file', path = '\(path)', format = 'csv', storage = '\(storage)');
                 CREATE MATERIALIZED VIEW all_stops AS SELECT * FROM stops;
                 """)
-            #expect(try await node.coordinator.waitUntilDrained())
+            #expect(try await node.runtime.waitUntilDrained())
             let connectors = try await node.send("GET", "/status").json["connectors"] as? [String: [String: Any]]
             #expect(connectors?["stops"]?["notes"] as? [String] == ["\(path): no column is named \"zone\": left out"])
         }

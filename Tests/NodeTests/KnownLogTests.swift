@@ -7,7 +7,7 @@ import Testing
 
 /// A data directory and the log that it belongs to: an empty or another log in its place is refused, not taken for a new one.
 @Suite(.serialized) struct KnownLogTests {
-    private struct Place {
+    private struct Location {
         let path = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
 
         func settings(_ log: String, isClustered: Bool) throws -> NodeSettings {
@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test(arguments: [false, true]) func anEmptyLogInPlaceOfTheKnownOneIsRefused(isClustered: Bool) async throws {
-        let place = Place()
+        let place = Location()
         defer { do { try place.remove() } catch { Issue.record("\(error)") } }
         let settings = try place.settings("log", isClustered: isClustered)
         try await place.open(settings)
@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test func aNodeOfAClusterIsNotGivenToAnotherLog() async throws {
-        let place = Place()
+        let place = Location()
         defer { do { try place.remove() } catch { Issue.record("\(error)") } }
         try await place.open(place.settings("log", isClustered: true))
         let other = try EmbeddedLog(directory: place.path + "/other")

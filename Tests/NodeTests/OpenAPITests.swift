@@ -15,11 +15,11 @@ import Testing
 /// The document against the routes that the server has, both ways; the bug: one of them is forgotten when the other changes.
 @Suite struct OpenAPITests {
     private func routes() -> Set<String> {
-        let coordinator = Coordinator(
-            log: MemoryLog(), configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()),
+        let runtime = NodeRuntime(
+            log: MemoryLog(), configuration: RuntimeConfiguration(workers: 1, connectors: .standard()),
             logger: Logger(label: "test"))
         let api = HTTPAPI(
-            sessions: Sessions(coordinator, system: AllSystemSchemas(), features: .all), coordinator: coordinator,
+            sessions: Sessions(runtime, system: AllSystemSchemas(), features: .all), runtime: runtime,
             settings: TestNode.settings("/nowhere"))
         return Set(api.router().routes.map { "\($0.method.rawValue) \($0.path.description)" })
     }

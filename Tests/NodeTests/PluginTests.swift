@@ -65,7 +65,7 @@ private struct ListConnector: ConnectorKind {
         List(table, table.options["items"] ?? "", format)
     }
 
-    private struct List: ConnectorSource, OutsideTopic, TopicWatcher, TopicReader {
+    private struct List: ConnectorSource, ExternalTopic, TopicWatcher, TopicReader {
         let table: TableSchema
         let records: RecordSet
 
@@ -82,10 +82,10 @@ private struct ListConnector: ConnectorKind {
         func findPartitions() -> [String] { ["all"] }
         func watcher(name: String, created: Int64) -> any TopicWatcher { self }
         func reader(name: String) -> any TopicReader { self }
-        func look(covered: [Int64]) -> TopicLook { TopicLook(ends: [Int64(records.count)]) }
+        func look(covered: [Int64]) -> TopicPoll { TopicPoll(ends: [Int64(records.count)]) }
         func close() {}
 
-        func read(partition: Int, from offset: Int64, bytesMax: Int, lane: LaneID) -> [RecordBatch] {
+        func read(partition: Int, from offset: Int64, bytesMax: Int, dataflow: DataflowID) -> [RecordBatch] {
             [RecordBatch(firstOffset: 0, appendTime: 0, records: records)]
         }
     }
@@ -133,9 +133,9 @@ private struct SplitsConnector: ConnectorKind, SplitSource {
         try await TestNode.with(connectors: Self.connectors) { node in
             let options = "connector = 'splits', format = 'pairs', tasks = 2, items = 'id=1;id=2;id=3'"
             try await Self.create("CREATE TABLE t (id int) WITH (\(options))", node)
-            #expect(try await node.coordinator.waitUntilDrained())
+            #expect(try await node.runtime.waitUntilDrained())
             #expect(try await node.sql("SELECT sum(id) AS n FROM t").body == "{\"n\":6}\n")
-            #expect(await node.coordinator.status().connectors["t"]?.tasks?.map(\.records) == [2, 1])
+            #expect(await node.runtime.status().connectors["t"]?.tasks?.map(\.records) == [2, 1])
         }
     }
 
@@ -158,7 +158,7 @@ private struct SplitsConnector: ConnectorKind, SplitSource {
                 node)
             let answer = try await node.push("pushed", Self.lines.joined(separator: "\n"))
             #expect(answer.json["accepted"] as? Int == 4)
-            #expect(try await node.coordinator.waitUntilDrained())
+            #expect(try await node.runtime.waitUntilDrained())
             for name in tables.keys {
                 #expect(try await node.sql("SELECT * FROM \(name) ORDER BY id").body == Self.rows, "\(name)")
                 #expect(
@@ -167,7 +167,7 @@ private struct SplitsConnector: ConnectorKind, SplitSource {
             }
             try await Self.create(
                 "CREATE TABLE back \(Self.columns) WITH (connector = 'file', path = '\(out)/*.pairs')", node)
-            #expect(try await node.coordinator.waitUntilDrained())
+            #expect(try await node.runtime.waitUntilDrained())
             #expect(try await node.sql("SELECT * FROM back ORDER BY id").body == Self.rows)
         }
     }

@@ -32,7 +32,7 @@ struct PostgresFuzzTests {
             return bytes
         }
 
-        mutating func pieces(_ bytes: [UInt8]) -> [[UInt8]] {
+        mutating func chunks(_ bytes: [UInt8]) -> [[UInt8]] {
             let size = 1 + below(9)
             return stride(from: 0, to: bytes.count, by: size).map { Array(bytes[$0...].prefix(size)) }
         }
@@ -42,12 +42,12 @@ struct PostgresFuzzTests {
         Array(type.utf8) + [0, 0, 0, UInt8(body.utf8.count + 4)] + body.utf8
     }
 
-    /// What the decoder makes of these pieces, with the data of COPY joined.
-    private func decoded(_ pieces: [[UInt8]]) -> (messages: [String], data: [UInt8]) {
+    /// What the decoder makes of these chunks, with the data of COPY joined.
+    private func decoded(_ chunks: [[UInt8]]) -> (messages: [String], data: [UInt8]) {
         var (decoder, messages, data, fed) = (MessageDecoder(), [String](), [UInt8](), 0)
-        for piece in pieces {
-            decoder.append(ByteBuffer(bytes: piece))
-            fed += piece.count
+        for chunk in chunks {
+            decoder.append(ByteBuffer(bytes: chunk))
+            fed += chunk.count
             do {
                 if !decoder.isLoggedIn, let first = try decoder.nextStartUp() {
                     messages.append("\(first)")
@@ -80,7 +80,7 @@ struct PostgresFuzzTests {
         var dice = Dice(state: 1)
         for _ in 0..<3000 {
             let bytes = dice.damaged(valid)
-            #expect(decoded([bytes]) == decoded(dice.pieces(bytes)), "\(bytes)")
+            #expect(decoded([bytes]) == decoded(dice.chunks(bytes)), "\(bytes)")
         }
     }
 
@@ -133,13 +133,13 @@ struct PostgresFuzzTests {
         ]
         let lines = "1\t\"a\\\"\\\nb\"\r\n2\t\\N\n3\t\\x41\\101é\n\\.\n"
         let valid: [UInt8] = format == .binary ? Array("PGCOPY\n".utf8) + binary : Array(lines.utf8)
-        func read(_ pieces: [[UInt8]]) -> Result<[[Datum]], SessionError> {
+        func read(_ chunks: [[UInt8]]) -> Result<[[Datum]], SessionError> {
             Result { () throws(SessionError) in
                 let columns = [ColumnSchema(name: "a", type: .integer), ColumnSchema(name: "b", type: .text)]
                 let reader = try CopyReader(table: "t", columns, options)
                 var batches: [Delta] = []
-                for piece in pieces {
-                    batches += try piece.withUnsafeBufferPointer { bytes throws(SessionError) in try reader.read(bytes)
+                for chunk in chunks {
+                    batches += try chunk.withUnsafeBufferPointer { bytes throws(SessionError) in try reader.read(bytes)
                     }
                 }
                 batches += try reader.finish()
@@ -152,7 +152,7 @@ struct PostgresFuzzTests {
         var dice = Dice(state: 4)
         for _ in 0..<2000 {
             let bytes = dice.damaged(valid)
-            #expect(read([bytes]) == read(dice.pieces(bytes)), "\(bytes)")
+            #expect(read([bytes]) == read(dice.chunks(bytes)), "\(bytes)")
         }
     }
 }

@@ -103,12 +103,12 @@ import Testing
         for line in [#"{"v":1}"#, #"{"v":"2026-01-01"}"#, #"{"v":{}}"#, "[", #"{"v":5}"#] {
             records.append(value: Array(line.utf8))
         }
-        let one = Verdict(records, tables: [table("a", .bigint)], appendTime: 0)
+        let one = AppendValidation(records, tables: [table("a", .bigint)], appendTime: 0)
         #expect(one.counts.accepted == 2 && one.counts.malformed == 3)
-        let two = Verdict(records, tables: [table("a", .bigint), table("b", .date)], appendTime: 0)
+        let two = AppendValidation(records, tables: [table("a", .bigint), table("b", .date)], appendTime: 0)
         #expect(two.counts.accepted == 3 && two.counts.malformed == 2)
         #expect(two.problems.map(\.record) == [1, 2, 3])
-        #expect(Verdict(RecordSet(), tables: [], appendTime: 0).counts.accepted == 0)
+        #expect(AppendValidation(RecordSet(), tables: [], appendTime: 0).counts.accepted == 0)
     }
 
     @Test(arguments: [

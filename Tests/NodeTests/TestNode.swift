@@ -17,7 +17,7 @@ import Testing
 struct TestNode: Sendable {
     let port: Int
     let directory: String
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
 
     static let pipeline = """
         CREATE TABLE events (id bigint, name text, at timestamp, amount numeric, ratio double precision)
@@ -41,20 +41,20 @@ struct TestNode: Sendable {
         let log = try EmbeddedLog(directory: directory)
         var logger = Logger(label: "test")
         logger.logLevel = .critical
-        var configuration = CoordinatorConfiguration(workers: 2, connectors: connectors)
+        var configuration = RuntimeConfiguration(workers: 2, connectors: connectors)
         configuration.memory = memory
         configuration.viewTime = .ample
-        let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
+        let runtime = NodeRuntime(log: log, configuration: configuration, logger: logger)
         var settings = settings(directory)
         settings.allowedOrigins = allowedOrigins
-        let sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all)
-        var api = HTTPAPI(sessions: sessions, coordinator: coordinator, settings: settings)
+        let sessions = Sessions(runtime, system: AllSystemSchemas(), features: .all)
+        var api = HTTPAPI(sessions: sessions, runtime: runtime, settings: settings)
         api.bodies = BodyReader(bytesMax: bodyBytesMax, time: bodyTime)
         api.connections.headerTime = headerTime
         let (ports, listening) = AsyncStream.makeStream(of: Int.self, bufferingPolicy: .bufferingNewest(1))
         let application = HTTPServer.application(api, logger: logger) { listening.yield($0) }
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
+            group.addTask { try await runtime.run() }
             group.addTask { await sessions.runJobs() }
             group.addTask { try await application.runService(gracefulShutdownSignals: []) }
             var port = 0
@@ -62,9 +62,9 @@ struct TestNode: Sendable {
                 port = value
                 break
             }
-            #expect(await coordinator.waitUntilReady(atMost: .ample))
+            #expect(await runtime.waitUntilReady(atMost: .ample))
             try await sessions.open().execute(pipeline)
-            try await body(TestNode(port: port, directory: directory, coordinator: coordinator))
+            try await body(TestNode(port: port, directory: directory, runtime: runtime))
             group.cancelAll()
         }
         await log.close()

@@ -6,7 +6,7 @@ import Testing
 struct ClaimCheck {
     let what: String
     let claims: RowClaims
-    let taps: [TappedRows]
+    let imports: [ImportedRows]
     /// For each key, how many rows have each of its values.
     private var counts: [[String: Int64]]
     /// Those of the last epoch. Operators may answer a watermark within its epoch.
@@ -15,7 +15,7 @@ struct ClaimCheck {
     init(_ node: GraphNode, _ claims: RowClaims, of statement: String, _ workers: [Worker], checksKeys: Bool) {
         what = "\(node.kind.name) \(node.id) of \(statement)"
         self.claims = claims
-        taps = workers.compactMap { $0.open(Supply.Tap(outputOf: node), rows: []) }
+        imports = workers.compactMap { $0.open(ImportPlan.StateImport(outputOf: node), rows: []) }
         counts = checksKeys ? claims.keys.map { _ in [:] } : []
     }
 
@@ -35,8 +35,8 @@ struct ClaimCheck {
 
     mutating func endEpoch(watermarks new: [RelationID: Int64]) {
         var broken = Set<String>()
-        for tap in taps {
-            while let rows = tap.next(upTo: .max) {
+        for stateImport in imports {
+            while let rows = stateImport.next(upTo: .max) {
                 for row in 0..<rows.count {
                     take(rows.columns.map { $0.datum(at: row) }, rows.weight(at: row), &broken)
                 }

@@ -5,14 +5,14 @@ extension PipelineHarness {
     static let disk = ColdDisk(folder: "/tmp", memoryMax: 0, diskMax: .max / 2) { preconditionFailure("\($0)") }
 
     func spillSome() {
-        for (worker, outlets) in zip(workers, outlets) {
+        for (worker, rowOutputs) in zip(workers, rowOutputs) {
             for hot in worker.hotOperators where rng.chance(50) { worker.spill(hot.id, to: Self.disk) }
-            for (name, view) in outlets.views.sorted(by: { $0.key < $1.key }) where rng.chance(30) {
+            for (name, view) in rowOutputs.views.sorted(by: { $0.key < $1.key }) where rng.chance(30) {
                 if !worker.pinnedViews.contains(RelationID(name)) { view.spill(to: Self.disk) }
             }
             worker.spillDerivedViews(
-                to: Self.disk, isCold: { outlets.views[$0.rawValue]?.isCold == true },
-                spill: { outlets.views[$0.rawValue]?.spill(to: Self.disk) })
+                to: Self.disk, isCold: { rowOutputs.views[$0.rawValue]?.isCold == true },
+                spill: { rowOutputs.views[$0.rawValue]?.spill(to: Self.disk) })
         }
     }
 
@@ -28,6 +28,6 @@ extension PipelineHarness {
         for hot in workers[index].hotOperators where names.contains(where: { $0.hasPrefix("\(hot.id.rawValue).") }) {
             workers[index].spill(hot.id, to: Self.disk)
         }
-        for (name, view) in outlets[index].views where names.contains("view \(name)") { view.spill(to: Self.disk) }
+        for (name, view) in rowOutputs[index].views where names.contains("view \(name)") { view.spill(to: Self.disk) }
     }
 }

@@ -97,8 +97,8 @@ extension PipelineHarness {
     }
 
     private func views(of worker: Worker, _ index: Int, changingIn epoch: Int64? = nil) -> [StateTable] {
-        let (places, derived) = (worker.outletPlaces, worker.derivedViews.map(\.id))
-        return outlets[index].views.sorted { $0.key < $1.key }.map { name, view in
+        let (places, derived) = (worker.outputPlaces, worker.derivedViews.map(\.id))
+        return rowOutputs[index].views.sorted { $0.key < $1.key }.map { name, view in
             var table = view.stateTable(
                 name: "view \(name)", place: places[RelationID(name)] ?? .unmovable, epoch: epoch)
             table.isDerived = derived.contains(RelationID(name))
@@ -121,18 +121,18 @@ extension PipelineHarness {
         let former = point.owners
         // Any of them may have died. The others leave their tables to new workers.
         var left = workers.indices.filter { _ in !isRestart && rng.chance(70) }.map {
-            (workers[$0], outlets[$0].views, undos[$0])
+            (workers[$0], rowOutputs[$0].views, undos[$0])
         }[
             ...]
         workers = (0..<count).map { Worker(index: $0, workerCount: count, owners: owners) }
-        outlets = workers.map { _ in Outlets() }
-        (epoch, offsets, refusals, outlets[0].errors) = (point.epoch, point.offsets, point.refusals, point.errors)
+        rowOutputs = workers.map { _ in RowOutputs() }
+        (epoch, offsets, refusals, rowOutputs[0].errors) = (point.epoch, point.offsets, point.refusals, point.errors)
         for (index, worker) in workers.enumerated() {
-            try worker.install(catalog.nodes, spread: moves.spread, outlets: outlets[index])
+            try worker.install(catalog.nodes, spread: moves.spread, rowOutputs: rowOutputs[index])
             let heritage = left.popFirst().map { former, views, undo in
                 var names = worker.inherit(former, undo)
-                for (name, place) in worker.heirs(after: names) {
-                    guard let old = views[name.rawValue], let new = outlets[index].views[name.rawValue] else {
+                for (name, place) in worker.successors(after: names) {
+                    guard let old = views[name.rawValue], let new = rowOutputs[index].views[name.rawValue] else {
                         continue
                     }
                     if new.inherit(old, name: "view \(name.rawValue)", place: place, undo, on: worker) {

@@ -13,7 +13,7 @@ final class PipelineHarness {
     var workers: [Worker]
     private(set) var catalog = Catalog()
     var rng: SeededGenerator
-    var outlets: [Outlets]
+    var rowOutputs: [RowOutputs]
     var decoders: [String: [SourceDecoder]] = [:]
     var offsets: [String: [Int64]] = [:]
     var epoch: Int64 = 0
@@ -43,16 +43,16 @@ final class PipelineHarness {
     }
 
     /// The view tables of one worker.
-    final class Outlets: OutletProvider {
+    final class RowOutputs: OutputProvider {
         var views: [String: ViewTable] = [:]
         var errors: [Delta] = []
         var epoch: Int64 = 0
 
-        final class ViewOutlet: Outlet {
+        final class ViewOutput: RowOutput {
             let table: ViewTable
-            unowned let owner: Outlets
+            unowned let owner: RowOutputs
 
-            init(_ table: ViewTable, _ owner: Outlets) {
+            init(_ table: ViewTable, _ owner: RowOutputs) {
                 self.table = table
                 self.owner = owner
             }
@@ -60,23 +60,23 @@ final class PipelineHarness {
             func consume(_ delta: Delta) { table.apply(delta, epoch: owner.epoch) }
         }
 
-        final class ErrorOutlet: Outlet {
-            unowned let owner: Outlets
+        final class ErrorOutput: RowOutput {
+            unowned let owner: RowOutputs
 
-            init(_ owner: Outlets) { self.owner = owner }
+            init(_ owner: RowOutputs) { self.owner = owner }
 
             func consume(_ delta: Delta) { owner.errors.append(delta) }
         }
 
-        func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
+        func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput {
             let table = ViewTable(types: types, key: view.key)
             views[view.id.rawValue] = table
-            return ViewOutlet(table, self)
+            return ViewOutput(table, self)
         }
 
-        func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { BlackholeOutlet() }
+        func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput { BlackholeOutput() }
 
-        func errorOutlet(owner: RelationID) -> any Outlet { ErrorOutlet(self) }
+        func errorOutput(owner: RelationID) -> any RowOutput { ErrorOutput(self) }
     }
 
     /// With `moves` it starts again now and then from what its workers have written, with another number of them.
@@ -90,7 +90,7 @@ final class PipelineHarness {
         spills = maySpill && seed % (moves ? 5 : 13) < 2
         rng = SeededGenerator(seed: seed)
         self.workers = (0..<workers).map { Worker(index: $0, workerCount: workers) }
-        outlets = (0..<workers).map { _ in Outlets() }
+        rowOutputs = (0..<workers).map { _ in RowOutputs() }
     }
 
     /// Creates what the statements say.
@@ -105,8 +105,8 @@ final class PipelineHarness {
             catalog.apply(deployment)
             moves?.isNew = true
             note(deployment)
-            for (worker, outlets) in zip(workers, outlets) {
-                try worker.install(deployment.graph.nodes, outlets: outlets)
+            for (worker, rowOutputs) in zip(workers, rowOutputs) {
+                try worker.install(deployment.graph.nodes, rowOutputs: rowOutputs)
             }
             let spans = ClaimCheck.spansOfClock(in: deployment.graph.nodes)
             for node in deployment.graph.nodes {
@@ -132,11 +132,11 @@ final class PipelineHarness {
 
     /// The rows of a view after the last epoch.
     func rows(_ view: String) -> [String] {
-        Canonical.rows(outlets.flatMap { $0.views[view]?.rows(asOf: epoch) ?? [] })
+        Canonical.rows(rowOutputs.flatMap { $0.views[view]?.rows(asOf: epoch) ?? [] })
     }
 
     /// The rows of a view after the last epoch, as the operators left them.
-    func deltas(_ view: String) -> [Delta] { outlets.flatMap { $0.views[view]?.rows(asOf: epoch) ?? [] } }
+    func deltas(_ view: String) -> [Delta] { rowOutputs.flatMap { $0.views[view]?.rows(asOf: epoch) ?? [] } }
 
     /// The answer of an ad-hoc query at the last epoch.
     func query(_ text: String) throws -> QueryResult {
@@ -156,8 +156,8 @@ final class PipelineHarness {
         let (fragments, rest) = plan.split { _ in true }
         for (relation, fragment) in fragments {
             scans[relation] = []
-            for outlets in outlets {
-                guard let table = outlets.views[view(relation.rawValue)] else { continue }
+            for rowOutputs in rowOutputs {
+                guard let table = rowOutputs.views[view(relation.rawValue)] else { continue }
                 scans[relation, default: []] += try rows(of: table, fragment)
             }
         }
@@ -190,7 +190,7 @@ final class PipelineHarness {
     }
 
     /// Row errors that any operator reported: SQLSTATE, message and input of each, with their weights.
-    var errors: [Delta] { outlets.flatMap(\.errors) }
+    var errors: [Delta] { rowOutputs.flatMap(\.errors) }
 
     /// Row errors that any operator reported, net of those retracted.
     var errorCount: Int {
@@ -243,8 +243,8 @@ final class PipelineHarness {
         epoch += 1
         var pending = pushes
         let changed = Set(pushes.joined().map(\.source))
-        for (worker, outlets) in zip(workers, outlets) {
-            outlets.epoch = epoch
+        for (worker, rowOutputs) in zip(workers, rowOutputs) {
+            rowOutputs.epoch = epoch
             worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed, hasStages: epoch % 4 != 3)
         }
         var mail = WorkerMail(workers: workerCount)

@@ -5,7 +5,7 @@ import Testing
 
 /// More often than the compiler has threads.
 @Test func aTrapInTheCompilerEndsOnlyItsStatement() async throws {
-    _ = TrapFile.watch(path: "")
+    _ = CrashFile.watch(path: "")
     for index in 1...6 {
         let error = await #expect(throws: SQLError.self) { try await SQLCompiler.inBackground(bytes: 1) { [0][index] } }
         #expect(error?.code == .internalError)

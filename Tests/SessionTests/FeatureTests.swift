@@ -34,13 +34,13 @@ extension Features {
     private func with(_ features: [any Feature], _ body: @Sendable (Run) async throws -> Void) async throws {
         var logger = Logger(label: "test")
         logger.logLevel = .critical
-        var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
+        var configuration = RuntimeConfiguration(workers: 2, connectors: .standard())
         configuration.viewTime = .ample
-        let coordinator = Coordinator(log: MemoryLog(), configuration: configuration, logger: logger)
+        let runtime = NodeRuntime(log: MemoryLog(), configuration: configuration, logger: logger)
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .ample))
-            let sessions = Sessions(coordinator, system: AllSystemSchemas(), features: Features(features))
+            group.addTask { try await runtime.run() }
+            #expect(await runtime.waitUntilReady(atMost: .ample))
+            let sessions = Sessions(runtime, system: AllSystemSchemas(), features: Features(features))
             group.addTask { await sessions.runJobs() }
             let session = sessions.open()
             let run: Run = { text in
@@ -144,7 +144,7 @@ extension Features {
     }
 
     private struct Counting: Feature {
-        struct ShowTables: OwnStatement {
+        struct ShowTables: CustomStatement {
             static let form = "SHOW COUNTED TABLES"
 
             init(_ parser: inout StatementParser) throws(Failure) {}
@@ -157,11 +157,11 @@ extension Features {
         }
 
         static let seen = Mutex<Set<String>>([])
-        let statements: [any OwnStatement.Type] = [ShowTables.self]
+        let statements: [any CustomStatement.Type] = [ShowTables.self]
 
         func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder] {
             catalog.ordered.filter { $0.schema != nil }.map { table in
-                let job = Chore {
+                let job = StatelessJob {
                     Self.seen.withLock { _ = $0.insert(table.name) }
                     return .on(.catalog)
                 }

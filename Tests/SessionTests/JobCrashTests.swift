@@ -89,34 +89,34 @@ import Testing
 
     private final class Countdown: Sendable {
         let left = Mutex(Int.max)
-        let bell = Doorbell()
+        let signal = AsyncSignal()
         var isOver: Bool { left.withLock { $0 < 0 } }
     }
 
     private func node(
         _ folder: String, _ countdown: Countdown,
-        _ body: @escaping @Sendable (SQLSession, EmbeddedLog, News) async throws -> Void
+        _ body: @escaping @Sendable (SQLSession, EmbeddedLog, EventWatch) async throws -> Void
     ) async throws {
         let log = try EmbeddedLog(directory: folder + "/log", options: EmbeddedLogOptions(synchronous: .off))
         var logger = Logger(label: "test")
         logger.logLevel = .critical
-        var configuration = CoordinatorConfiguration(workers: 1, connectors: .standard())
+        var configuration = RuntimeConfiguration(workers: 1, connectors: .standard())
         configuration.snapshots = SnapshotSettings(folder: folder + "/snapshots", interval: .milliseconds(200))
-        let rehearsal = Rehearsal(pace: 10) {
+        let hooks = SimulationHooks(pace: 10) {
             countdown.left.withLock { $0 -= 1 }
-            countdown.bell.ring()
+            countdown.signal.notify()
             return countdown.isOver
         }
-        let outcome = await Rehearsal.$current.withValue(rehearsal) {
-            let coordinator = Coordinator(log: log, configuration: configuration, logger: logger)
-            let sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all)
+        let outcome = await SimulationHooks.$current.withValue(hooks) {
+            let runtime = NodeRuntime(log: log, configuration: configuration, logger: logger)
+            let sessions = Sessions(runtime, system: AllSystemSchemas(), features: .all)
             return await withThrowingTaskGroup(of: Void.self) { group in
-                group.addTask { try await coordinator.run() }
-                #expect(await coordinator.waitUntilReady(atMost: .ample))
+                group.addTask { try await runtime.run() }
+                #expect(await runtime.waitUntilReady(atMost: .ample))
                 group.addTask { await sessions.runJobs() }
-                group.addTask { try await body(sessions.open(), log, coordinator.news(of: .log)) }
+                group.addTask { try await body(sessions.open(), log, runtime.watch(of: .log)) }
                 group.addTask {
-                    while !countdown.isOver, !Task.isCancelled { await countdown.bell.wait(atMost: .seconds(60)) }
+                    while !countdown.isOver, !Task.isCancelled { await countdown.signal.wait(atMost: .seconds(60)) }
                 }
                 defer { group.cancelAll() }
                 return await group.nextResult()
@@ -159,7 +159,7 @@ import Testing
             try Task.checkCancellation()
         }
         /// After a start, views that no snapshot has are still being built. A client is told to wait for them.
-        @Sendable func begin(_ session: SQLSession, _ news: News) async throws {
+        @Sendable func begin(_ session: SQLSession, _ watch: EventWatch) async throws {
             while true {
                 do {
                     try await session.execute(work.statement)
@@ -167,18 +167,18 @@ import Testing
                 } catch {
                     guard "\(error)".contains("wait until it is built"), !Task.isCancelled else { throw error }
                 }
-                _ = await news.next(within: .milliseconds(200))
+                _ = await watch.next(within: .milliseconds(200))
             }
         }
         let countdown = Countdown()
-        try await node(folder, countdown) { session, log, news in
+        try await node(folder, countdown) { session, log, watch in
             for text in Self.tables + work.before { try await session.execute(text) }
             countdown.left.withLock { $0 = point }
-            try await begin(session, news)
+            try await begin(session, watch)
             try await finish(session, log)
         }
-        try await node(folder, Countdown()) { session, log, news in
-            if try await session.rows(of: work.wasTaken).isEmpty { try await begin(session, news) }
+        try await node(folder, Countdown()) { session, log, watch in
+            if try await session.rows(of: work.wasTaken).isEmpty { try await begin(session, watch) }
             try await finish(session, log)
         }
         return countdown.isOver

@@ -11,7 +11,7 @@ struct LockWorld: World {
 
     private struct Transaction {
         let holder: LockTable.Holder
-        let keeper: Int
+        let server: Int
         var wanted: [String]
         var tickets: [String: UInt64] = [:]
         /// The ends of its topics when it got their locks.
@@ -24,7 +24,7 @@ struct LockWorld: World {
     private(set) var seen: Set<String> = []
     private let mutant: Mutant?
     /// One for each writer. The log takes only the last one's appends.
-    private var keepers = [LockTable()]
+    private var servers = [LockTable()]
     private var open: [Transaction] = []
     private var appending: [Transaction] = []
     /// Committed transactions whose rows are still in the journal.
@@ -59,22 +59,22 @@ struct LockWorld: World {
         number += 1
         var topics = ["a", "b", "c"]
         let wanted = (0...below(3)).map { _ in topics.remove(at: below(topics.count)) }
-        let keeper = max(0, keepers.count - (below(5) == 0 ? 2 : 1))
-        open.append(Transaction(holder: .init(node: nil, number: number), keeper: keeper, wanted: wanted))
+        let server = max(0, servers.count - (below(5) == 0 ? 2 : 1))
+        open.append(Transaction(holder: .init(node: nil, number: number), server: server, wanted: wanted))
     }
 
     private mutating func fail() {
         switch below(8) {
-        case 0: keepers.append(LockTable())
+        case 0: servers.append(LockTable())
         case 1:
             // The log does not say what has become of an append, which may still arrive.
             guard let own = any(appending) else { return }
-            keepers[own.keeper].endCommit(of: own.holder)
-            if mutant != .keepTableInDoubt { keepers.append(LockTable()) }
+            servers[own.server].endCommit(of: own.holder)
+            if mutant != .keepTableInDoubt { servers.append(LockTable()) }
         case 2, 3:
             guard let own = any(open + appending) else { return }
-            if mutant == .releaseDuringAppend { keepers[own.keeper].endCommit(of: own.holder) }
-            keepers[own.keeper].release { $0 == own.holder }
+            if mutant == .releaseDuringAppend { servers[own.server].endCommit(of: own.holder) }
+            servers[own.server].release { $0 == own.holder }
             // Its node was removed, but runs on.
             if let place = open.firstIndex(where: { $0.holder == own.holder }) { timeOut(place) }
         case 4: if let place = any(open.indices) { end(place) }
@@ -85,14 +85,14 @@ struct LockWorld: World {
     /// The client asks again. If the lock was granted, the answer is lost.
     private mutating func timeOut(_ place: Int) {
         let own = open[place]
-        guard let ticket = open[place].request.take(), !keepers[own.keeper].has([own.wanted[0]: ticket]) else { return }
-        keepers[own.keeper].withdraw(own.wanted[0], ticket: ticket)
+        guard let ticket = open[place].request.take(), !servers[own.server].has([own.wanted[0]: ticket]) else { return }
+        servers[own.server].withdraw(own.wanted[0], ticket: ticket)
     }
 
     private mutating func end(_ place: Int) {
         timeOut(place)
         let own = open.remove(at: place)
-        if mutant != .noRelease { keepers[own.keeper].release { $0 == own.holder } }
+        if mutant != .noRelease { servers[own.server].release { $0 == own.holder } }
     }
 
     private mutating func advance(_ place: Int) {
@@ -100,8 +100,8 @@ struct LockWorld: World {
         guard let topic = own.wanted.first else { return commit(place) }
         if let ticket = own.request {
             let lacking = mutant == .ignoreJournal ? [] : journal.flatMap(\.read.keys)
-            _ = keepers[own.keeper].grant { lacking.contains($0) }
-            guard keepers[own.keeper].has([topic: ticket]) else { return note("wait") }
+            _ = servers[own.server].grant { lacking.contains($0) }
+            guard servers[own.server].has([topic: ticket]) else { return note("wait") }
             open[place].request = nil
             open[place].wanted.removeFirst()
             open[place].tickets[topic] = ticket
@@ -109,7 +109,7 @@ struct LockWorld: World {
             return
         }
         number += 1
-        if keepers[own.keeper].request(topic, for: own.holder, ticket: number, since: Int64(own.holder.number)) {
+        if servers[own.server].request(topic, for: own.holder, ticket: number, since: Int64(own.holder.number)) {
             open[place].request = number
         } else if mutant != .noAbort {
             note("deadlock")
@@ -121,7 +121,7 @@ struct LockWorld: World {
         let own = open[place]
         // The message arrives twice.
         for _ in 0..<2
-        where keepers[own.keeper].beginCommit(of: own.holder, with: mutant == .staleTickets ? [:] : own.tickets) {
+        where servers[own.server].beginCommit(of: own.holder, with: mutant == .staleTickets ? [:] : own.tickets) {
             appending += mutant == .appendTwice ? [own, own] : [own]
         }
         if appending.last?.holder != own.holder { note("lost") }
@@ -130,8 +130,8 @@ struct LockWorld: World {
 
     private mutating func append(at place: Int) throws {
         let own = appending.remove(at: place)
-        keepers[own.keeper].endCommit(of: own.holder)
-        guard own.keeper == keepers.count - 1 || mutant == .noFence else { return note("fenced") }
+        servers[own.server].endCommit(of: own.holder)
+        guard own.server == servers.count - 1 || mutant == .noFence else { return note("fenced") }
         guard below(4) == 0 else { return try write(own) }
         note("journal")
         journal.append(own)

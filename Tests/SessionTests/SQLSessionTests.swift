@@ -21,14 +21,14 @@ import Testing
     ) async throws {
         var logger = Logger(label: "test")
         logger.logLevel = .critical
-        var configuration = CoordinatorConfiguration(workers: 2, connectors: .standard())
+        var configuration = RuntimeConfiguration(workers: 2, connectors: .standard())
         configuration.memory = memory
         configuration.viewTime = .ample
-        let coordinator = Coordinator(log: MemoryLog(), configuration: configuration, logger: logger)
+        let runtime = NodeRuntime(log: MemoryLog(), configuration: configuration, logger: logger)
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await coordinator.run() }
-            #expect(await coordinator.waitUntilReady(atMost: .ample))
-            let sessions = Sessions(coordinator, system: AllSystemSchemas(), features: .all)
+            group.addTask { try await runtime.run() }
+            #expect(await runtime.waitUntilReady(atMost: .ample))
+            let sessions = Sessions(runtime, system: AllSystemSchemas(), features: .all)
             group.addTask { await sessions.runJobs() }
             try await sessions.open().execute(Self.tables)
             try await body(sessions)

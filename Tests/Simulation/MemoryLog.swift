@@ -2,7 +2,7 @@ import Glibc
 package import Log
 import Synchronization
 
-/// An event log in memory with scripted failures: for tests of what the coordinator does with a log, not of logs.
+/// An event log in memory with scripted failures: for tests of what the node runtime does with a log, not of logs.
 package final class MemoryLog: EventLog {
     /// Offsets behind each append that hold no record, as Kafka has them for the ends of transactions.
     private let gap: Int64

@@ -8,25 +8,25 @@ import re
 
 ORDER = [
     "ControlLog",  # reads, folds and appends to the control log
-    "Shortening",  # keeps it short
-    "NodeSeat",  # this node's life and its place among the others
+    "ControlLogCompaction",  # keeps it short
+    "NodeMembership",  # this node's incarnation and its place among the others
     "AccessControl",  # gives all threads the newest roles and rights, and changes them
     "AuditLog",  # writes who did what
     "CurrentGeneration",  # holds this node's part and the `EpochDriver`
     "Served",  # the epoch that queries see, and whether the node is ready
     "Ticks",  # time as a topic
     "Appends",  # appends to tables
-    "LockKeeper",  # on the driver: gives transactions their locks, and appends their commits
+    "LockServer",  # on the driver: gives transactions their locks, and appends their commits
     "Numbering",  # on the driver: hands out the numbers of serial columns
-    "Turns",  # asks the driver for these, and waits until all nodes see a commit
+    "LockClient",  # asks the driver for these, and waits until all nodes see a commit
     "SnapshotHolds",  # keeps files and records while any process reads them
     "Snapshots",  # writes, finds, exports and deletes snapshots
     "SnapshotImport",  # takes an exported snapshot
     "Replays",  # holds what replays and scans read, and runs replays beside the pipeline
     "Indexes",  # tells the shards which indexes they keep
-    "OutsideTopics",  # watches the virtual topics that other systems keep
+    "ExternalTopics",  # watches the virtual topics that other systems keep
     "Sources",  # opens topics of all kinds and finds their ends
-    "SourceAides",  # helps tasks of other nodes with first copies, and watches the log that a source holds back
+    "AuxiliaryTasks",  # helps tasks of other nodes with first copies, and watches the log that a source holds back
     "SourceTasks",  # runs this node's tasks of sources, and cleans up after dropped ones
     "PhaseWriter",  # tells the control log how complete the tables of these tasks are
     "SourcePositions",  # translates between the positions of other systems and frontiers of the log
@@ -39,7 +39,7 @@ ORDER = [
     "TokenKey",  # the secret that signs the tokens of subscriptions
     "Subscriptions",  # pins the epochs of live queries, and fetches the changes between them
     "Sinks",  # runs the sinks, on the driver
-    "OutsideRetention",  # has snapshots cover what Kafka deletes of external tables
+    "ExternalRetention",  # has snapshots cover what Kafka deletes of external tables
     "CatalogChanges",  # `CREATE`, `DROP` and `ALTER`
     "UnreadTopics",  # finds the topics that no table reads
     "TopicDeletion",  # `DROP TOPIC`
@@ -49,16 +49,16 @@ ORDER = [
     "Retention",  # deletes old records
     "LoadMeter",  # measures what the placement of vnodes depends on
     "MovePreparation",  # makes a snapshot before a change of nodes that cannot be a move
-    "SeatLoop",  # appends the seat's decisions and reads them back
-    "LeftTopics",  # deletes the topics of dropped sinks and virtual topics, and writers that are gone
+    "MembershipLoop",  # appends the membership's decisions and reads them back
+    "OrphanedTopics",  # deletes the topics of dropped sinks and virtual topics, and writers that are gone
     "Generations",  # begins and ends generations, and carries out the driver's effects
     "SelfCheck",  # tries this node's duties when its work stalls
-    "SnapshotStandby",  # fetches the parts of snapshots that a recovery would need
+    "SnapshotPrefetch",  # fetches the parts of snapshots that a recovery would need
     "TopicCheck",  # finds settings of topics that endanger records
     "ClockWatch",  # finds clocks that are wrong
     "RecordAges",  # finds the oldest record of each topic
     "Reports",  # everything that operators see
-    "Coordinator",  # makes the parts, and is the interface of the module
+    "NodeRuntime",  # makes the parts, and is the interface of the module
 ]
 # Calls to this actor go to another node, so whoever names it does not reach this node's parts.
 REMOTE = "MemberPort"

@@ -21,13 +21,13 @@ package struct ArchivedTopic: Sendable {
 
     package var head: Head
     /// By partition. Each begins where the one before it ends.
-    package var stretches: [Int: [Stretch]] = [:]
+    package var segments: [Int: [ArchiveSegment]] = [:]
     /// It changes whenever anything else does.
     package var version: Int64 = 0
 
-    /// The stretch that has an offset, and those behind it. Empty if none has it.
-    package func stretches(of partition: Int, from offset: Int64) -> ArraySlice<Stretch> {
-        let all: [Stretch] = stretches[partition] ?? []
+    /// The segment that has an offset, and those behind it. Empty if none has it.
+    package func segments(of partition: Int, from offset: Int64) -> ArraySlice<ArchiveSegment> {
+        let all: [ArchiveSegment] = segments[partition] ?? []
         var (low, high): (Int, Int) = (0, all.count)
         while low < high {
             if all[(low + high) / 2].offsets.upperBound <= offset {
@@ -47,8 +47,8 @@ package final class ArchiveIndex: Sendable {
         /// All that came before no longer counts. The same append says it again, in fewer records.
         case restart
         case head(ArchivedTopic.Head)
-        /// Consecutive stretches of a partition. They take the place of those that they overlap.
-        case put(folder: String, stretches: [Stretch])
+        /// Consecutive segments of a partition. They take the place of those that they overlap.
+        case put(folder: String, stretches: [ArchiveSegment])
         case expire(folder: String, partition: Int, below: Int64)
         case forget(folder: String)
     }
@@ -71,17 +71,17 @@ package final class ArchiveIndex: Sendable {
                 if let former: String = all[head.folder]?.head.topic { folders[former] = nil }
                 if let topic: String = head.topic { folders[topic] = head.folder }
                 all[head.folder] = ArchivedTopic(
-                    head: head, stretches: all[head.folder]?.stretches ?? [:], version: offset)
+                    head: head, segments: all[head.folder]?.segments ?? [:], version: offset)
             case .put(let folder, let new):
-                guard let first: Stretch = new.first, let last: Stretch = new.last else { break }
-                var own: [Stretch] = all[folder]?.stretches.removeValue(forKey: first.partition) ?? []
+                guard let first: ArchiveSegment = new.first, let last: ArchiveSegment = new.last else { break }
+                var own: [ArchiveSegment] = all[folder]?.segments.removeValue(forKey: first.partition) ?? []
                 let start: Int = 1 + (own.lastIndex { $0.offsets.upperBound <= first.offsets.lowerBound } ?? -1)
                 own.replaceSubrange(
                     own[start...].prefix { $0.offsets.lowerBound < last.offsets.upperBound }.indices, with: new)
-                all[folder]?.stretches[first.partition] = own
+                all[folder]?.segments[first.partition] = own
                 all[folder]?.version = offset
             case .expire(let folder, let partition, let end):
-                all[folder]?.stretches[partition]?.removeAll { $0.offsets.upperBound <= end }
+                all[folder]?.segments[partition]?.removeAll { $0.offsets.upperBound <= end }
                 all[folder]?.version = offset
             case .forget(let folder): all[folder] = nil
             }
@@ -89,7 +89,7 @@ package final class ArchiveIndex: Sendable {
     }
 
     package static let partition: TopicPartition = TopicPartition("_dataprism.archive", 0)
-    /// So many stretches fit well into one record, and so many records are not worth a restart.
+    /// So many segments fit well into one record, and so many records are not worth a restart.
     private static let countMax: Int = 256
 
     private let log: any EventLog
@@ -148,11 +148,11 @@ package final class ArchiveIndex: Sendable {
         let before: State = state
         let restarts: Bool =
             before.changes
-            > before.all.values.reduce(Self.countMax) { $1.stretches.values.reduce($0 + 2) { $0 + $1.count + 1 } }
+            > before.all.values.reduce(Self.countMax) { $1.segments.values.reduce($0 + 2) { $0 + $1.count + 1 } }
         var changes: [Change] = restarts ? [.restart] : []
         for (folder, topic) in before.all where restarts {
             changes.append(.head(topic.head))
-            for own in topic.stretches.values {
+            for own in topic.segments.values {
                 changes += stride(from: 0, to: own.count, by: Self.countMax).map {
                     .put(folder: folder, stretches: Array(own[$0...].prefix(Self.countMax)))
                 }

@@ -8,21 +8,21 @@ package final class ArchiveReader: Sendable {
         let path: String
         let ranges: [Range<Int>]
 
-        var bytes: Int { FilePiece.joined(ranges).reduce(0) { $0 + $1.count } }
+        var bytes: Int { FileChunk.joined(ranges).reduce(0) { $0 + $1.count } }
     }
 
     private struct State {
-        var footers: [String: (task: Task<StretchFile, any Error>, file: StretchFile?, used: ContinuousClock.Instant)] =
+        var footers: [String: (task: Task<SegmentFile, any Error>, file: SegmentFile?, used: ContinuousClock.Instant)] =
             [:]
-        var ahead: [Fetch: (task: Task<[FilePiece], any Error>, began: ContinuousClock.Instant)] = [:]
+        var ahead: [Fetch: (task: Task<[FileChunk], any Error>, began: ContinuousClock.Instant)] = [:]
         var aheadBytes: Int = 0
         var isSweeping: Bool = false
         /// They decode in turn.
-        var threads: [OwnThread] = []
-        var turn: Int = 0
+        var threads: [DedicatedThread] = []
+        var nextThread: Int = 0
     }
 
-    package let place: any ArchivePlace
+    package let place: any ArchiveLocation
     private let threadsMax, aheadBytesMax: Int
     private let state: Mutex<State> = Mutex(State())
 
@@ -32,50 +32,50 @@ package final class ArchiveReader: Sendable {
     /// What nobody has asked for in this time is forgotten.
     private static let keptFor: Duration = .seconds(10)
 
-    package init(_ place: any ArchivePlace, threads: Int, aheadBytes: Int) {
+    package init(_ place: any ArchiveLocation, threads: Int, aheadBytes: Int) {
         (self.place, threadsMax, aheadBytesMax) = (place, threads, aheadBytes)
     }
 
-    package func file(_ stretch: Stretch, in folder: String) async throws -> StretchFile {
-        try await Self.value(of: footer(stretch, folder).task)
+    package func file(_ segment: ArchiveSegment, in folder: String) async throws -> SegmentFile {
+        try await Self.value(of: footer(segment, folder).task)
     }
 
     /// Reads and checks a whole file.
-    package func check(_ stretch: Stretch, in folder: String) async throws {
-        let bytes: [UInt8] = try await place.files.read(stretch.path(in: folder), 0..<stretch.bytes)
-        try LakeError.naming(place.files.address + stretch.path(in: folder)) {
-            try StretchFile(stretch, tail: Array(bytes[(bytes.count - stretch.footerBytes)...])).check(bytes)
+    package func check(_ segment: ArchiveSegment, in folder: String) async throws {
+        let bytes: [UInt8] = try await place.files.read(segment.path(in: folder), 0..<segment.bytes)
+        try LakeError.naming(place.files.address + segment.path(in: folder)) {
+            try SegmentFile(segment, tail: Array(bytes[(bytes.count - segment.footerBytes)...])).check(bytes)
         }
     }
 
-    /// The records from the first of these offsets to the end of its group. The first stretch must have it.
+    /// The records from the first of these offsets to the end of its group. The first segment must have it.
     func read(
-        _ offsets: Range<Int64>, of stretches: ArraySlice<Stretch>, in folder: String, _ wanted: WantedColumns?,
+        _ offsets: Range<Int64>, of segments: ArraySlice<ArchiveSegment>, in folder: String, _ wanted: WantedColumns?,
         readsAhead: Bool
     ) async throws -> FetchResult {
-        let stretch: Stretch = stretches[stretches.startIndex]
-        for next in stretches.prefix(Self.window.files) where readsAhead { _ = footer(next, folder) }
-        let file: StretchFile = try await file(stretch, in: folder)
+        let segment: ArchiveSegment = segments[segments.startIndex]
+        for next in segments.prefix(Self.window.files) where readsAhead { _ = footer(next, folder) }
+        let file: SegmentFile = try await file(segment, in: folder)
         let number: Int = file.summary.groups.count { $0.offsets.upperBound <= offsets.lowerBound }
-        let fetch: Fetch = Fetch(path: stretch.path(in: folder), ranges: file.ranges(for: wanted, group: number))
-        let (task, thread): (Task<[FilePiece], any Error>, OwnThread) = state.withLock { state in
-            if state.threads.count < threadsMax { state.threads.append(OwnThread()) }
-            state.turn += 1
+        let fetch: Fetch = Fetch(path: segment.path(in: folder), ranges: file.ranges(for: wanted, group: number))
+        let (task, thread): (Task<[FileChunk], any Error>, DedicatedThread) = state.withLock { state in
+            if state.threads.count < threadsMax { state.threads.append(DedicatedThread()) }
+            state.nextThread += 1
             if state.ahead[fetch] != nil { state.aheadBytes -= fetch.bytes }
             return (
                 state.ahead.removeValue(forKey: fetch)?.task ?? begin(fetch),
-                state.threads[state.turn % state.threads.count]
+                state.threads[state.nextThread % state.threads.count]
             )
         }
         let own: Range<Int64> = offsets.clamped(to: file.summary.groups[number].offsets)
-        if readsAhead { fetchAhead(own.upperBound..<offsets.upperBound, of: stretches, folder, wanted) }
-        let (pieces, name): ([FilePiece], String) = (try await Self.value(of: task), place.files.address + fetch.path)
+        if readsAhead { fetchAhead(own.upperBound..<offsets.upperBound, of: segments, folder, wanted) }
+        let (chunks, name): ([FileChunk], String) = (try await Self.value(of: task), place.files.address + fetch.path)
         return try await thread.perform {
             try LakeError.naming(name) {
                 if let wanted, file.serves(wanted, group: number) {
-                    return .parsed(try file.parsed(wanted, group: number, offsets: own, pieces))
+                    return .parsed(try file.parsed(wanted, group: number, offsets: own, chunks))
                 }
-                let batches: [RecordBatch] = try file.records(group: number, pieces).compactMap { $0.slice(own) }
+                let batches: [RecordBatch] = try file.records(group: number, chunks).compactMap { $0.slice(own) }
                 let end: RecordBatch = RecordBatch(firstOffset: own.upperBound, appendTime: 0, records: RecordSet())
                 return .batches(batches.last?.end == own.upperBound ? batches : batches + [end])
             }
@@ -91,17 +91,17 @@ package final class ArchiveReader: Sendable {
         }
     }
 
-    private func begin(_ fetch: Fetch) -> Task<[FilePiece], any Error> {
-        Task { [files = place.files] in try await files.pieces(of: fetch.path, fetch.ranges) }
+    private func begin(_ fetch: Fetch) -> Task<[FileChunk], any Error> {
+        Task { [files = place.files] in try await files.chunks(of: fetch.path, fetch.ranges) }
     }
 
     private func fetchAhead(
-        _ offsets: Range<Int64>, of stretches: ArraySlice<Stretch>, _ folder: String, _ wanted: WantedColumns?
+        _ offsets: Range<Int64>, of segments: ArraySlice<ArchiveSegment>, _ folder: String, _ wanted: WantedColumns?
     ) {
         var (groups, bytes): (Int, Int) = (0, 0)
-        for stretch in stretches.prefix(Self.window.files) {
-            guard let file: StretchFile = footer(stretch, folder).file else { return }
-            let path: String = stretch.path(in: folder)
+        for segment in segments.prefix(Self.window.files) {
+            guard let file: SegmentFile = footer(segment, folder).file else { return }
+            let path: String = segment.path(in: folder)
             for (number, group) in file.summary.groups.enumerated() where group.offsets.overlaps(offsets) {
                 let fetch: Fetch = Fetch(path: path, ranges: file.ranges(for: wanted, group: number))
                 let size: Int = fetch.bytes
@@ -117,10 +117,10 @@ package final class ArchiveReader: Sendable {
     }
 
     /// Begins to fetch a footer, unless that was done.
-    private func footer(_ stretch: Stretch, _ folder: String) -> (
-        task: Task<StretchFile, any Error>, file: StretchFile?
+    private func footer(_ segment: ArchiveSegment, _ folder: String) -> (
+        task: Task<SegmentFile, any Error>, file: SegmentFile?
     ) {
-        let path: String = stretch.path(in: folder)
+        let path: String = segment.path(in: folder)
         return state.withLock { state in
             state.footers[path]?.used = .now
             if let known = state.footers[path], known.file != nil || !known.task.isCancelled {
@@ -132,17 +132,17 @@ package final class ArchiveReader: Sendable {
                 state.footers[oldest.key] = nil
             }
             if !exchange(&state.isSweeping, with: true) { Task { await self.sweep() } }
-            let task: Task<StretchFile, any Error> = Task { try await self.load(stretch, path) }
+            let task: Task<SegmentFile, any Error> = Task { try await self.load(segment, path) }
             state.footers[path] = (task, nil, .now)
             return (task, nil)
         }
     }
 
-    private func load(_ stretch: Stretch, _ path: String) async throws -> StretchFile {
+    private func load(_ segment: ArchiveSegment, _ path: String) async throws -> SegmentFile {
         do {
-            let tail: [UInt8] = try await place.files.read(path, stretch.bytes - stretch.footerBytes..<stretch.bytes)
-            let file: StretchFile = try LakeError.naming(place.files.address + path) {
-                try StretchFile(stretch, tail: tail)
+            let tail: [UInt8] = try await place.files.read(path, segment.bytes - segment.footerBytes..<segment.bytes)
+            let file: SegmentFile = try LakeError.naming(place.files.address + path) {
+                try SegmentFile(segment, tail: tail)
             }
             state.withLock { $0.footers[path]?.file = file }
             return file
@@ -154,7 +154,7 @@ package final class ArchiveReader: Sendable {
 
     private func sweep() async {
         repeat {
-            await Doorbell().wait(atMost: Self.keptFor)
+            await AsyncSignal().wait(atMost: Self.keptFor)
         } while forget(before: .now - Self.keptFor, endsSweep: true)
     }
 
@@ -175,7 +175,7 @@ package final class ArchiveReader: Sendable {
     }
 }
 
-extension OwnThread {
+extension DedicatedThread {
     /// As ``run(_:)``, for errors of any type.
     package func perform<Value: Sendable>(_ body: @escaping @Sendable () async throws -> Value) async throws -> Value {
         try await run { () async -> Result<Value, any Error> in

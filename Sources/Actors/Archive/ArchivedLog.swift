@@ -50,7 +50,9 @@ package final class ArchivedLog: EventLog {
         guard !cut.isEmpty else { return bounds }
         let state: ArchiveIndex.State = try await state(for: cut)
         for (partition, own) in cut {
-            guard let first: Stretch = state[partition.topic]?.stretches[partition.partition]?.first else { continue }
+            guard let first: ArchiveSegment = state[partition.topic]?.segments[partition.partition]?.first else {
+                continue
+            }
             bounds[partition]?.earliest = min(own.earliest, first.offsets.lowerBound)
         }
         return bounds
@@ -69,7 +71,7 @@ package final class ArchivedLog: EventLog {
         async throws(LogError) -> FetchResult
     {
         // A read in vain is expensive in Kafka.
-        if index.state[partition.topic]?.stretches(of: partition.partition, from: offset).isEmpty == false,
+        if index.state[partition.topic]?.segments(of: partition.partition, from: offset).isEmpty == false,
             let found: FetchResult = try await archived(partition, offset, bytesMax, wanted)
         {
             return found
@@ -92,32 +94,33 @@ package final class ArchivedLog: EventLog {
             return nil
         }
         _ = try await state(for: [partition: own])
-        return try await reading(partition, at: offset) { reader, stretches, folder in
+        return try await reading(partition, at: offset) { reader, segments, folder in
             try await reader.read(
-                offset..<own.earliest, of: stretches, in: folder, wanted, readsAhead: bytesMax >= Self.scanBytesMin)
+                offset..<own.earliest, of: segments, in: folder, wanted, readsAhead: bytesMax >= Self.scanBytesMin)
         }
     }
 
-    /// Runs `body` on the stretches from an offset on, and again if another file has taken the place of the first.
+    /// Runs `body` on the segments from an offset on, and again if another file has taken the place of the first.
     private func reading<Value>(
         _ partition: TopicPartition, at offset: Int64,
-        _ body: (ArchiveReader, ArraySlice<Stretch>, String) async throws -> Value
+        _ body: (ArchiveReader, ArraySlice<ArchiveSegment>, String) async throws -> Value
     ) async throws(LogError) -> Value? {
         var hasFailed: Bool = false
         while let topic: ArchivedTopic = index.state[partition.topic] {
-            let (stretches, folder): (ArraySlice<Stretch>, String) = (
-                topic.stretches(of: partition.partition, from: offset), topic.head.folder
+            let (segments, folder): (ArraySlice<ArchiveSegment>, String) = (
+                topic.segments(of: partition.partition, from: offset), topic.head.folder
             )
-            guard let first: Stretch = stretches.first else { break }
+            guard let first: ArchiveSegment = segments.first else { break }
             guard let reader else {
                 throw LogError(
                     .corrupt, "the first records of \(partition) are in the archive; start the node with --archive")
             }
             do {
-                do { return try await body(reader, stretches, folder) } catch let error as LakeError
+                do { return try await body(reader, segments, folder) } catch let error as LakeError
                     where error.kind == .missing && hasFailed
                 {
-                    guard let other: Stretch = try await Self.successor(of: first, at: offset, folder, reader) else {
+                    guard let other: ArchiveSegment = try await Self.successor(of: first, at: offset, folder, reader)
+                    else {
                         throw error
                     }
                     return try await body(reader, [other], folder)
@@ -126,7 +129,7 @@ package final class ArchivedLog: EventLog {
                 guard !Task.isCancelled else { throw LogError(.closed, "reading has stopped") }
                 // What was fetched ahead may have failed for a reason that has passed.
                 reader.forget(before: .now)
-                let now: Stretch? = try await index.read()[partition.topic]?.stretches(
+                let now: ArchiveSegment? = try await index.read()[partition.topic]?.segments(
                     of: partition.partition, from: offset
                 ).first
                 guard now == first, exchange(&hasFailed, with: true) else { continue }
@@ -152,8 +155,8 @@ package final class ArchivedLog: EventLog {
             // What the log still has never waits for a bucket.
             let old: Range<Int64> = offsets.clamped(
                 to: 0..<(try await recent.bounds([partition])[partition]?.earliest ?? 0))
-            for stretch in topic.stretches[partition.partition] ?? [] where stretch.offsets.overlaps(old) {
-                found += try await reader.file(stretch, in: topic.head.folder).offsets(outside: ranges, form: form)
+            for segment in topic.segments[partition.partition] ?? [] where segment.offsets.overlaps(old) {
+                found += try await reader.file(segment, in: topic.head.folder).offsets(outside: ranges, form: form)
             }
         } catch {
             // The scan meets the same error, and reports it.
@@ -163,14 +166,18 @@ package final class ArchivedLog: EventLog {
     }
 
     /// The original of a restored log goes on merging and rewriting its files. Any that has the offset has the same records.
-    private static func successor(of stretch: Stretch, at offset: Int64, _ folder: String, _ reader: ArchiveReader)
-        async throws -> Stretch?
+    private static func successor(
+        of segment: ArchiveSegment, at offset: Int64, _ folder: String, _ reader: ArchiveReader
+    )
+        async throws -> ArchiveSegment?
     {
-        let root: String = "\(stretch.home)/\(folder)/"
-        var found: Stretch? = try await reader.place.files.list(root + Stretch.prefix(of: stretch.partition))
-            .compactMap { Stretch(name: String($0.key.dropFirst(root.count)), bytes: $0.value) }
-            .filter { $0.offsets.contains(offset) }.max { $0.offsets.count < $1.offsets.count }
-        found?.home = stretch.home
+        let root: String = "\(segment.home)/\(folder)/"
+        var found: ArchiveSegment? = try await reader.place.files.list(
+            root + ArchiveSegment.prefix(of: segment.partition)
+        )
+        .compactMap { ArchiveSegment(name: String($0.key.dropFirst(root.count)), bytes: $0.value) }
+        .filter { $0.offsets.contains(offset) }.max { $0.offsets.count < $1.offsets.count }
+        found?.home = segment.home
         return found
     }
 
@@ -178,18 +185,18 @@ package final class ArchivedLog: EventLog {
         let found: Int64 = try await recent.offset(partition, atOrAfter: time)
         guard found > 0, Self.isOfTable(partition),
             let own: PartitionBounds = try await recent.bounds([partition])[partition], own.earliest > 0,
-            let stretch: Stretch = try await state(for: [partition: own])[partition.topic]?.stretches[
+            let segment: ArchiveSegment = try await state(for: [partition: own])[partition.topic]?.segments[
                 partition.partition]?.first(where: { $0.newest >= time }),
-            stretch.offsets.lowerBound < own.earliest
+            segment.offsets.lowerBound < own.earliest
         else { return found }
-        guard stretch.oldest < time else { return stretch.offsets.lowerBound }
+        guard segment.oldest < time else { return segment.offsets.lowerBound }
         var next: Int64 =
-            try await reading(partition, at: stretch.offsets.lowerBound) { reader, stretches, folder in
-                try await reader.file(stretches[stretches.startIndex], in: folder).summary.groups.prefix {
+            try await reading(partition, at: segment.offsets.lowerBound) { reader, segments, folder in
+                try await reader.file(segments[segments.startIndex], in: folder).summary.groups.prefix {
                     $0.newest < time
                 }.last?.offsets.upperBound ?? 0
             } ?? 0
-        next = max(next, stretch.offsets.lowerBound)
+        next = max(next, segment.offsets.lowerBound)
         while next < min(own.earliest, found) {
             let batches: [RecordBatch] = try await read(partition, from: next, bytesMax: 1)
             if let batch: RecordBatch = batches.first(where: { $0.appendTime >= time }) { return batch.firstOffset }
@@ -229,8 +236,8 @@ package final class ArchivedLog: EventLog {
     package func release(writers prefix: String, except living: Set<String>) async throws(LogError) {
         try await recent.release(writers: prefix, except: living)
     }
-    package func ends(since mark: AppendMark) async throws(LogError) -> (
-        ends: [TopicPartition: Int64]?, mark: AppendMark
+    package func ends(since mark: AppendCursor) async throws(LogError) -> (
+        ends: [TopicPartition: Int64]?, mark: AppendCursor
     ) { try await recent.ends(since: mark) }
     package func confirmEnd(of partition: TopicPartition) async throws(LogError) {
         try await recent.confirmEnd(of: partition)

@@ -1,6 +1,6 @@
 package import Dataflow
 
-/// Counts rows and forgets them. The workers do this themselves (``BlackholeOutlet``).
+/// Counts rows and forgets them. The workers do this themselves (``BlackholeOutput``).
 package struct BlackholeConnector: ConnectorKind {
     static let name = "blackhole"
 

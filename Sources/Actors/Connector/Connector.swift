@@ -7,7 +7,7 @@ package actor Connector {
     private let work: @Sendable (SourceHost) async throws(ConnectorError) -> Void
     private let meter: SourceMeter
     private let pace: EpochPace
-    private let stopBell = Doorbell()
+    private let stopSignal = AsyncSignal()
     private var current: ConnectorStatus
     /// Why the connector does nothing: it has stopped, or its input is missing.
     package private(set) var failure: ConnectorError?
@@ -25,10 +25,10 @@ package actor Connector {
     /// - Parameter isPlaced: whether the control log says that this node runs the task, and stops it when it no longer
     ///   does. Whoever fences it is then behind, and will give up.
     /// - Parameter failed: called when ``failure`` changes.
-    /// - Parameter phasesChanged: rings when ``phases(of:loads:)`` may give another answer.
+    /// - Parameter phasesChanged: is notified when ``phases(of:loads:)`` may give another answer.
     package init(
         name: String, log: any EventLog, _ start: SourceStart, isPlaced: Bool, pace: EpochPace = EpochPace(),
-        phasesChanged: Doorbell? = nil, failed: @escaping @Sendable (ConnectorError?) async -> Void
+        phasesChanged: AsyncSignal? = nil, failed: @escaping @Sendable (ConnectorError?) async -> Void
     ) {
         meter = SourceMeter(phasesChanged: phasesChanged)
         (self.log, self.isPlaced, self.failed, backoff) = (log, isPlaced, failed, Self.standardBackoff)
@@ -113,14 +113,14 @@ package actor Connector {
     package nonisolated func confirmPhases(_ declaration: Int) { meter.confirm(declaration: declaration) }
 
     /// Ends the task for good.
-    package nonisolated func stop() { stopBell.ring() }
+    package nonisolated func stop() { stopSignal.notify() }
 
     /// Runs until the source has no more records, ``stop()`` is called or the task is cancelled.
     package func run() async {
         let host = SourceHost(log: log, meter: meter, pace: pace)
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await self.runTries(host) }
-            group.addTask { await self.stopBell.wait() }
+            group.addTask { await self.stopSignal.wait() }
             group.addTask { await self.watchRecovery() }
             await group.next()
             group.cancelAll()
@@ -173,7 +173,7 @@ package actor Connector {
     }
 
     private func note(_ error: ConnectorError?) async {
-        defer { meter.phasesChanged?.ring() }
+        defer { meter.phasesChanged?.notify() }
         guard failure != error else { return }
         failure = error
         await failed(error)

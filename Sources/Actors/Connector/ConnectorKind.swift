@@ -9,10 +9,10 @@ package import Reading
 /// What to do for:
 /// - options: each has a type, such as `.integer(0...100)` or `.boolean`, which `context.options.integer(…)` or
 ///   `.flag(…)` reads. `standard:` is its default. One with an `example:` is required.
-/// - several sequences that are each in order: pass the records of each through `OriginMarks`, so that they do not
+/// - several sequences that are each in order: pass the records of each through `OriginMarkers`, so that they do not
 ///   make each other late.
 /// - records that it makes itself: set `hasFormat: false`, and read them `as: JSONRecordFormat()`.
-/// - `storage = 'virtual'`: add it to the source's `storages`, and return an `OutsideTopic` or a `ComputedTopic` from
+/// - `storage = 'virtual'`: add it to the source's `storages`, and return an `ExternalTopic` or a `ComputedTopic` from
 ///   `virtualTopic` (`Sources/Actors/Source/VirtualTopic.swift`).
 /// - a sink: give the description a `sink`, and return a `SinkTarget` from `target`. `SinkText` writes a batch in the
 ///   sink's format, and names rows that the target refuses.
@@ -39,7 +39,7 @@ package protocol ConnectorKind: Sendable {
     /// For a connector that copies tables: what the positions of its source say about one. This does no I/O.
     func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState
 
-    /// Looks at the other side, on an ``OwnThread``. It throws if it cannot connect or log in.
+    /// Looks at the other side, on a ``DedicatedThread``. It throws if it cannot connect or log in.
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings
 
     /// The topic of a table with `storage = 'virtual'`. This does no I/O, because the control log's fold calls it.

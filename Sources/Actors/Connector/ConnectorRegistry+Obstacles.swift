@@ -10,7 +10,7 @@ package protocol FileGuard: ConnectorKind {
 /// What keeps a new source or sink from ever running, as far as a node can tell before it creates them.
 extension ConnectorRegistry {
     /// How long a statement waits for the target of a new sink. The sink itself looks again before it writes.
-    private static let targetPatience: Duration = .seconds(3)
+    private static let targetTimeout: Duration = .seconds(3)
 
     /// Why the options of a source or a sink name a file that no statement may use. nil if they name none.
     package func refusedFile(of connector: String, _ options: [String: String]) -> String? {
@@ -100,18 +100,18 @@ extension ConnectorRegistry {
                 result = .failure(error)
             }
             answer.result.withLock { $0 = result }
-            answer.bell.ring()
+            answer.signal.notify()
         }
         defer { asking.cancel() }
-        await answer.bell.wait(atMost: Self.targetPatience)
+        await answer.signal.wait(atMost: Self.targetTimeout)
         guard let result = answer.result.withLock({ $0 }) else {
-            throw ConnectorError("the target has not answered within \(Self.targetPatience)")
+            throw ConnectorError("the target has not answered within \(Self.targetTimeout)")
         }
         return try result.get()
     }
 
     private final class Answer<Value: Sendable>: Sendable {
         let result = Mutex<Result<Value, ConnectorError>?>(nil)
-        let bell = Doorbell()
+        let signal = AsyncSignal()
     }
 }

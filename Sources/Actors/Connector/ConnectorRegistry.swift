@@ -115,9 +115,9 @@ package struct ConnectorRegistry: Sendable {
         for opener in openers { await opener.close(topic) }
     }
 
-    /// Forgets the places at which a lane that has ended was reading.
-    package func close(lane: LaneID) async {
-        for opener in openers { await opener.close(lane: lane) }
+    /// Forgets the places at which a dataflow that has ended was reading.
+    package func close(dataflow: DataflowID) async {
+        for opener in openers { await opener.close(dataflow: dataflow) }
     }
 
     // MARK: Sinks

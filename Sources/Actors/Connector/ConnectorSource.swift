@@ -92,7 +92,7 @@ package actor ConnectorWriter {
     package nonisolated let progress: SourceProgress
     /// The task, if it keeps its own copy of the position (``DividedSource``).
     private let task: SourceTask?
-    private let screen: (any RecordScreen)?
+    private let screen: (any RecordFilter)?
     /// Whether records are only shown to the screen. Nothing then reaches the log, the status or readers that wait.
     private let isPreview: Bool
 
@@ -135,7 +135,7 @@ package actor ConnectorWriter {
 
     /// With the writer of a task. It has the source's position if it `isWhole`, and else the task's copy.
     init(
-        _ task: SourceTask, _ table: FedTable, isWhole: Bool, screen: (any RecordScreen)? = nil, isPreview: Bool = false
+        _ task: SourceTask, _ table: FedTable, isWhole: Bool, screen: (any RecordFilter)? = nil, isPreview: Bool = false
     ) async throws(ConnectorError) {
         let log: any EventLog = task.host.log
         let meter: SourceMeter = isPreview ? SourceMeter() : task.host.meter

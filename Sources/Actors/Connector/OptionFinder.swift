@@ -22,7 +22,7 @@ extension ConnectorRegistry {
     package func find(_ option: String, of table: TableSchema) async throws(ConnectorError) -> String? {
         guard let finder = kind(named: table.connector) as? any OptionFinder else { return nil }
         let format: any RecordFormat = formats.format(of: table)
-        return try await OwnThread().run { () async throws(ConnectorError) in
+        return try await DedicatedThread().run { () async throws(ConnectorError) in
             try await finder.find(option, of: table, format)
         }
     }

@@ -42,8 +42,8 @@ package final class CopyOutbox: Sendable {
     }
 
     private let state = Mutex(State())
-    /// Rings when there are entries.
-    package let news = Doorbell()
+    /// Notified when there are entries.
+    package let updates = AsyncSignal()
 
     /// If more bytes wait, the copy cannot keep up and begins anew.
     private static let bytesMax: Int = 64 << 20
@@ -62,7 +62,7 @@ package final class CopyOutbox: Sendable {
                 entries: [CopyEntry(action: .reset)], count: state.count + 1, needed: state.count + 1,
                 round: state.round + 1)
         }
-        news.ring()
+        updates.notify()
     }
 
     func add(_ entries: [CopyEntry], round: Int) {
@@ -77,7 +77,7 @@ package final class CopyOutbox: Sendable {
             }
             return state.bytes > Self.bytesMax
         }
-        if isOverfull { reset() } else { news.ring() }
+        if isOverfull { reset() } else { updates.notify() }
     }
 
     /// Removes all waiting entries, and returns them for sending.

@@ -3,9 +3,9 @@ internal import Log
 
 /// Makes the entries by which another node copies one worker's shards. It lives on that worker's thread.
 ///
-/// A relation's changes follow from the epoch on at which its copy begins. Its rows of that epoch come piece by piece meanwhile.
+/// A relation's changes follow from the epoch on at which its copy begins. Its rows of that epoch come chunk by chunk meanwhile.
 /// The two add up in any order.
-// SAFETY: only a lane and its shards refer to the feed, and all of them run on their worker's thread. It is `Sendable` because
+// SAFETY: only a dataflow and its shards refer to the feed, and all of them run on their worker's thread. It is `Sendable` because
 // the shards are actors of their own. Other threads see only the outbox, which has a lock.
 final class CopyFeed: @unchecked Sendable {
     private typealias Shards = [(kind: ShardSet.Kind, shard: ViewShard)]
@@ -34,7 +34,7 @@ final class CopyFeed: @unchecked Sendable {
     private var sending: Sending?
     /// The relations that have no copy, the smallest last. nil if they must be listed again.
     private var waiting: [(id: RelationID, bytes: Int)]?
-    /// Whether the lane's shards may have been replaced, or may have lent their rows.
+    /// Whether the dataflow's shards may have been replaced, or may have lent their rows.
     var needsReview: Bool = false { didSet { if needsReview { waiting = nil } } }
     /// Nothing begins before this time, in nanoseconds.
     private var restsUntil: Int64 = 0
@@ -44,7 +44,7 @@ final class CopyFeed: @unchecked Sendable {
     /// The same for the bytes that an epoch changes in one relation.
     private static let changeBytesMax: Int = 8 << 20
     private static let restAfterBacklog: Int64 = 2_000_000_000
-    private static let pieceBytes: Int = 512 << 10
+    private static let chunkBytes: Int = 512 << 10
 
     init(_ outbox: CopyOutbox, worker: Int) {
         self.outbox = outbox
@@ -127,7 +127,7 @@ final class CopyFeed: @unchecked Sendable {
 
     // MARK: Rows
 
-    /// Sends the next piece of rows. Returns false if none is due.
+    /// Sends the next chunk of rows. Returns false if none is due.
     ///
     /// - Parameters:
     ///   - epoch: the last finished one.
@@ -136,9 +136,9 @@ final class CopyFeed: @unchecked Sendable {
         var entries: [CopyEntry] = review(set)
         defer { outbox.add(entries, round: round) }
         var bytes: Int = 0
-        while bytes < Self.pieceBytes {
+        while bytes < Self.chunkBytes {
             if sending == nil { entries += beginNext(in: set, asOf: epoch, room: room - bytes) }
-            guard let entry: CopyEntry = nextPiece() else { break }
+            guard let entry: CopyEntry = nextChunk() else { break }
             entries.append(entry)
             bytes += entry.deltas.reduce(256) { $0 + $1.byteCount }
         }
@@ -177,7 +177,7 @@ final class CopyFeed: @unchecked Sendable {
         }
     }
 
-    private func nextPiece() -> CopyEntry? {
+    private func nextChunk() -> CopyEntry? {
         guard let own: Sending = sending else { return nil }
         guard own.place < own.shards.count else {
             for (_, shard) in own.shards { shard.assumeIsolated { $0.hasCopy = true } }
@@ -187,10 +187,10 @@ final class CopyFeed: @unchecked Sendable {
         let (kind, shard): (ShardSet.Kind, ViewShard) = own.shards[own.place]
         let (slotEnd, layout, bytes): (Int32, Int, Int) = shard.assumeIsolated { $0.extent }
         guard layout == own.layouts[own.place], shard.assumeIsolated({ $0.canBeCopied }) else { return drop(own.id) }
-        let count: Int = max(1, Self.pieceBytes / max(1, bytes / max(1, Int(slotEnd))))
+        let count: Int = max(1, Self.chunkBytes / max(1, bytes / max(1, Int(slotEnd))))
         let slots: Range<Int32> = own.slot..<max(own.slot, Int32(min(Int(own.slot) + count, Int(slotEnd))))
         let rows: [Delta] = shard.assumeIsolated { [epoch = own.epoch] in
-            $0.source.rows(asOf: epoch.rawValue, slots: slots, needed: nil, sieve: RowSieve())
+            $0.source.rows(asOf: epoch.rawValue, slots: slots, needed: nil, prefilter: RowPrefilter())
         }
         sending?.slot = slots.upperBound < slotEnd ? slots.upperBound : 0
         if slots.upperBound >= slotEnd { sending?.place += 1 }

@@ -10,12 +10,12 @@ internal import Dataflow
 package struct BarrierTally: Sendable {
     /// A barrier of one step.
     package struct Edge: Hashable, Sendable {
-        package var lane: LaneID
+        package var dataflow: DataflowID
         package var step: Int64
         package var number: Int
 
-        package init(lane: LaneID, step: Int64, number: Int) {
-            self.lane = lane
+        package init(dataflow: DataflowID, step: Int64, number: Int) {
+            self.dataflow = dataflow
             self.step = step
             self.number = number
         }
@@ -67,8 +67,8 @@ package struct BarrierTally: Sendable {
     private let nodes: Int
     private let collector: Int
     private let workers: Int
-    private var lanes: [LaneID] = []
-    /// Each lane has one or two open barriers.
+    private var dataflows: [DataflowID] = []
+    /// Each dataflow has one or two open barriers.
     private var progress: [Progress] = []
     private var collected: [Edge: Collected] = [:]
 
@@ -83,14 +83,14 @@ package struct BarrierTally: Sendable {
     /// Whether it waits for nothing.
     package var isEmpty: Bool { progress.isEmpty && collected.isEmpty }
 
-    /// Every node opens a lane before any node begins a step of it.
-    package mutating func open(_ lane: LaneID) { lanes.append(lane) }
+    /// Every node opens a dataflow before any node begins a step of it.
+    package mutating func open(_ dataflow: DataflowID) { dataflows.append(dataflow) }
 
     /// What is left of a failed step goes, and so does what still arrives.
-    package mutating func close(_ lane: LaneID) {
-        lanes.removeAll { $0 == lane }
-        progress.removeAll { $0.edge.lane == lane }
-        collected = collected.filter { $0.key.lane != lane }
+    package mutating func close(_ dataflow: DataflowID) {
+        dataflows.removeAll { $0 == dataflow }
+        progress.removeAll { $0.edge.dataflow == dataflow }
+        collected = collected.filter { $0.key.dataflow != dataflow }
     }
 
     /// A worker of this node has sent rows to another node.
@@ -99,9 +99,9 @@ package struct BarrierTally: Sendable {
         progress[place].receivers.insert(receiver)
     }
 
-    /// Where the barrier is in ``progress``. nil if its lane is closed.
+    /// Where the barrier is in ``progress``. nil if its dataflow is closed.
     private mutating func place(of edge: Edge) -> Int? {
-        guard lanes.contains(edge.lane) else { return nil }
+        guard dataflows.contains(edge.dataflow) else { return nil }
         if let known: Int = progress.firstIndex(where: { $0.edge == edge }) { return known }
         progress.append(Progress(edge: edge))
         return progress.count - 1
@@ -122,7 +122,7 @@ package struct BarrierTally: Sendable {
     }
 
     package mutating func take(_ note: Note, from sender: Int, into effects: inout Effects) {
-        guard lanes.contains(note.edge.lane) else { return }
+        guard dataflows.contains(note.edge.dataflow) else { return }
         switch note {
         case .barrier(let edge): if let place: Int = place(of: edge) { progress[place].barriers += 1 }
         case .expect(let edge, let barriers, let next):

@@ -9,7 +9,7 @@ package protocol ExchangeLink: AnyObject, Sendable {
     /// The member that collects barriers: see ``BarrierTally``.
     var collector: Int { get }
     /// Sends a worker's messages to workers of one other member.
-    func send(_ messages: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int, toMember member: Int)
+    func send(_ messages: [OutboundMessage], dataflow: DataflowID, step: Int64, from sender: Int, toMember member: Int)
     func send(_ notes: [BarrierTally.Note], toMember member: Int)
     /// A worker of this node has processed `bytes` from a worker of another node. So that node may send as much again.
     func processed(_ bytes: Int, from sender: Int, to receiver: Int)
@@ -57,7 +57,7 @@ package final class ExchangeFabric: Sendable {
         barriers = Mutex((BarrierTally(node: 0, of: 1, collector: 0, workers: local.count), BarrierTally.Effects()))
     }
 
-    /// Sets the link to other nodes' workers. Call it before a lane is opened.
+    /// Sets the link to other nodes' workers. Call it before a dataflow is opened.
     package func attach(_ link: any ExchangeLink) {
         self.link.withLock { $0 = link }
         barriers.withLock {
@@ -67,9 +67,9 @@ package final class ExchangeFabric: Sendable {
         }
     }
 
-    func open(_ lane: LaneID) { barriers.withLock { $0.tally.open(lane) } }
+    func open(_ dataflow: DataflowID) { barriers.withLock { $0.tally.open(dataflow) } }
 
-    func close(_ lane: LaneID) { barriers.withLock { $0.tally.close(lane) } }
+    func close(_ dataflow: DataflowID) { barriers.withLock { $0.tally.close(dataflow) } }
 
     /// The queue of a worker of this node.
     package func mailbox(of worker: Int) -> Mailbox { mailboxes[worker - local.lowerBound] }
@@ -80,7 +80,7 @@ package final class ExchangeFabric: Sendable {
     }
 
     /// Sends what a worker has in its outbox: one batch of messages for each local worker and each other node.
-    func send(_ outbox: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int) {
+    func send(_ outbox: [OutboundMessage], dataflow: DataflowID, step: Int64, from sender: Int) {
         var far: [Int: [OutboundMessage]] = [:]
         var hasBarrier: Bool = false
         for entry in outbox {
@@ -95,22 +95,23 @@ package final class ExchangeFabric: Sendable {
             let bytes: Int = delta.byteCount
             queued(bytes, from: sender, to: entry.target)
             mailbox(of: entry.target).add(
-                .exchange(from: sender, lane: lane, step: step, message: entry.message, bytes: bytes))
+                .exchange(from: sender, dataflow: dataflow, step: step, message: entry.message, bytes: bytes))
         }
         for worker in local where outbox.contains(where: { $0.target == worker }) { mailbox(of: worker).wake() }
         for (member, messages) in far {
-            attached.send(messages, lane: lane, step: step, from: sender, toMember: member)
+            attached.send(messages, dataflow: dataflow, step: step, from: sender, toMember: member)
         }
         guard hasBarrier || !far.isEmpty else { return }
         // The rows are on their way before the tally hears of them, so no barrier can overtake them.
         update { tally, effects in
             for (member, messages) in far {
                 for entry in messages where entry.barrier != OutboundMessage.noBarrier {
-                    tally.sentRows(BarrierTally.Edge(lane: lane, step: step, number: entry.barrier), to: member)
+                    tally.sentRows(BarrierTally.Edge(dataflow: dataflow, step: step, number: entry.barrier), to: member)
                 }
             }
             for case .barrier(let number, let next) in outbox.lazy.map(\.message) {
-                tally.finished(BarrierTally.Edge(lane: lane, step: step, number: number), next: next, into: &effects)
+                tally.finished(
+                    BarrierTally.Edge(dataflow: dataflow, step: step, number: number), next: next, into: &effects)
             }
         }
     }
@@ -130,7 +131,7 @@ package final class ExchangeFabric: Sendable {
                 let barrier: ExchangeMessage = .barrier(edge.number, next: next)
                 for worker in local {
                     mailbox(of: worker).add(
-                        .exchange(from: worker, lane: edge.lane, step: edge.step, message: barrier, bytes: 0))
+                        .exchange(from: worker, dataflow: edge.dataflow, step: edge.step, message: barrier, bytes: 0))
                 }
             }
             return (exchange(&state.effects.notes, with: [:]), !state.effects.complete.isEmpty)

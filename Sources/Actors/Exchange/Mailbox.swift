@@ -2,29 +2,29 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// Messages to a processor from outside its thread.
+/// Messages to a worker actor from outside its thread.
 package enum WorkerMessage: Sendable {
-    /// A step of a lane begins.
+    /// A step of a dataflow begins.
     indirect case begin(StepPlan)
     /// Rows or a barrier of an exchange edge. The sender added `bytes` to the edge's account.
-    case exchange(from: Int, lane: LaneID, step: Int64, message: ExchangeMessage, bytes: Int)
+    case exchange(from: Int, dataflow: DataflowID, step: Int64, message: ExchangeMessage, bytes: Int)
     /// A read that a source reader requested has ended.
-    case fetched(lane: LaneID, TopicPartition, FetchResult)
+    case fetched(dataflow: DataflowID, TopicPartition, FetchResult)
     /// Relations that are no longer wanted, and the operators that end with them. A step may still be working for them.
     case giveUp(Set<RelationID>, Set<OperatorID>)
 
-    /// The message's lane. nil if it concerns all lanes.
-    var lane: LaneID? {
+    /// The message's dataflow. nil if it concerns all dataflows.
+    var dataflow: DataflowID? {
         switch self {
-        case .begin(let plan): plan.lane
-        case .exchange(_, let lane, _, _, _), .fetched(let lane, _, _): lane
+        case .begin(let plan): plan.dataflow
+        case .exchange(_, let dataflow, _, _, _), .fetched(let dataflow, _, _): dataflow
         case .giveUp: nil
         }
     }
 }
 
 /// The queue of messages for one worker. Posting never waits. ``ExchangeFabric`` limits the messages of exchange edges,
-/// the coordinator limits commands, and each reader has only one pending read.
+/// the node runtime limits commands, and each reader has only one pending read.
 package final class Mailbox: Sendable {
     private let executor: WorkerExecutor
     private let messages = Mutex<[WorkerMessage]>([])

@@ -4,7 +4,7 @@ package import Dataflow
 ///
 /// The transport checks the frame's bytes. Numbers are little-endian:
 /// ```
-/// version: u8 = 2 | messages, each: kind: u8 | lane: i64 | step: i64 | exchange or barrier: i64 | and by kind:
+/// version: u8 = 2 | messages, each: kind: u8 | dataflow: i64 | step: i64 | exchange or barrier: i64 | and by kind:
 ///     1 rows:    sending worker: u32 | receiving worker: u32 | a delta's bytes (``DeltaCodec``)
 ///     2 barrier: nothing
 ///     3 sent:    count: u32 | nodes: u32 each
@@ -63,7 +63,7 @@ package struct NodeFrame: Sendable {
         func begin(_ kind: Kind, _ edge: BarrierTally.Edge, _ numbers: [Int]) {
             if bytes.count >= Self.fullBytes { frames.append(exchange(&bytes, with: [Self.version])) }
             bytes.append(kind.rawValue)
-            bytes.append(little: Int64(edge.lane.rawValue))
+            bytes.append(little: Int64(edge.dataflow.rawValue))
             bytes.append(little: edge.step)
             bytes.append(little: Int64(edge.number))
             for number in numbers { bytes.append(little: UInt32(number)) }
@@ -113,7 +113,7 @@ package struct NodeFrame: Sendable {
             let start: Int = position
             let kind = UInt8(try number(UInt8.self))
             let edge = BarrierTally.Edge(
-                lane: LaneID(try number(Int64.self)), step: Int64(try number(Int64.self)),
+                dataflow: DataflowID(try number(Int64.self)), step: Int64(try number(Int64.self)),
                 number: try number(Int64.self))
             let next = kind >= Kind.sentBeforeStage.rawValue ? try number(UInt32.self) : ExchangeMessage.lastStage
             switch Kind(rawValue: kind) {

@@ -10,7 +10,7 @@ package enum MonotonicClock {
     }
 }
 
-/// The processor time of the calling thread. It stands still while the thread has no processor.
+/// The CPU time of the calling thread. It stands still while the thread has no CPU.
 package enum ThreadClock {
     package static var nanoseconds: Int64 {
         var time = timespec()
@@ -19,7 +19,7 @@ package enum ThreadClock {
     }
 }
 
-/// The processor time of all threads.
+/// The CPU time of all threads.
 package enum ProcessClock {
     package static var nanoseconds: Int64 {
         var time = timespec()

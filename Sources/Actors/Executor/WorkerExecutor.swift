@@ -5,13 +5,13 @@ internal import Threads
 
 /// A thread with a queue of jobs. It is the executor of one worker's actors.
 ///
-/// A ``Processor`` and all its ``ViewShard``s share one executor, so they reach each other without a hop. Besides jobs,
+/// A ``WorkerActor`` and all its ``ViewShard``s share one executor, so they reach each other without a hop. Besides jobs,
 /// the thread runs one *stepper*: a function that does a slice of the dataflow's work and returns whether there is
 /// more. If there is none, the thread sleeps until ``wake()``. Jobs and slices take turns, so a query waits for one
 /// slice at most.
 ///
 /// After ``stop()``, the thread ends when it has run all jobs. A later job gets a new thread, so that no task hangs.
-// SAFETY: the mutex guards all variables but `turn`, which only the worker's thread reads once it is set. The counters
+// SAFETY: the mutex guards all variables but `onYield`, which only the worker's thread reads once it is set. The counters
 // are atomic.
 package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     /// The worker's number.
@@ -32,11 +32,11 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     private var isStopping = false
     private var isStopped = false
     private var stepper: (@Sendable () -> Bool)?
-    private var turn: (@Sendable () -> Void)?
+    private var onYield: (@Sendable () -> Void)?
     /// How many queries read the worker's shards on threads of their own.
     let slowScans = Atomic<Int>(0)
     private let threadID = Atomic<UInt>(0)
-    /// The clock of its own thread's processor time.
+    /// The clock of its own thread's CPU time.
     private let threadClock = Atomic<clockid_t>(0)
     /// Twice the nanoseconds of work. While the thread works, it is odd, and lacks the time of the clock.
     private let busy = Atomic<Int64>(0)
@@ -78,8 +78,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         }
     }
 
-    /// The processor time of its thread while that has work. If it stays the same, something holds the thread. nil without work.
-    var processorTimeAtWork: Int64? {
+    /// The CPU time of its thread while that has work. If it stays the same, something holds the thread. nil without work.
+    var cpuTimeAtWork: Int64? {
         // A thread that hangs may have the mutex.
         if pthread_mutex_trylock(mutex) == 0 {
             defer { pthread_mutex_unlock(mutex) }
@@ -90,12 +90,12 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
     }
 
-    /// Sets the function that the thread calls after each ``wake()``, and again while it returns true. `turn` is for
-    /// long jobs: see ``giveTurn()``.
-    package func attach(_ step: @escaping @Sendable () -> Bool, turn: (@Sendable () -> Void)? = nil) {
+    /// Sets the function that the thread calls after each ``wake()``, and again while it returns true. `onYield` is for
+    /// long jobs: see ``yieldTimeSlice()``.
+    package func attach(_ step: @escaping @Sendable () -> Bool, onYield: (@Sendable () -> Void)? = nil) {
         pthread_mutex_lock(mutex)
         stepper = step
-        self.turn = turn
+        self.onYield = onYield
         isWoken = true
         pthread_cond_signal(condition)
         pthread_mutex_unlock(mutex)
@@ -167,7 +167,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     }
 
     /// Lets the dataflow go on, from within a job that takes long.
-    func giveTurn() { turn?() }
+    func yieldTimeSlice() { onYield?() }
 
     /// Runs waiting jobs during a long slice of this thread. So queries can read committed rows, and control calls get
     /// through.
@@ -249,7 +249,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
             if isStopping && batch.isEmpty {
                 isStopped = true
                 stepper = nil
-                turn = nil
+                onYield = nil
                 pthread_mutex_unlock(mutex)
                 return
             }

@@ -1,6 +1,6 @@
 package import Dataflow
 
-/// What the workers of the main lane do for a move of vnodes, at the end of a step.
+/// What the workers of the main dataflow do for a move of vnodes, at the end of a step.
 ///
 /// The rows of views leave one shard and enter another as changes of that epoch. So a query finds each row once, at any epoch.
 package struct MoveOrder: Hashable, Sendable, Codable {

@@ -13,7 +13,7 @@ package struct TableLog: Sendable {
     let origin: TopicPlan.Origin
     let log: any EventLog
     /// Tells its file readers from all others.
-    let lane: LaneID
+    let dataflow: DataflowID
     /// Of an outside topic.
     let reader: (any TopicReader)?
     package var parts: [Part] = []
@@ -35,9 +35,9 @@ package struct TableLog: Sendable {
 
     package init(
         _ schema: TableSchema, node: OperatorID, topic name: String, _ origin: TopicPlan.Origin, log: any EventLog,
-        lane: LaneID
+        dataflow: DataflowID
     ) {
-        (self.schema, self.name, self.origin, self.log, self.lane) = (schema, name, origin, log, lane)
+        (self.schema, self.name, self.origin, self.log, self.dataflow) = (schema, name, origin, log, dataflow)
         (self.node, reader) = (node, origin.outside?.reader(name: name))
     }
 
@@ -64,7 +64,8 @@ package struct TableLog: Sendable {
         }
         if let reader {
             do throws(ConnectorError) {
-                return .batches(try await reader.read(partition: partition, from: offset, bytesMax: bytes, lane: lane))
+                return .batches(
+                    try await reader.read(partition: partition, from: offset, bytesMax: bytes, dataflow: dataflow))
             } catch { throw failure(error.message) }
         }
         do throws(LogError) {
@@ -167,8 +168,8 @@ final class RecordCursor {
             return nil
         }
         pass(min(Int(position - batch.firstOffset), batch.records.count) - done.records, of: batch)
-        let inEra: Int = Int(table.schema.endOfEra(at: position, in: part.partition) - position)
-        let count: Int = min(most, inEra, batch.records.count - done.records)
+        let inSchemaVersion: Int = Int(table.schema.endOfSchemaVersion(at: position, in: part.partition) - position)
+        let count: Int = min(most, inSchemaVersion, batch.records.count - done.records)
         let rows: Delta? = count > 0 ? decode(count, of: batch, with: decoder) : nil
         if count > 0, firstTime == nil { firstTime = batch.appendTime }
         lastTime = max(lastTime, batch.appendTime)
@@ -180,7 +181,8 @@ final class RecordCursor {
 
     private func decode(_ most: Int, of records: ParsedRecords, with decoder: SourceDecoder) -> Delta? {
         let end: Int64 = min(
-            position + Int64(most), records.offsets.upperBound, table.schema.endOfEra(at: position, in: part.partition))
+            position + Int64(most), records.offsets.upperBound,
+            table.schema.endOfSchemaVersion(at: position, in: part.partition))
         let made: ParsedRecords.Decoded = records.decode(position..<end, with: decoder)
         (firstTime, position) = (firstTime ?? records.appendTime(from: position), made.end)
         if position > records.offsets.lowerBound {

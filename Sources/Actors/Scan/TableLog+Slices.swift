@@ -14,24 +14,25 @@ package struct PartitionSlice: Sendable {
     package fileprivate(set) var watermarks: [(time: Int64, value: Int64)] = []
 
     package struct Request: Sendable {
-        package typealias Sieve = (Delta) -> Delta
+        package typealias Prefilter = (Delta) -> Delta
 
         /// The other columns are NULL.
         let needed: Set<Int>
         /// Whether the rows are for ``OperatorKind/records(table:)``.
         let addsWatermarks: Bool
-        /// Each partition gets a sieve of its own.
-        let makeSieve: @Sendable () throws(QueryError) -> Sieve
+        /// Each partition gets a prefilter of its own.
+        let makePrefilter: @Sendable () throws(QueryError) -> Prefilter
         /// Is told of each further amount of memory, also of none. It throws to end the work.
         let take: @Sendable (Int) throws(QueryError) -> Void
 
         package init(
-            needed: Set<Int>, addsWatermarks: Bool, makeSieve: @escaping @Sendable () throws(QueryError) -> Sieve,
+            needed: Set<Int>, addsWatermarks: Bool,
+            makePrefilter: @escaping @Sendable () throws(QueryError) -> Prefilter,
             take: @escaping @Sendable (Int) throws(QueryError) -> Void
         ) {
             self.needed = needed
             self.addsWatermarks = addsWatermarks
-            self.makeSieve = makeSieve
+            self.makePrefilter = makePrefilter
             self.take = take
         }
     }
@@ -92,7 +93,7 @@ private actor SliceReader {
     private func read(_ part: TableLog.Part, of table: TableLog, _ request: PartitionSlice.Request)
         async throws(QueryError) -> PartitionSlice
     {
-        let sieve: PartitionSlice.Request.Sieve = try request.makeSieve()
+        let prefilter: PartitionSlice.Request.Prefilter = try request.makePrefilter()
         let cursor: RecordCursor = RecordCursor(part, of: table, needed: request.needed)
         cursor.readAsWorkersDo(addingWatermarks: request.addsWatermarks)
         var slice: PartitionSlice = PartitionSlice(partition: part.partition)
@@ -109,7 +110,7 @@ private actor SliceReader {
                 for place in table.schema.columns.indices where !request.needed.contains(place) {
                     rows.columns[place] = Column(nulls: rows.count, of: rows.columns[place].type)
                 }
-                rows = sieve(rows)
+                rows = prefilter(rows)
                 guard rows.count > 0 else { continue }
                 slice.rows.append(rows)
                 bytes += rows.byteCount + 128 * rows.columns.count

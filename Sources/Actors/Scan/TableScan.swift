@@ -27,7 +27,7 @@ package final class TableScan: RowPages {
     private let state: Mutex<(waiting: ArraySlice<TableLog.Part>, scanners: [Scanner]?)>
 
     /// How many records of a partition a thread takes at once, if several threads can share it.
-    private static let pieceRecords: (forwards: Int64, backwards: Int64) = (1 << 17, 1 << 14)
+    private static let chunkRecords: (forwards: Int64, backwards: Int64) = (1 << 17, 1 << 14)
 
     /// Calls `onEnd` when it is released.
     package init(
@@ -73,8 +73,8 @@ package final class TableScan: RowPages {
         state.withLock { state in
             guard var part: TableLog.Part = state.waiting.first else { return nil }
             let (low, high): (Int64, Int64) = (part.offsets.lowerBound, part.offsets.upperBound)
-            let size: Int64 = Self.pieceRecords.forwards
-            let cut: Int64 = newestBy == nil ? (low / size + 1) * size : high - Self.pieceRecords.backwards
+            let size: Int64 = Self.chunkRecords.forwards
+            let cut: Int64 = newestBy == nil ? (low / size + 1) * size : high - Self.chunkRecords.backwards
             // Whether a record is late depends on those before it.
             guard low < cut, cut < high, enough == nil, part.origins == nil else {
                 return state.waiting.popFirst()
@@ -85,8 +85,8 @@ package final class TableScan: RowPages {
         }
     }
 
-    /// A thread has read a piece. If it has enough newer rows, the records before that piece are not needed.
-    fileprivate func passed(_ reader: PieceReader, lastKey: Column?) {
+    /// A thread has read a chunk. If it has enough newer rows, the records before that chunk are not needed.
+    fileprivate func passed(_ reader: ChunkReader, lastKey: Column?) {
         guard let newestBy, let lastKey,
             let first: Int64 = newestBy == schema.columns.count + 1 ? reader.part.offsets.lowerBound : reader.firstTime,
             lastKey.withValues(as: Int64.self, { $0[0] }) > first
@@ -126,13 +126,13 @@ package final class TableScan: RowPages {
 private actor Scanner {
     private nonisolated let executor: WorkerExecutor
     private var runner: FragmentRunner?
-    private var room: MemoryBudget.Share?
+    private var reservation: MemoryBudget.Share?
     /// Without an order: what it reads, and what the runner had counted before.
-    private var piece: (reader: PieceReader, passedBefore: Int)?
+    private var chunk: (reader: ChunkReader, passedBefore: Int)?
     /// With an order: all partitions.
     private var inputs: [Input] = []
     private var isDone: Bool = false
-    /// The thread's processor time that was charged to roles.
+    /// The thread's CPU time that was charged to roles.
     private var charged: Int64 = 0
 
     private final class Input {
@@ -151,7 +151,7 @@ private actor Scanner {
     /// What the thread itself counts as. So the budget also limits how many there are.
     private static let threadBytes: Int = 1 << 20
     /// A call returns after so many nanoseconds, or with so many bytes.
-    private static let (turnLength, turnBytes): (Int64, Int) = (50_000_000, 2 << 20)
+    private static let (timeSliceLength, timeSliceBytes): (Int64, Int) = (50_000_000, 2 << 20)
 
     nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -163,15 +163,15 @@ private actor Scanner {
         if let runner { return runner }
         // This affects only the calling thread.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
-        room = scan.memory.share(.queries)
-        let made: FragmentRunner = try FragmentRunner(scan.fragment, in: room) { Task.isCancelled }
+        reservation = scan.memory.share(.queries)
+        let made: FragmentRunner = try FragmentRunner(scan.fragment, in: reservation) { Task.isCancelled }
         runner = made
         return made
     }
 
     private func hold(_ bytes: Int) throws(QueryError) {
         let held: Int = inputs.reduce(bytes + Self.threadBytes) { $0 + $1.byteCount }
-        if let room, !room.set(held) { throw room.queryError }
+        if let reservation, !reservation.set(held) { throw reservation.queryError }
     }
 
     /// Keeps the thread within the shares of the client's roles.
@@ -181,27 +181,27 @@ private actor Scanner {
         await shares.rest(after: now - exchange(&charged, with: now))
     }
 
-    private func end() { (isDone, runner, room, piece, inputs) = (true, nil, nil, nil, []) }
+    private func end() { (isDone, runner, reservation, chunk, inputs) = (true, nil, nil, nil, []) }
 
     func next(of scan: TableScan) async throws(QueryError) -> [Delta]? {
         guard !isDone else { return nil }
         let (runner, limit): (FragmentRunner, Int64) = (
-            try runner(of: scan), MonotonicClock.nanoseconds + Self.turnLength
+            try runner(of: scan), MonotonicClock.nanoseconds + Self.timeSliceLength
         )
         var (found, bytes): ([Delta], Int) = ([], 0)
-        while bytes < Self.turnBytes, MonotonicClock.nanoseconds < limit {
-            guard let (reader, before) = piece, !reader.isAtEnd, runner.passed - before < scan.enough ?? .max else {
-                if let piece { scan.passed(piece.reader, lastKey: runner.lastKey) }
+        while bytes < Self.timeSliceBytes, MonotonicClock.nanoseconds < limit {
+            guard let (reader, before) = chunk, !reader.isAtEnd, runner.passed - before < scan.enough ?? .max else {
+                if let chunk { scan.passed(chunk.reader, lastKey: runner.lastKey) }
                 guard let part: TableLog.Part = scan.takePart() else {
                     defer { end() }
                     return found + (try runner.finish())
                 }
-                let reader: PieceReader = PieceReader(
+                let reader: ChunkReader = ChunkReader(
                     part, of: scan.table, needed: scan.fragment.needed, memory: scan.memory, began: scan.began)
-                piece = (reader, runner.passed)
+                chunk = (reader, runner.passed)
                 continue
             }
-            guard let rows: Delta = try await reader.next({ runner.sieve(scan.access) }) else { continue }
+            guard let rows: Delta = try await reader.next({ runner.prefilter(scan.access) }) else { continue }
             try runner.push([rows])
             for made in runner.take() {
                 found.append(made)
@@ -224,7 +224,7 @@ private actor Scanner {
             }
         }
         let (runner, limit): (FragmentRunner, Int64) = (
-            try runner(of: scan), MonotonicClock.nanoseconds + Self.turnLength
+            try runner(of: scan), MonotonicClock.nanoseconds + Self.timeSliceLength
         )
         for input in inputs {
             while input.rows == nil, !input.cursor.isAtEnd {

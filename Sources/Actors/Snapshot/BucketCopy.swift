@@ -1,27 +1,27 @@
 internal import Glibc
 internal import Synchronization
 
-/// A local copy of one of a bucket's snapshot files. It has only the pieces that were asked for, and no name.
+/// A local copy of one of a bucket's snapshot files. It has only the chunks that were asked for, and no name.
 ///
-/// No piece is downloaded twice. A request goes on when its caller is cancelled, and a later caller waits for that request.
+/// No chunk is downloaded twice. A request goes on when its caller is cancelled, and a later caller waits for that request.
 /// So a recovery that interrupts the fetch ahead uses what is already on its way.
 package final class BucketCopy: Sendable {
     let name: String
     let size: Int
     package let descriptor: Int32
     private let bucket: any SnapshotBucket
-    private let pieces: Mutex<[Piece]>
+    private let chunks: Mutex<[Chunk]>
 
-    private enum Piece { case missing, requested, here }
+    private enum Chunk { case missing, requested, here }
 
-    private static let pieceBytes: Int = 32 << 10
-    /// One request has so many neighbouring pieces at most, and so many requests run at once.
-    private static let piecesPerRequest: Int = 128
+    private static let chunkBytes: Int = 32 << 10
+    /// One request has so many neighbouring chunks at most, and so many requests run at once.
+    private static let chunksPerRequest: Int = 128
     private static let requestsMax: Int = 8
     /// How often a caller looks whether the request of another caller has ended.
     private static let pollInterval: Duration = .milliseconds(1)
 
-    /// Begins without any piece.
+    /// Begins without any chunk.
     package init(_ name: String, size: Int, from bucket: any SnapshotBucket, in folder: String) throws(SnapshotError) {
         var path: [CChar] = Array("\(folder)/fetch-XXXXXX".utf8CString)
         let file: Int32 = mkstemp(&path)
@@ -31,7 +31,7 @@ package final class BucketCopy: Sendable {
         self.size = size
         self.bucket = bucket
         descriptor = file
-        pieces = Mutex(Array(repeating: .missing, count: Self.pieces(of: 0..<size).count))
+        chunks = Mutex(Array(repeating: .missing, count: Self.chunks(of: 0..<size).count))
     }
 
     /// Keeps a whole file that this node has written.
@@ -42,29 +42,29 @@ package final class BucketCopy: Sendable {
         self.bucket = bucket
         size = file.size
         descriptor = own
-        pieces = Mutex(Array(repeating: .here, count: Self.pieces(of: 0..<file.size).count))
+        chunks = Mutex(Array(repeating: .here, count: Self.chunks(of: 0..<file.size).count))
     }
 
     deinit { close(descriptor) }
 
-    private static func pieces(of bytes: Range<Int>) -> Range<Int> {
-        bytes.lowerBound / pieceBytes..<(bytes.upperBound + pieceBytes - 1) / pieceBytes
+    private static func chunks(of bytes: Range<Int>) -> Range<Int> {
+        bytes.lowerBound / chunkBytes..<(bytes.upperBound + chunkBytes - 1) / chunkBytes
     }
 
     /// What messages call the file.
     var address: String { bucket.address + name }
 
     func has(_ bytes: Range<Int>) -> Bool {
-        pieces.withLock { $0[Self.pieces(of: bytes.clamped(to: 0..<size))].allSatisfy { $0 == .here } }
+        chunks.withLock { $0[Self.chunks(of: bytes.clamped(to: 0..<size))].allSatisfy { $0 == .here } }
     }
 
-    /// Marks the first missing ones of these pieces as requested, and returns them. They are neighbours, and fit into one request.
+    /// Marks the first missing ones of these chunks as requested, and returns them. They are neighbours, and fit into one request.
     private func claimRun(among wanted: inout ArraySlice<Int>) -> Range<Int>? {
-        pieces.withLock { states in
+        chunks.withLock { states in
             wanted = wanted.drop { states[$0] != .missing }
             guard let first: Int = wanted.first else { return nil }
             var end: Int = first
-            while wanted.first == end, states[end] == .missing, end - first < Self.piecesPerRequest {
+            while wanted.first == end, states[end] == .missing, end - first < Self.chunksPerRequest {
                 states[wanted.removeFirst()] = .requested
                 end += 1
             }
@@ -73,7 +73,7 @@ package final class BucketCopy: Sendable {
     }
 
     @concurrent package func fetch(_ ranges: [Range<Int>]) async throws(SnapshotError) {
-        let wanted: [Int] = Set(ranges.flatMap { Self.pieces(of: $0.clamped(to: 0..<size)) }).sorted()
+        let wanted: [Int] = Set(ranges.flatMap { Self.chunks(of: $0.clamped(to: 0..<size)) }).sorted()
         do {
             try await requestMissing(wanted[...])
             // The request of another caller may still be running, or may have failed.
@@ -101,23 +101,23 @@ package final class BucketCopy: Sendable {
         }
     }
 
-    /// Downloads claimed pieces. A cancellation ends only the wait.
+    /// Downloads claimed chunks. A cancellation ends only the wait.
     private func request(_ run: Range<Int>) async throws {
         let outcome = Outcome()
-        let bell = Doorbell()
+        let signal = AsyncSignal()
         Task {
-            let bytes: Range<Int> = run.lowerBound * Self.pieceBytes..<min(run.upperBound * Self.pieceBytes, size)
-            var state: Piece = .here
+            let bytes: Range<Int> = run.lowerBound * Self.chunkBytes..<min(run.upperBound * Self.chunkBytes, size)
+            var state: Chunk = .here
             do throws(SnapshotError) {
                 try write(try await bucket.read(name, bytes), at: bytes)
             } catch {
                 state = .missing
                 outcome.result.withLock { $0 = .failure(error) }
             }
-            pieces.withLock { for piece in run { $0[piece] = state } }
-            bell.ring()
+            chunks.withLock { for chunk in run { $0[chunk] = state } }
+            signal.notify()
         }
-        await bell.wait()
+        await signal.wait()
         try Task.checkCancellation()
         try outcome.result.withLock { $0 }?.get()
     }

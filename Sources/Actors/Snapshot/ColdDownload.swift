@@ -2,32 +2,32 @@ internal import Dataflow
 internal import Glibc
 internal import Synchronization
 
-/// Decides in which order a file of cold state comes from a bucket. The file is used meanwhile, so the pieces that a reader needs
+/// Decides in which order a file of cold state comes from a bucket. The file is used meanwhile, so the chunks that a reader needs
 /// come first.
 final class ColdDownload: ColdSource {
-    private enum Piece { case missing, underWay, here }
+    private enum Chunk { case missing, underWay, here }
 
     private struct State {
-        var pieces: [Piece]
+        var chunks: [Chunk]
         var underWay: Int = 0
-        /// No earlier piece is missing.
+        /// No earlier chunk is missing.
         var next: Int = 0
         /// Of the last request.
         var failure: SnapshotError?
     }
 
     private let copy: BucketCopy
-    /// Whether it also fetches the pieces that nobody has asked for.
+    /// Whether it also fetches the chunks that nobody has asked for.
     private let fillsAll: Bool
     private let state: Mutex<State>
 
-    private static let pieceBytes: Int = 1 << 20
-    /// So many requests run for pieces that nobody needs yet, and for those that will be needed soon.
+    private static let chunkBytes: Int = 1 << 20
+    /// So many requests run for chunks that nobody needs yet, and for those that will be needed soon.
     private static let (idleMax, soonMax): (Int, Int) = (2, 16)
-    /// The requests of all files. While there are many, none begins for a piece that nobody needs.
+    /// The requests of all files. While there are many, none begins for a chunk that nobody needs.
     private static let requests: Atomic<Int> = Atomic(0)
     /// A reader waits so long for a bucket that fails.
-    private static let patience: Duration = .seconds(60)
+    private static let timeout: Duration = .seconds(60)
 
     /// Fetches the file's index, on a thread that may block.
     ///
@@ -46,24 +46,24 @@ final class ColdDownload: ColdSource {
     private init(_ copy: BucketCopy, fillsAll: Bool) {
         self.copy = copy
         self.fillsAll = fillsAll
-        state = Mutex(State(pieces: Array(repeating: .missing, count: Self.pieces(0..<copy.size).count)))
+        state = Mutex(State(chunks: Array(repeating: .missing, count: Self.chunks(0..<copy.size).count)))
     }
 
-    private static func pieces(_ bytes: Range<Int>) -> Range<Int> {
-        bytes.lowerBound / pieceBytes..<(bytes.upperBound + pieceBytes - 1) / pieceBytes
+    private static func chunks(_ bytes: Range<Int>) -> Range<Int> {
+        bytes.lowerBound / chunkBytes..<(bytes.upperBound + chunkBytes - 1) / chunkBytes
     }
 
     var isComplete: Bool { copy.has(0..<copy.size) }
 
     func prefetch(_ bytes: Range<Int>) {
-        if !copy.has(bytes) { state.withLock { begin(Self.pieces(bytes), most: Self.soonMax, &$0) } }
+        if !copy.has(bytes) { state.withLock { begin(Self.chunks(bytes), most: Self.soonMax, &$0) } }
     }
 
     func wait(for bytes: Range<Int>) throws(StateError) {
-        let end: ContinuousClock.Instant = .now + Self.patience
+        let end: ContinuousClock.Instant = .now + Self.timeout
         while !copy.has(bytes) {
             let failure: SnapshotError? = state.withLock { state in
-                begin(Self.pieces(bytes), most: Self.soonMax + 1, &state)
+                begin(Self.chunks(bytes), most: Self.soonMax + 1, &state)
                 return state.failure
             }
             if let failure, !failure.isTemporary || .now > end {
@@ -76,10 +76,10 @@ final class ColdDownload: ColdSource {
         }
     }
 
-    private func begin(_ pieces: Range<Int>, most: Int, _ state: inout State) {
-        for piece in pieces where state.pieces[piece] == .missing {
+    private func begin(_ chunks: Range<Int>, most: Int, _ state: inout State) {
+        for chunk in chunks where state.chunks[chunk] == .missing {
             guard state.underWay < most, state.failure?.isTemporary != false else { return }
-            state.pieces[piece] = .underWay
+            state.chunks[chunk] = .underWay
             state.underWay += 1
             let pause: Duration = state.failure == nil ? .zero : .seconds(1)
             // It ends with the run's last user.
@@ -88,9 +88,9 @@ final class ColdDownload: ColdSource {
                     if pause > .zero { try await Task.sleep(for: pause) }
                     ColdDownload.requests.add(1, ordering: .relaxed)
                     defer { ColdDownload.requests.subtract(1, ordering: .relaxed) }
-                    try await copy.fetch([piece * ColdDownload.pieceBytes..<(piece + 1) * ColdDownload.pieceBytes])
-                    self?.finish(piece, nil)
-                } catch { self?.finish(piece, error as? SnapshotError ?? SnapshotError("\(error)", isTemporary: true)) }
+                    try await copy.fetch([chunk * ColdDownload.chunkBytes..<(chunk + 1) * ColdDownload.chunkBytes])
+                    self?.finish(chunk, nil)
+                } catch { self?.finish(chunk, error as? SnapshotError ?? SnapshotError("\(error)", isTemporary: true)) }
                 while ColdDownload.requests.load(ordering: .relaxed) >= ColdDownload.soonMax {
                     try await Task.sleep(for: .milliseconds(20))
                 }
@@ -99,9 +99,9 @@ final class ColdDownload: ColdSource {
         }
     }
 
-    private func finish(_ piece: Int, _ failure: SnapshotError?) {
+    private func finish(_ chunk: Int, _ failure: SnapshotError?) {
         state.withLock { state in
-            (state.pieces[piece], state.failure) = (failure == nil ? .here : .missing, failure)
+            (state.chunks[chunk], state.failure) = (failure == nil ? .here : .missing, failure)
             state.underWay -= 1
         }
     }
@@ -109,8 +109,8 @@ final class ColdDownload: ColdSource {
     private func goOn() {
         guard fillsAll else { return }
         state.withLock { state in
-            while state.next < state.pieces.count, state.pieces[state.next] == .here { state.next += 1 }
-            begin(state.next..<state.pieces.count, most: Self.idleMax, &state)
+            while state.next < state.chunks.count, state.chunks[state.next] == .here { state.next += 1 }
+            begin(state.next..<state.chunks.count, most: Self.idleMax, &state)
         }
     }
 }

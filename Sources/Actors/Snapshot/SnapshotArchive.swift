@@ -36,7 +36,7 @@ package enum SnapshotArchive {
     }
 }
 
-/// Reads files of a store piece by piece, on the store's thread.
+/// Reads files of a store chunk by chunk, on the store's thread.
 package actor OutgoingFiles {
     private nonisolated let store: SnapshotStore
     private var files: ArraySlice<SnapshotFile> = []
@@ -58,7 +58,7 @@ package actor OutgoingFiles {
         return files.map(\.size)
     }
 
-    /// nil after the last piece.
+    /// nil after the last chunk.
     package func next() throws(SnapshotError) -> [UInt8]? {
         guard let file = files.first else { return nil }
         let bytes = try file.bytes(at: offset, count: min(1 << 20, file.size - offset))
@@ -68,7 +68,7 @@ package actor OutgoingFiles {
     }
 }
 
-/// Takes files piece by piece, on a store's thread. They wait in a folder of their own until they are checked.
+/// Takes files chunk by chunk, on a store's thread. They wait in a folder of their own until they are checked.
 package actor IncomingFiles {
     private nonisolated let store: SnapshotStore
     private let folder: String

@@ -140,9 +140,9 @@ extension SnapshotStore {
         // Only a part of each file may be needed. But each open copy takes a descriptor.
         if let bucket, hot.count <= Int(getdtablesize()) / 4 { copies = try await self.copies(of: hot, from: bucket) }
         let whole: [String] = hot.filter { copies[$0] == nil }
-        // Later snapshots name the files of the main lane, so the bucket keeps them for as long as it needs them.
+        // Later snapshots name the files of the main dataflow, so the bucket keeps them for as long as it needs them.
         if let bucket, let disk: ColdDisk = .shared, !disk.isSuspect, !cold.isEmpty, source.only == nil,
-            source.lane ?? .main == .main
+            source.dataflow ?? .main == .main
         {
             let (sizes, folder): ([String: Int], String) = (try await bucket.sizes(prefix: ""), folder)
             let kept: [String: BucketCopy] = keptCopies

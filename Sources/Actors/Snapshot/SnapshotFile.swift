@@ -240,7 +240,7 @@ package struct SnapshotFile {
     // MARK: frames
 
     /// How hard zstd tries, as its level.
-    enum Effort: Int32 {
+    enum CompressionLevel: Int32 {
         case text = -1
         /// Packed numbers hardly compress.
         case numbers = -20
@@ -249,7 +249,7 @@ package struct SnapshotFile {
     }
 
     /// The bytes as a frame.
-    static func frame(_ bytes: [UInt8], _ effort: Effort = .text) -> [UInt8] {
+    static func frame(_ bytes: [UInt8], _ effort: CompressionLevel = .text) -> [UInt8] {
         let context = ZSTD_createCCtx()
         defer { ZSTD_freeCCtx(context) }
         ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, effort.rawValue)

@@ -29,7 +29,7 @@ package final class SnapshotFileWriter {
     }
 
     /// A block as the file has it, before compression.
-    struct Piece {
+    struct Chunk {
         let key: Key
         let vnodes: ClosedRange<Int>
         var bytes: [UInt8] = []
@@ -68,9 +68,9 @@ package final class SnapshotFileWriter {
 
     private static func hidden(_ path: String) -> String { path + hiddenEnding }
 
-    package func add(_ block: StateBlock) throws(SnapshotError) { try add(Piece(block, packs: packs)) }
+    package func add(_ block: StateBlock) throws(SnapshotError) { try add(Chunk(block, packs: packs)) }
 
-    func add(_ block: Piece) throws(SnapshotError) {
+    func add(_ block: Chunk) throws(SnapshotError) {
         let key = block.key
         let place = places[key] ?? open.count
         if place == open.count {

@@ -30,16 +30,22 @@ package struct SnapshotPart: Hashable, Sendable, Codable {
     package init(worker: Int, file: String, bytes: Int) { (self.worker, self.file, self.bytes) = (worker, file, bytes) }
 }
 
-/// Upsert tables that begin with their rows of a snapshot in a lane, because their first records were deleted.
+/// Upsert tables that begin with their rows of a snapshot in a dataflow, because their first records were deleted.
 package struct SnapshotRows: Hashable, Sendable, Codable {
     package var epoch: Epoch
     package var tables: Set<RelationID>
-    package var lane: LaneID
-    /// See ``SnapshotSource/heirs``.
-    package var heirs: [RelationID: Inheritance]?
+    package var dataflow: DataflowID
+    /// See ``SnapshotSource/successors``.
+    package var successors: [RelationID: Inheritance]?
 
-    package init(epoch: Epoch, tables: Set<RelationID>, lane: LaneID) {
-        (self.epoch, self.tables, self.lane) = (epoch, tables, lane)
+    private enum CodingKeys: String, CodingKey {
+        case epoch, tables
+        case dataflow = "lane"
+        case successors = "heirs"
+    }
+
+    package init(epoch: Epoch, tables: Set<RelationID>, dataflow: DataflowID) {
+        (self.epoch, self.tables, self.dataflow) = (epoch, tables, dataflow)
     }
 }
 
@@ -56,21 +62,29 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var cold: [String]?
     /// Per sink where its last batch began and ended, as far as that is not after `epoch`.
     package var cuts: [RelationID: [Epoch]]
-    /// nil if the main lane takes everything.
+    /// nil if the main dataflow takes everything.
     package var only: SnapshotRows?
     /// The nodes that were spread when it was written (``StateMove``), in order. nil for none.
     package var spread: [OperatorID]?
-    /// The lane that takes everything, if that is not the main lane.
-    package var lane: LaneID?
+    /// The dataflow that takes everything, if that is not the main dataflow.
+    package var dataflow: DataflowID?
     /// Whether more nodes are spread now, although all vnodes may have their former owners. nil if not.
     package var isSpreadFurther: Bool?
     /// Relations that it lacks, and that begin with the state of their former versions. nil for none.
-    package var heirs: [RelationID: Inheritance]?
+    package var successors: [RelationID: Inheritance]?
 
     /// Set if there are no files, because the workers have paused at that epoch and still have their state.
     package var isInMemory: Bool?
     /// In a ``packed`` one: how many former workers there are.
     private var formerWorkers: Int?
+
+    private enum CodingKeys: String, CodingKey {
+        case epoch, clock, owners, files, cold, cuts, only, spread
+        case dataflow = "lane"
+        case isSpreadFurther
+        case successors = "heirs"
+        case isInMemory, formerWorkers
+    }
 
     /// For the way to another node. A cluster with more vnodes may have thousands of workers, and all its nodes can
     /// find their files' names from those of the first.

@@ -9,8 +9,8 @@ final class SnapshotQueue: Sendable {
     private struct State {
         /// Counts snapshots. Whoever still reads an earlier one gets nothing more.
         var number = 0
-        /// The bytes of a piece are in `kept` if it is a backlog.
-        var blocks: [(piece: SnapshotFileWriter.Piece, kept: ColumnBuffer?)] = []
+        /// The bytes of a chunk are in `kept` if it is a backlog.
+        var blocks: [(chunk: SnapshotFileWriter.Chunk, kept: ColumnBuffer?)] = []
         var area: BacklogArea = BacklogArea()
         var cold: [StateBlock] = []
         var bytes = 0
@@ -26,7 +26,7 @@ final class SnapshotQueue: Sendable {
     }
 
     private let state = Mutex(State())
-    private let bell = Doorbell()
+    private let signal = AsyncSignal()
     /// Called when there is room again.
     private let wake: @Sendable () -> Void
 
@@ -42,7 +42,7 @@ final class SnapshotQueue: Sendable {
     /// Another snapshot begins.
     func begin() {
         state.withLock { $0 = State(number: $0.number + 1) }
-        bell.ring()
+        signal.notify()
     }
 
     /// The number of the snapshot that is being put in.
@@ -50,20 +50,20 @@ final class SnapshotQueue: Sendable {
 
     /// Encodes the rows on the worker's thread: they are in its cache, and their memory serves for the next ones.
     ///
-    /// Another lane may still be writing one that has failed. Its `number` tells its rows apart.
+    /// Another dataflow may still be writing one that has failed. Its `number` tells its rows apart.
     func put(_ block: StateBlock, _ number: Int) {
         guard number == self.number else { return }
         if block.cold != nil { return state.withLock { $0.cold.append(block) } }
-        let piece = SnapshotFileWriter.Piece(block, packs: true)
+        let chunk = SnapshotFileWriter.Chunk(block, packs: true)
         let isWorthIt = state.withLock { state in
             guard !state.isAbandoned, !state.isOverfull else { return false }
-            state.bytes += piece.bytes.count
+            state.bytes += chunk.bytes.count
             if state.bytes > 2 * Self.bytesMax {
-                var head: SnapshotFileWriter.Piece = piece
+                var head: SnapshotFileWriter.Chunk = chunk
                 head.bytes = []
-                state.blocks.append((head, piece.bytes.withUnsafeBytes { state.area.keep($0) }))
+                state.blocks.append((head, chunk.bytes.withUnsafeBytes { state.area.keep($0) }))
             } else {
-                state.blocks.append((piece, nil))
+                state.blocks.append((chunk, nil))
             }
             let disk: StateDisk = .backlog
             guard state.bytes > Self.bytesMost, disk.memoryMax == nil || disk.problem != nil else {
@@ -73,7 +73,7 @@ final class SnapshotQueue: Sendable {
             (state.isOverfull, state.blocks, state.bytes) = (true, [], 0)
             return true
         }
-        if isWorthIt { bell.ring() }
+        if isWorthIt { signal.notify() }
     }
 
     /// The blocks that name files of cold state. They all come when a snapshot begins.
@@ -89,13 +89,13 @@ final class SnapshotQueue: Sendable {
     func end(_ number: Int, growth: Double) {
         guard number == self.number else { return }
         state.withLock { ($0.isEnded, $0.growth) = (true, growth) }
-        bell.ring()
+        signal.notify()
     }
 
     /// There will be no end.
     func cut() {
         state.withLock { ($0.isCut, $0.isEnded) = (true, true) }
-        bell.ring()
+        signal.notify()
     }
 
     /// Why a snapshot will never be whole. nil if nothing is missing so far.
@@ -107,28 +107,28 @@ final class SnapshotQueue: Sendable {
     }
 
     /// What has come of a snapshot since the last call; waits for more. nil once that was everything that comes.
-    func next(_ number: Int) async -> [SnapshotFileWriter.Piece]? {
+    func next(_ number: Int) async -> [SnapshotFileWriter.Chunk]? {
         while true {
-            let (blocks, isEnded) = state.withLock { state -> ([SnapshotFileWriter.Piece], Bool) in
+            let (blocks, isEnded) = state.withLock { state -> ([SnapshotFileWriter.Chunk], Bool) in
                 guard state.number == number else { return ([], true) }
-                var (pieces, bytes): ([SnapshotFileWriter.Piece], Int) = ([], 0)
-                for (piece, kept) in state.blocks where bytes < Self.bytesMax / 4 {
-                    var piece: SnapshotFileWriter.Piece = piece
-                    if let kept { piece.bytes = Array(UnsafeRawBufferPointer(start: kept.base, count: kept.capacity)) }
-                    pieces.append(piece)
-                    bytes += piece.bytes.count
+                var (chunks, bytes): ([SnapshotFileWriter.Chunk], Int) = ([], 0)
+                for (chunk, kept) in state.blocks where bytes < Self.bytesMax / 4 {
+                    var chunk: SnapshotFileWriter.Chunk = chunk
+                    if let kept { chunk.bytes = Array(UnsafeRawBufferPointer(start: kept.base, count: kept.capacity)) }
+                    chunks.append(chunk)
+                    bytes += chunk.bytes.count
                 }
-                state.blocks.removeFirst(pieces.count)
+                state.blocks.removeFirst(chunks.count)
                 state.bytes -= bytes
                 if state.blocks.isEmpty { state.area = BacklogArea() }
-                return (pieces, state.isEnded || state.isOverfull)
+                return (chunks, state.isEnded || state.isOverfull)
             }
             if !blocks.isEmpty {
                 wake()
                 return blocks
             }
             if isEnded || Task.isCancelled { return nil }
-            await bell.wait()
+            await signal.wait()
         }
     }
 

@@ -71,7 +71,7 @@ extension SnapshotStore {
             return blocks.filter { $0.vnodes.contains { $0 < vnodes.count && vnodes[$0] } }.map(\.bytes)
         }
         // Reading the index blocks.
-        let found: Result<[Range<Int>], SnapshotError> = await Task(executorPreference: OwnThread()) {
+        let found: Result<[Range<Int>], SnapshotError> = await Task(executorPreference: DedicatedThread()) {
             Result { () throws(SnapshotError) in
                 try ColdDownload.open(copy, on: nil, fillsAll: false).bytes(ofVNodes: vnodes)
             }

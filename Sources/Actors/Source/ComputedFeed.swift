@@ -101,5 +101,5 @@ final class ComputedFeed: SourceFeed {
     }
 
     /// No read is ever pending.
-    func move(to lane: LaneID) {}
+    func move(to dataflow: DataflowID) {}
 }

@@ -17,7 +17,7 @@ package final class EpochPace: Sendable {
     /// no epoch measures.
     package func gather(since began: ContinuousClock.Instant) async {
         let rest: Duration = began + batchInterval - .now
-        if rest > .zero { await Doorbell().wait(atMost: rest) }
+        if rest > .zero { await AsyncSignal().wait(atMost: rest) }
     }
 
     /// Says whether the source of a topic has more records than it can append at once.
@@ -29,7 +29,7 @@ package final class EpochPace: Sendable {
     package func hasBacklog(in topics: [String]) -> Bool { backlogs.withLock { topics.contains(where: $0.contains) } }
 
     package func begin(_ plan: StepPlan) {
-        guard plan.lane == .main else { return }
+        guard plan.dataflow == .main else { return }
         state.withLock { $0 = (MonotonicClock.nanoseconds, 1_000 * (plan.nextIn ?? 0)) }
     }
 

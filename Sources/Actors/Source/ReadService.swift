@@ -17,13 +17,13 @@ package enum FetchResult: Sendable {
 /// may pass, the read is repeated with growing delays until it succeeds. The status shows the last error.
 package final class ReadService: Sendable {
     struct Request: Sendable {
-        var lane: LaneID
+        var dataflow: DataflowID
         var partition: TopicPartition
         var offset: Int64
         var bytesMax: Int
         var mailbox: Mailbox
         /// nil for a topic of the log.
-        var outside: (any OutsideTopic)?
+        var outside: (any ExternalTopic)?
         var columns: WantedColumns?
     }
 
@@ -36,13 +36,13 @@ package final class ReadService: Sendable {
     }
 
     /// How long a virtual topic may be out of reach while its records are needed.
-    private static let patience = Duration.seconds(60)
+    private static let timeout = Duration.seconds(60)
 
     private let log: any EventLog
     let recent: RecentBatches?
     private let archive: ArchiveIndex?
     private let state = Mutex(State())
-    private let doorbell = Doorbell()
+    private let signal = AsyncSignal()
 
     package init(log: any EventLog) {
         self.log = log
@@ -52,12 +52,12 @@ package final class ReadService: Sendable {
 
     /// As far as this node knows. It learns more when the log no longer has a record.
     func mayBeArchived(_ partition: TopicPartition, _ offset: Int64) -> Bool {
-        offset < archive?.state[partition.topic]?.stretches[partition.partition]?.last?.offsets.upperBound ?? 0
+        offset < archive?.state[partition.topic]?.segments[partition.partition]?.last?.offsets.upperBound ?? 0
     }
 
     /// The driver may know ends that the log's servers do not show yet.
     package func begin(_ plan: StepPlan) {
-        if plan.lane == .main { log.note(ends: plan.bounds.mapValues(\.end)) }
+        if plan.dataflow == .main { log.note(ends: plan.bounds.mapValues(\.end)) }
     }
 
     /// The errors of reads that are being repeated.
@@ -76,7 +76,7 @@ package final class ReadService: Sendable {
         if isClosed {
             answer(request, .failed("reading has stopped", alone: false))
         } else {
-            doorbell.ring()
+            signal.notify()
         }
     }
 
@@ -88,7 +88,7 @@ package final class ReadService: Sendable {
                 for request in requests {
                     group.addTask { await self.serve(request) }
                 }
-                if requests.isEmpty { await doorbell.wait() }
+                if requests.isEmpty { await signal.wait() }
             }
             for request in take(closing: true) { answer(request, .failed("reading has stopped", alone: false)) }
         }
@@ -120,7 +120,7 @@ package final class ReadService: Sendable {
     }
 
     private func serve(_ request: Request) async {
-        let deadline = ContinuousClock.now + Self.patience
+        let deadline = ContinuousClock.now + Self.timeout
         var backoff = Backoff(first: .milliseconds(10), most: .seconds(5))
         while true {
             let outcome: Try = request.outside == nil ? await readLog(request) : await readOutside(request)
@@ -170,7 +170,7 @@ package final class ReadService: Sendable {
         do throws(ConnectorError) {
             let batches = try await reader.read(
                 partition: request.partition.partition, from: request.offset, bytesMax: request.bytesMax,
-                lane: request.lane)
+                dataflow: request.dataflow)
             return .done(.batches(batches))
         } catch {
             return error.isFinal ? .done(.failed(error.message, alone: true)) : .again(error.message)
@@ -195,6 +195,6 @@ package final class ReadService: Sendable {
     }
 
     private func answer(_ request: Request, _ result: FetchResult) {
-        request.mailbox.post(.fetched(lane: request.lane, request.partition, result))
+        request.mailbox.post(.fetched(dataflow: request.dataflow, request.partition, result))
     }
 }

@@ -6,20 +6,20 @@ internal import Reading
 /// One worker's part in reading a partition together with others, for one step.
 ///
 /// The owner cuts the step's offsets into ranges, which the workers take in turn. All fetch, parse and push at the same
-/// time. But whether a record is late depends on those before it. So a *turn* goes from each range to the next, with what
+/// time. But whether a record is late depends on those before it. So a *token* goes from each range to the next, with what
 /// has come of the records so far, and in the end back to the owner. See docs/decisions/0109-shared-reads.md.
 final class SharedRead {
     private enum Message: Codable {
         /// From the owner: the limits of all ranges. None if it reads alone after all.
         case limits([Int64])
-        case turn(Turn)
+        case turn(Token)
     }
 
-    private struct Turn: Codable {
+    private struct Token: Codable {
         /// In the order of the tables' ids.
         let tables: [TableInput.Totals]
         let bytesRead: Int
-        /// Why an earlier range could not be read. Then the later ones only pass the turn on.
+        /// Why an earlier range could not be read. Then the later ones only pass the token on.
         let failure: String?
     }
 
@@ -31,14 +31,14 @@ final class SharedRead {
     private let send: (Delta, _ worker: Int) -> Void
     /// The ranges that it has still to read. nil until the owner has told them.
     private var ranges: ArraySlice<Range<Int64>>?
-    private var hasTurn: Bool
+    private var hasToken: Bool
     private var failure: String?
-    /// Records that wait for the turn, and then for the operators.
-    private var parsed: [(part: BatchPart, judge: [(RawRecords) -> TableInput.Judged])] = []
+    /// Records that wait for the token, and then for the operators.
+    private var parsed: [(part: BatchPart, judge: [(RawRecords) -> TableInput.ValidatedRows])] = []
     private var parsedBytes: Int = 0
-    private var judged: [(part: BatchPart, rows: [TableInput.Judged])] = []
+    private var judged: [(part: BatchPart, rows: [TableInput.ValidatedRows])] = []
 
-    /// The payload of a range. At most twice as much waits for the turn.
+    /// The payload of a range. At most twice as much waits for the token.
     private let rangeBytes: Int
 
     init(_ feed: StoredFeed, workers: [Int], place: Int, rangeBytes: Int, send: @escaping (Delta, Int) -> Void) {
@@ -48,7 +48,7 @@ final class SharedRead {
         self.rangeBytes = rangeBytes
         self.send = send
         inputs = feed.inputs.sorted { $0.table.schema.id < $1.table.schema.id }
-        hasTurn = place == 0
+        hasToken = place == 0
     }
 
     /// On the owner: tells the others what to read. Returns false if that is nothing.
@@ -100,7 +100,7 @@ final class SharedRead {
             failure = message
             return .advanced
         }
-        guard hasTurn else { return .waiting }
+        guard hasToken else { return .waiting }
         judged = exchange(&parsed, with: []).map { part, judge in
             (part, part.withRecords { records in judge.map { $0(records) } })
         }.reversed()
@@ -112,10 +112,10 @@ final class SharedRead {
     private func endRange(_ bound: SourceBound, _ worker: Worker) {
         ranges?.removeFirst()
         if place == 0, ranges?.isEmpty == true { return }
-        hasTurn = false
-        let turn = Turn(
+        hasToken = false
+        let token = Token(
             tables: inputs.map { $0.giveTotals() }, bytesRead: exchange(&feed.bytesRead, with: 0), failure: failure)
-        send(.turn(turn), to: workers[(place + 1) % workers.count])
+        send(.turn(token), to: workers[(place + 1) % workers.count])
         guard let next: Range<Int64> = ranges?.first, failure == nil else { return }
         feed.pass(to: next.lowerBound)
         feed.fetch(below: place == 0 && ranges?.count == 1 ? bound.readAheadEnd : next.upperBound, for: worker)
@@ -139,11 +139,11 @@ final class SharedRead {
         }
         switch message {
         case .limits(let limits): take(limits)
-        case .turn(let turn):
-            for (input, totals) in zip(inputs, turn.tables) { input.take(totals) }
-            feed.bytesRead += turn.bytesRead
-            failure = turn.failure ?? failure
-            hasTurn = true
+        case .turn(let token):
+            for (input, totals) in zip(inputs, token.tables) { input.take(totals) }
+            feed.bytesRead += token.bytesRead
+            failure = token.failure ?? failure
+            hasToken = true
         }
     }
 }

@@ -1,7 +1,7 @@
 internal import Dataflow
 internal import Log
 
-/// A table that reads a partition: its operator in the lane's graph, and where its dead letters go.
+/// A table that reads a partition: its operator in the dataflow's graph, and where its dead letters go.
 struct SourceTable {
     var schema: TableSchema
     let node: OperatorID
@@ -22,11 +22,11 @@ enum FeedProgress: Equatable {
     case waiting
     /// It has reached the bound.
     case done
-    /// It cannot reach the bound. With `alone`, the lane continues without this feed's rows and reports it.
+    /// It cannot reach the bound. With `alone`, the dataflow continues without this feed's rows and reports it.
     case failed(String, alone: Bool)
 }
 
-/// Feeds rows of one partition to a lane on its worker.
+/// Feeds rows of one partition to a dataflow on its worker.
 ///
 /// It lives on the worker's thread. Each `advance` pushes one batch of at most ``Delta/rowsMax`` records, and never
 /// goes past the bound.
@@ -47,6 +47,6 @@ protocol SourceFeed: AnyObject {
     func adopt(_ tables: Set<RelationID>, from other: any SourceFeed)
     /// Stops reading for these tables. Returns whether any are left.
     func remove(_ tables: Set<RelationID>) -> Bool
-    /// Moves the feed to another lane. A pending read for the old lane is dropped.
-    func move(to lane: LaneID)
+    /// Moves the feed to another dataflow. A pending read for the old dataflow is dropped.
+    func move(to dataflow: DataflowID)
 }

@@ -3,7 +3,7 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// Reads a partition of a stored topic, or of an ``OutsideTopic``. It requests batches ahead of time from the ``ReadService`` and
+/// Reads a partition of a stored topic, or of an ``ExternalTopic``. It requests batches ahead of time from the ``ReadService`` and
 /// decodes them.
 final class StoredFeed: SourceFeed {
     /// How many payload bytes one request asks for. This is small enough for the first rows to come soon, and large
@@ -13,12 +13,12 @@ final class StoredFeed: SourceFeed {
     /// pending.
     private static let heldBytesMax = 4 << 20
 
-    private var lane: LaneID
+    private var dataflow: DataflowID
     let partition: TopicPartition
     private let mailbox: Mailbox
     private let service: ReadService
     /// nil for a topic of the log.
-    private let outside: (any OutsideTopic)?
+    private let outside: (any ExternalTopic)?
     /// See ``RecentBatches/take(_:from:bytesMax:addedFrom:)``.
     private let firstRecent: Int
     /// Set in a backfill, so that it too gets what this node appends.
@@ -46,7 +46,7 @@ final class StoredFeed: SourceFeed {
     private var failsAlone = false
     /// The records that are being decoded and pushed.
     var decoding: Range<Int64> = 0..<0
-    /// These records are pushed one by one, so that another ``Trap`` names the one that causes it.
+    /// These records are pushed one by one, so that another ``CrashRecord`` names the one that causes it.
     var suspects: [Range<Int64>] = []
     /// The first record of the running step.
     var firstRead: ReadRecord?
@@ -54,16 +54,16 @@ final class StoredFeed: SourceFeed {
     var divert: ((BatchPart) -> Void)?
 
     init(
-        lane: LaneID, partition: TopicPartition, start: Int64, tables: [SourceTable], mailbox: Mailbox,
-        service: ReadService, outside: (any OutsideTopic)?
+        dataflow: DataflowID, partition: TopicPartition, start: Int64, tables: [SourceTable], mailbox: Mailbox,
+        service: ReadService, outside: (any ExternalTopic)?
     ) {
-        self.lane = lane
+        self.dataflow = dataflow
         self.partition = partition
         self.mailbox = mailbox
         self.service = service
         self.outside = outside
         firstRecent = service.recent?.addedCount ?? 0
-        if lane > .main, outside == nil { follower = service.recent.map { .init(of: partition, in: $0) } }
+        if dataflow > .main, outside == nil { follower = service.recent.map { .init(of: partition, in: $0) } }
         position = start
         fetchOffset = start
         inputs = tables.map { TableInput($0, partition: partition.partition) }
@@ -120,7 +120,8 @@ final class StoredFeed: SourceFeed {
             if let gap = input.gaps.first { count = min(count, Int(max(gap.offsets.lowerBound - position, 1))) }
         }
         for input in inputs where input.table.schema.lineage != nil || input.table.schema.timeRules != nil {
-            count = min(count, Int(input.table.schema.endOfEra(at: position, in: partition.partition) - position))
+            count = min(
+                count, Int(input.table.schema.endOfSchemaVersion(at: position, in: partition.partition) - position))
         }
         return count
     }
@@ -167,7 +168,7 @@ final class StoredFeed: SourceFeed {
         guard !isFetching, failure == nil, fetchOffset < end, heldBytes < Self.heldBytesMax, parsed.count < 2 else {
             return
         }
-        if lane >= .main, outside == nil,
+        if dataflow >= .main, outside == nil,
             let own = service.recent?.take(
                 partition, from: fetchOffset, bytesMax: Self.fetchBytes, addedFrom: firstRecent), !own.isEmpty
         {
@@ -176,7 +177,8 @@ final class StoredFeed: SourceFeed {
         isFetching = true
         service.request(
             ReadService.Request(
-                lane: lane, partition: partition, offset: fetchOffset, bytesMax: Self.fetchBytes, mailbox: mailbox,
+                dataflow: dataflow, partition: partition, offset: fetchOffset, bytesMax: Self.fetchBytes,
+                mailbox: mailbox,
                 outside: outside, columns: columns(for: worker)))
     }
 
@@ -242,34 +244,36 @@ final class StoredFeed: SourceFeed {
     }
 
     /// How many records these tables have decoded, and how many they have.
-    func count(_ counts: (RelationID) -> Bool, in report: inout SpliceReport) {
+    func count(_ counts: (RelationID) -> Bool, in report: inout PartialBackfillReport) {
         for input in inputs where counts(input.table.schema.id) {
             report.recordsRead += input.decoded
             report.records += max(position - input.table.start, 0)
         }
     }
 
-    /// Passes over the records of which `main` knows that they have none of the splice's times.
+    /// Passes over the records of which `main` knows that they have none of the partial backfill's times.
     ///
-    /// - Parameter heir: a new version of the one table that the splice has times for.
-    func narrow(to splice: Splice, beside main: StoredFeed?, heir: RelationID?) throws(GraphError) {
+    /// - Parameter successor: a new version of the one table that the partial backfill has times for.
+    func narrow(to partialBackfill: PartialBackfill, beside main: StoredFeed?, successor: RelationID?)
+        throws(GraphError)
+    {
         for input in inputs {
-            let isHeir: Bool = input.table.schema.id == heir
-            let id: RelationID = (isHeir ? splice.times.keys.first : nil) ?? input.table.schema.id
+            let isSuccessor: Bool = input.table.schema.id == successor
+            let id: RelationID = (isSuccessor ? partialBackfill.times.keys.first : nil) ?? input.table.schema.id
             var gaps: [TimeMap.Gap] = []
-            if let times: Range<Int64> = splice.times[id], let main,
+            if let times: Range<Int64> = partialBackfill.times[id], let main,
                 let known: TableInput = main.inputs.first(where: { $0.table.schema.id == id })
             {
-                let admitted: OffsetSet? = isHeir ? input.table.schema.amendments?.last?.admitted : nil
+                let admitted: OffsetSet? = isSuccessor ? input.table.schema.amendments?.last?.admitted : nil
                 gaps = known.map?.gaps(without: times, or: admitted?.ranges[partition.partition] ?? []) ?? []
-                if isHeir {
+                if isSuccessor {
                     (input.map, input.counters, input.inheritedBelow) = (known.map, known.counters, main.position)
                     hasGaps = true
                 }
             }
             let isWhole: Bool =
                 gaps.first.map { $0.offsets.lowerBound == 0 && $0.offsets.upperBound >= input.start } == true
-            guard !splice.cut.contains(id) || input.start == 0 || isWhole else {
+            guard !partialBackfill.cut.contains(id) || input.start == 0 || isWhole else {
                 throw GraphError("the first records of \"\(id.label)\" were deleted, and some may belong to that time")
             }
             input.gaps = gaps.drop { $0.offsets.upperBound <= input.start }
@@ -312,8 +316,8 @@ final class StoredFeed: SourceFeed {
         return !inputs.isEmpty
     }
 
-    func move(to lane: LaneID) {
-        self.lane = lane
+    func move(to dataflow: DataflowID) {
+        self.dataflow = dataflow
         follower = nil
         (isFetching, isFetchStale) = (false, false)
     }

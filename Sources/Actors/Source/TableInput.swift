@@ -60,7 +60,7 @@ final class TableInput {
     }
 
     /// Rows that are ready for the operators.
-    struct Judged {
+    struct ValidatedRows {
         let batch: SourceBatch
         /// Before the batch.
         let origins: Origins
@@ -71,7 +71,7 @@ final class TableInput {
         let began: Int64 = MonotonicClock.nanoseconds
         let isSample: Bool = began >= samplesAt
         ask(worker, forAll: isSample)
-        let judged: Judged = judge(records, isWhole: decoder.needs == nil) {
+        let judged: ValidatedRows = judge(records, isWhole: decoder.needs == nil) {
             decoder.decode(records, values: parsed.flatMap { $0.form == form ? $0.values : nil })
         }
         let took: Int64 = MonotonicClock.nanoseconds - began
@@ -84,7 +84,7 @@ final class TableInput {
     }
 
     /// Does what does not depend on earlier records. Returns the rest, which takes the same records.
-    func parse(_ records: RawRecords, for worker: Worker) -> (RawRecords) -> Judged {
+    func parse(_ records: RawRecords, for worker: Worker) -> (RawRecords) -> ValidatedRows {
         let began: Int64 = MonotonicClock.nanoseconds
         ask(worker)
         let parsed: SourceDecoder.Parsed = decoder.parse(records)
@@ -102,17 +102,17 @@ final class TableInput {
         decoder.addsWatermarks = !decoder.schema.primaryKey.isEmpty && worker.readsRecords(of: table.node)
     }
 
-    private func judge(_ records: RawRecords, isWhole: Bool, _ decode: () -> SourceBatch) -> Judged {
+    private func judge(_ records: RawRecords, isWhole: Bool, _ decode: () -> SourceBatch) -> ValidatedRows {
         let before: Origins = decoder.origins
         map?.begin(at: records.firstOffset, before)
         let batch: SourceBatch = decode()
         map?.note(decoder.times, of: records.firstOffset..<records.firstOffset + Int64(records.count))
         decoded += Int64(records.count)
         count(batch, from: records.firstOffset)
-        return Judged(batch: batch, origins: before, isWhole: isWhole)
+        return ValidatedRows(batch: batch, origins: before, isWhole: isWhole)
     }
 
-    func push(_ judged: Judged, of records: RawRecords, into worker: Worker) {
+    func push(_ judged: ValidatedRows, of records: RawRecords, into worker: Worker) {
         push(judged.batch, from: records.firstOffset, isWhole: judged.isWhole, into: worker) {
             decoder.wholeRows(records, after: judged.origins)
         }

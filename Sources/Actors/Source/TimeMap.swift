@@ -4,8 +4,8 @@ internal import Reading
 /// Where in a partition the event times of a table lie, roughly. With it, a replay of some hours reads only their
 /// records, in whatever order and however late they were appended.
 package struct TimeMap: Hashable, Sendable, Codable {
-    /// The records up to the next stretch.
-    private struct Stretch: Hashable, Sendable, Codable {
+    /// The records up to the next segment.
+    private struct Segment: Hashable, Sendable, Codable {
         var start: Int64
         /// What came of the records before it.
         var origins: Origins
@@ -20,53 +20,58 @@ package struct TimeMap: Hashable, Sendable, Codable {
         var origins: Origins
     }
 
-    private var stretches: [Stretch]
-    /// How many records a stretch has at least.
+    private var segments: [Segment]
+    /// How many records a segment has at least.
     private var span: Int64 = 16
 
-    /// With more stretches, each two become one. With more origins, no new one begins.
-    private static let (stretchesMax, originsMax): (Int, Int) = (192, 32)
+    private enum CodingKeys: String, CodingKey {
+        case segments = "stretches"
+        case span
+    }
+
+    /// With more segments, each two become one. With more origins, no new one begins.
+    private static let (segmentsMax, originsMax): (Int, Int) = (192, 32)
 
     /// Unless it `knowsStart`, there were earlier records, and these may have any time.
     init(knowsStart: Bool) {
-        stretches = [Stretch(start: 0, origins: Origins())]
+        segments = [Segment(start: 0, origins: Origins())]
         if !knowsStart { note((.min, .max), of: 0..<1) }
     }
 
     /// A batch begins.
     mutating func begin(at offset: Int64, _ origins: Origins) {
-        guard let last: Stretch = stretches.last, offset - last.start >= span, origins.count <= Self.originsMax else {
+        guard let last: Segment = segments.last, offset - last.start >= span, origins.count <= Self.originsMax else {
             return
         }
-        stretches.append(Stretch(start: offset, origins: origins))
-        guard stretches.count > Self.stretchesMax else { return }
-        stretches = stride(from: 0, to: stretches.count, by: 2).map { place in
-            var joined: Stretch = stretches[place]
-            let next: Stretch = stretches[min(place + 1, stretches.count - 1)]
+        segments.append(Segment(start: offset, origins: origins))
+        guard segments.count > Self.segmentsMax else { return }
+        segments = stride(from: 0, to: segments.count, by: 2).map { place in
+            var joined: Segment = segments[place]
+            let next: Segment = segments[min(place + 1, segments.count - 1)]
             (joined.least, joined.most) = (min(joined.least, next.least), max(joined.most, next.most))
             return joined
         }
-        span = max(span, (offset - stretches[1].start) / Int64(stretches.count))
+        span = max(span, (offset - segments[1].start) / Int64(segments.count))
     }
 
     /// These records have brought these times.
     mutating func note(_ times: (least: Int64, most: Int64), of offsets: Range<Int64>) {
-        for place in stretches.indices.reversed() where stretches[place].start < offsets.upperBound {
-            stretches[place].least = min(stretches[place].least, times.least)
-            stretches[place].most = max(stretches[place].most, times.most)
-            if stretches[place].start <= offsets.lowerBound { break }
+        for place in segments.indices.reversed() where segments[place].start < offsets.upperBound {
+            segments[place].least = min(segments[place].least, times.least)
+            segments[place].most = max(segments[place].most, times.most)
+            if segments[place].start <= offsets.lowerBound { break }
         }
     }
 
-    /// The records that have none of these times and are not `wanted`, in order. The last stretch may be growing.
+    /// The records that have none of these times and are not `wanted`, in order. The last segment may be growing.
     func gaps(without times: Range<Int64>, or wanted: [Range<Int64>]) -> [Gap] {
         var gaps: [Gap] = []
-        for (stretch, next) in zip(stretches, stretches.dropFirst())
-        where (stretch.most < times.lowerBound || stretch.least >= times.upperBound)
-            && wanted.overlapping(stretch.start..<next.start).isEmpty
+        for (segment, next) in zip(segments, segments.dropFirst())
+        where (segment.most < times.lowerBound || segment.least >= times.upperBound)
+            && wanted.overlapping(segment.start..<next.start).isEmpty
         {
             let start: Int64 =
-                gaps.last?.offsets.upperBound == stretch.start ? gaps.removeLast().offsets.lowerBound : stretch.start
+                gaps.last?.offsets.upperBound == segment.start ? gaps.removeLast().offsets.lowerBound : segment.start
             gaps.append(Gap(offsets: start..<next.start, origins: next.origins))
         }
         return gaps

@@ -18,13 +18,13 @@ package struct TopicPlan: Hashable, Sendable, Codable {
         package var topic: (any VirtualTopic)?
         // Casts are slow, and every epoch asks.
         package var computed: (any ComputedTopic)?
-        package var outside: (any OutsideTopic)?
+        package var outside: (any ExternalTopic)?
 
         init() {}
 
         init(_ topic: any VirtualTopic, found: [String]) {
             (isStored, self.found, self.topic) = (false, found, topic)
-            (computed, outside) = (topic as? any ComputedTopic, topic as? any OutsideTopic)
+            (computed, outside) = (topic as? any ComputedTopic, topic as? any ExternalTopic)
         }
 
         package static func == (a: Origin, b: Origin) -> Bool {

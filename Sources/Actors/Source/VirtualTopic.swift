@@ -4,7 +4,7 @@ package import Reading
 
 /// A topic whose records are not in the log. Each replay must get the same records again.
 ///
-/// A connector makes a ``ComputedTopic`` or an ``OutsideTopic``.
+/// A connector makes a ``ComputedTopic`` or an ``ExternalTopic``.
 package protocol VirtualTopic: Sendable {
     /// Finds the partitions when the first table is created: a text for each, such as its file or its first offset. The
     /// control log keeps them.
@@ -49,7 +49,7 @@ package protocol RowGenerator {
 // MARK: Outside
 
 /// A topic whose records another system keeps. They are read in place.
-package protocol OutsideTopic: VirtualTopic {
+package protocol ExternalTopic: VirtualTopic {
     /// Whether it ends, so that a command can wait until all of it is read.
     var isBounded: Bool { get }
 
@@ -65,7 +65,7 @@ package protocol OutsideTopic: VirtualTopic {
 }
 
 /// An outside topic whose keeper may delete its first records.
-package protocol ExpiringTopic: OutsideTopic {
+package protocol ExpiringTopic: ExternalTopic {
     /// The keeper's offset of each partition's first record. The topic's own offsets count from there.
     var starts: [Int64] { get }
 
@@ -92,7 +92,7 @@ package protocol TopicReader: Sendable {
     ///
     /// A read that fails is repeated for a minute, unless its error is final. Then the source stops.
     func read(
-        partition: Int, from offset: Int64, bytesMax: Int, lane: LaneID
+        partition: Int, from offset: Int64, bytesMax: Int, dataflow: DataflowID
     ) async throws(ConnectorError) -> [RecordBatch]
 
     func close() async
@@ -114,7 +114,7 @@ package protocol TopicWatcher: Sendable {
     /// The topic as it is now. This comes before every epoch, so it must be quick.
     ///
     /// - Parameter covered: how many records of each partition epochs have covered.
-    func look(covered: [Int64]) async -> TopicLook
+    func look(covered: [Int64]) async -> TopicPoll
 
     /// Does the slow work, such as asking a server, until it is closed or cancelled. It calls `changed` when a look is due.
     func follow(_ pace: EpochPace, changed: @escaping @Sendable () -> Void) async
@@ -137,7 +137,7 @@ extension TopicWatcher {
 }
 
 /// What a watcher has found.
-package struct TopicLook: Sendable {
+package struct TopicPoll: Sendable {
     /// How many records each partition has.
     package var ends: [Int64]
     /// Whether all records that are there were counted.
@@ -184,6 +184,6 @@ package struct TopicOpening: Hashable, Sendable {
 package protocol TopicOpener: ConnectorKind {
     func open(_ topic: String, _ opening: TopicOpening, format: any RecordFormat) async throws(ConnectorError)
     func close(_ topic: String) async
-    /// Forgets the places at which a lane that has ended was reading.
-    func close(lane: LaneID) async
+    /// Forgets the places at which a dataflow that has ended was reading.
+    func close(dataflow: DataflowID) async
 }

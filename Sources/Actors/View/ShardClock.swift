@@ -1,9 +1,9 @@
 internal import Dataflow
 internal import Log
 
-/// The epoch of a lane's shards. Only shards that have changed lately are told when they can forget, so an epoch costs
+/// The epoch of a dataflow's shards. Only shards that have changed lately are told when they can forget, so an epoch costs
 /// nothing for the others.
-// SAFETY: a lane and its shards share one thread, and nobody else has it.
+// SAFETY: a dataflow and its shards share one thread, and nobody else has it.
 final class ShardClock: @unchecked Sendable {
     /// The epoch of arriving rows.
     private(set) var epoch: Epoch = ViewShard.replayEpoch

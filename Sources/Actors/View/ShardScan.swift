@@ -4,44 +4,44 @@ package import Log
 internal import Synchronization
 
 extension ViewShard {
-    /// How many slots are read before the worker checks for other work. Their columns fit into the processor's cache.
+    /// How many slots are read before the worker checks for other work. Their columns fit into the CPU's cache.
     private static let slotsPerPart: Int32 = 1 << 13
     /// Wide rows are read in parts of about this size.
     private static let bytesPerPart: Int = 4 << 20
-    /// Nanoseconds after which a part that takes longer gives the dataflow a turn.
-    private static let turnLength: Int64 = 4_000_000
+    /// Nanoseconds after which a part that takes longer gives the dataflows a time slice.
+    private static let timeSliceLength: Int64 = 4_000_000
     /// Nanoseconds after which work that was waiting before the scan gets the thread.
     private static let yieldInterval: Int64 = 1_000_000
-    /// A query whose part takes more turns leaves the worker's thread. Turns are counted instead of time, so that a
-    /// wait for the processor does not make a query slow.
-    private static let turnsMax = 4
+    /// A query whose part takes more time slices leaves the worker's thread. Time slices are counted instead of time, so that a
+    /// wait for the CPU does not make a query slow.
+    private static let timeSlicesMax = 4
 
     /// The result of a query's fragment on the shard's rows at a finished epoch. nil if that epoch was forgotten. What
-    /// has been found so far is held in `room`.
+    /// has been found so far is held in `reservation`.
     ///
     /// The worker does other work between two parts of the rows. If a part takes long, the query begins again on a
     /// thread of its own, because all other reads would wait for it.
     package func rows(
-        asOf epoch: Epoch, _ fragment: QueryFragment, in room: MemoryBudget.Share
+        asOf epoch: Epoch, _ fragment: QueryFragment, in reservation: MemoryBudget.Share
     ) async throws(QueryError) -> [Delta]? {
         pin(epoch)
         defer { unpin(epoch) }
         if fragment.isSample == true { return await sample(asOf: epoch) }
         let access = RowAccess(
             fragment, key: source.findsByKey ? source.key : [], keyOrder: keyOrderIndex)
-        var (began, turns) = (Int64(0), 0)
+        var (began, timeSlices) = (Int64(0), 0)
         do throws(QueryError) {
-            return try await scan(asOf: epoch, fragment, access, in: room) {
-                (began, turns) = (MonotonicClock.nanoseconds, 0)
+            return try await scan(asOf: epoch, fragment, access, in: reservation) {
+                (began, timeSlices) = (MonotonicClock.nanoseconds, 0)
             } isOver: { [executor] in
                 let spent = MonotonicClock.nanoseconds - began
-                // Some functions ask so rarely that a few turns would take seconds.
-                if spent >= 50 * Self.turnLength { return true }
-                if spent >= Self.turnLength {
-                    executor.giveTurn()
-                    (began, turns) = (MonotonicClock.nanoseconds, turns + 1)
+                // Some functions ask so rarely that a few time slices would take seconds.
+                if spent >= 50 * Self.timeSliceLength { return true }
+                if spent >= Self.timeSliceLength {
+                    executor.yieldTimeSlice()
+                    (began, timeSlices) = (MonotonicClock.nanoseconds, timeSlices + 1)
                 }
-                return turns > Self.turnsMax || Task.isCancelled
+                return timeSlices > Self.timeSlicesMax || Task.isCancelled
             }
         } catch {
             guard error == .cancelled, !Task.isCancelled else { throw error }
@@ -52,7 +52,7 @@ extension ViewShard {
             throw QueryError(
                 code: .tooManyConnections, message: "too many long queries are reading \"\(id.label)\"; try again soon")
         }
-        return try await SlowScan(worker: worker).rows(of: self, asOf: epoch, fragment, access, in: room)
+        return try await SlowScan(worker: worker).rows(of: self, asOf: epoch, fragment, access, in: reservation)
     }
 
     /// Rows of slots that are picked at random, but the same each time. Their weights add up to all rows.
@@ -68,7 +68,8 @@ extension ViewShard {
         {
             random = random &* 6_364_136_223_846_793_005 &+ 1
             guard case let slot = Int32((random >> 32) % UInt64(end)), seen.insert(slot).inserted else { continue }
-            guard let rows: [Delta] = part(slot..<slot + 1, asOf: epoch, needed: nil, sieve: RowSieve())?.rows else {
+            guard let rows: [Delta] = part(slot..<slot + 1, asOf: epoch, needed: nil, prefilter: RowPrefilter())?.rows
+            else {
                 return nil
             }
             picked += rows
@@ -86,16 +87,16 @@ extension ViewShard {
 
     /// Takes the rows from the shard part by part, and runs the fragment over them on the caller's thread.
     fileprivate nonisolated func scan(
-        asOf epoch: Epoch, _ fragment: QueryFragment, _ access: RowAccess, in room: MemoryBudget.Share,
+        asOf epoch: Epoch, _ fragment: QueryFragment, _ access: RowAccess, in reservation: MemoryBudget.Share,
         beforePart: () -> Void, isOver: @escaping () -> Bool
     ) async throws(QueryError) -> [Delta]? {
         let needed: Set<Int>? = fragment.needed
-        var runner: FragmentRunner = try FragmentRunner(fragment, in: room, isCancelled: isOver)
+        var runner: FragmentRunner = try FragmentRunner(fragment, in: reservation, isCancelled: isOver)
         func push(_ rows: [Delta]) throws(QueryError) {
             beforePart()
             for batch in rows {
                 try runner.push([batch])
-                guard room.set(runner.byteCount) else { throw room.queryError }
+                guard reservation.set(runner.byteCount) else { throw reservation.queryError }
             }
         }
         switch access.path {
@@ -119,7 +120,7 @@ extension ViewShard {
                         try push(others)
                         return try runner.finish()
                     }
-                    (runner, count) = (try FragmentRunner(fragment, in: room, isCancelled: isOver), 8 * count)
+                    (runner, count) = (try FragmentRunner(fragment, in: reservation, isCancelled: isOver), 8 * count)
                 }
             }
         }
@@ -129,18 +130,19 @@ extension ViewShard {
         var all: Range<Int32> = 0..<max(slotEnd, 1)
         if let wanted: VNodeRows = fragment.vnodes, let own: Range<Int32> = await slots(of: wanted) { all = own }
         var starts: [Int32] = Array(stride(from: all.lowerBound, to: all.upperBound, by: Int(step)))
-        // Later rows tend to have greater values. The sooner the first rows are found, the more the sieve leaves out.
+        // Later rows tend to have greater values. The sooner the first rows are found, the more the prefilter leaves out.
         if access.order.first?.descending == true { starts.reverse() }
         var yielded: Int64 = MonotonicClock.nanoseconds
         for start in starts {
             guard !Task.isCancelled else { throw .cancelled }
             let slots: Range<Int32> = start..<start + step
             let began: Int64 = MonotonicClock.nanoseconds
-            guard let part = await part(slots, asOf: epoch, needed: needed, sieve: runner.sieve(access)) else {
+            guard let part = await part(slots, asOf: epoch, needed: needed, prefilter: runner.prefilter(access)) else {
                 return nil
             }
             guard part.layout == layout else {
-                return try await scan(asOf: epoch, fragment, access, in: room, beforePart: beforePart, isOver: isOver)
+                return try await scan(
+                    asOf: epoch, fragment, access, in: reservation, beforePart: beforePart, isOver: isOver)
             }
             try push(part.rows)
             await fragment.shares?.rest(after: MonotonicClock.nanoseconds - began)
@@ -170,11 +172,11 @@ private actor SlowScan {
 
     func rows(
         of shard: ViewShard, asOf epoch: Epoch, _ fragment: QueryFragment, _ access: RowAccess,
-        in room: MemoryBudget.Share
+        in reservation: MemoryBudget.Share
     ) async throws(QueryError) -> [Delta]? {
         // This affects only the calling thread.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
         return try await shard.scan(
-            asOf: epoch, fragment, access, in: room, beforePart: {}, isOver: { Task.isCancelled })
+            asOf: epoch, fragment, access, in: reservation, beforePart: {}, isOver: { Task.isCancelled })
     }
 }

@@ -4,7 +4,7 @@ package import Log
 /// The rows of a view that one worker holds, versioned by epoch. It can also hold the dead letters of a table or view,
 /// or the changes that a sink has not written.
 ///
-/// It lives on its worker's executor. So the dataflow's outlets reach it without a hop (``ShardOutlet``), and queries
+/// It lives on its worker's executor. So the dataflow's outputs reach it without a hop (``ShardOutput``), and queries
 /// run as jobs between two steps. A shard of dead letters is like any other, but has no graph behind it.
 package actor ViewShard {
     package nonisolated let id: RelationID
@@ -14,10 +14,10 @@ package actor ViewShard {
     /// Of a table with a key: the rows of its operator. They take the place of `table`, which stays empty.
     private var upserted: TableRows?
     /// Of a view whose new version has taken its table. They take the place of `table` too.
-    private(set) var left: FormerRows?
+    private(set) var left: PreviousRows?
     /// The former versions that read `table`, as long as they are there.
-    private var elders: [Elder] = []
-    /// Of a view that borrows the rows of its other version (``StateLoan``). They take the place of `table` too.
+    private var predecessors: [Predecessor] = []
+    /// Of a view that borrows the rows of its other version (``StateLease``). They take the place of `table` too.
     private(set) var lender: ViewShard?
     /// Of a table that borrows: the lender's rows in its own columns.
     private(set) var borrowed: BorrowedRows?
@@ -83,7 +83,7 @@ package actor ViewShard {
         if !stays { last = (nil, ()) }
     }
 
-    /// From now on, the shard belongs to the lane with this clock.
+    /// From now on, the shard belongs to the dataflow with this clock.
     func follow(_ clock: ShardClock) {
         if exchange(&self.clock, with: clock) !== clock { isNoted = false }
         if hasHistory { clock.note(self) }
@@ -94,8 +94,8 @@ package actor ViewShard {
     func catchUp() -> Bool {
         let forget = min(clock.forgetBefore, (lender?.assumeIsolated { $0.pinned } ?? pinned).min() ?? .max)
         forgotten = max(forgotten, forget)
-        elders.removeAll { $0.rows == nil }
-        table.forget(before: elders.reduce(forget.rawValue) { min($0, $1.rows?.forgotten ?? .max) })
+        predecessors.removeAll { $0.rows == nil }
+        table.forget(before: predecessors.reduce(forget.rawValue) { min($0, $1.rows?.forgotten ?? .max) })
         if upserted?.forget(before: forget.rawValue, rowsMax: Delta.rowsMax) == true { clock.isBehind = true }
         if !formers.isEmpty { forEachFormer { _ = $0.catchUp() } }
         return hasHistory
@@ -117,14 +117,16 @@ package actor ViewShard {
 
     /// The shard's consolidated rows at a finished epoch. nil if that epoch was forgotten.
     package func rows(asOf epoch: Epoch) -> [Delta]? {
-        keeps(epoch) ? source.rows(asOf: epoch.rawValue, slots: 0..<Int32.max, needed: nil, sieve: RowSieve()) : nil
+        keeps(epoch)
+            ? source.rows(asOf: epoch.rawValue, slots: 0..<Int32.max, needed: nil, prefilter: RowPrefilter()) : nil
     }
 
     /// The same for operators that read the view from the next epoch on. They may be as new as the view itself.
     func seed(asOf epoch: Epoch) -> [Delta]? {
         guard hasChanges(after: epoch) else { return nil }
         // A table's rows live until the greatest epoch.
-        return source.rows(asOf: min(epoch.rawValue, .max - 1), slots: 0..<Int32.max, needed: nil, sieve: RowSieve())
+        return source.rows(
+            asOf: min(epoch.rawValue, .max - 1), slots: 0..<Int32.max, needed: nil, prefilter: RowPrefilter())
     }
 
     /// The net change of a view's rows between two finished epochs. nil if the first was forgotten.
@@ -196,7 +198,7 @@ package actor ViewShard {
     /// The newest rows, as a table of a snapshot.
     ///
     /// - Parameter epoch: for a move. A view that was given up then has no table.
-    func stateTable(_ name: String, place: StatePlace, epoch: Epoch?) -> StateTable? {
+    func stateTable(_ name: String, place: StatePlacement, epoch: Epoch?) -> StateTable? {
         guard lender == nil else { return nil }
         if epoch != nil {
             guard last == nil else { return nil }
@@ -219,7 +221,7 @@ package actor ViewShard {
 
     /// On the shard's thread: see ``ViewTable/inherit(_:name:place:_:on:spare:)``.
     nonisolated func inherit(
-        _ former: Rows, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker, spare: SpareMemory?
+        _ former: Rows, name: String, place: StatePlacement, _ undo: StateUndo, on worker: Worker, spare: SpareMemory?
     )
         -> Bool
     {
@@ -235,7 +237,7 @@ package actor ViewShard {
     }
 
     /// The changes that a sink has not written, as a table of a snapshot: each row with the epoch of its change.
-    nonisolated func changeTable(_ name: String, place: StatePlace) -> StateTable {
+    nonisolated func changeTable(_ name: String, place: StatePlacement) -> StateTable {
         StateTable(
             name: name, place: place, types: assumeIsolated { $0.table.types } + [.bigint],
             write: { [self] body in
@@ -304,7 +306,7 @@ package actor ViewShard {
     /// The rows that it remembers, for a checkpoint.
     func givenTable(_ name: String) -> StateTable? { given?.rows.stateTable(name: name, place: .anywhere) }
 
-    /// The changes go on with another input, in another lane.
+    /// The changes go on with another input, in another dataflow.
     func leaveInput() {
         for delta in given?.rows.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch.rawValue) }
         given = nil
@@ -421,29 +423,29 @@ package actor ViewShard {
         countedErrors = nil
     }
 
-    var hasElders: Bool { !elders.isEmpty }
+    var hasPredecessors: Bool { !predecessors.isEmpty }
 
-    private struct Elder { weak var rows: FormerRows? }
+    private struct Predecessor { weak var rows: PreviousRows? }
 
     /// Between two steps: it has only a slice, and takes the table of its former version, which has all other rows.
     ///
     /// - Parameter difference: what makes that one's slice this one's.
-    func succeed(_ former: ViewShard, _ sieve: SliceSieve, difference: [Delta]) {
+    func succeed(_ former: ViewShard, _ prefilter: SlicePrefilter, difference: [Delta]) {
         // SAFETY: both shards are on this thread.
-        nonisolated(unsafe) var taken: (table: ViewTable, elders: [Elder]) = (table, [])
+        nonisolated(unsafe) var taken: (table: ViewTable, predecessors: [Predecessor]) = (table, [])
         // SAFETY: the same.
-        nonisolated(unsafe) let sieve: SliceSieve = sieve
+        nonisolated(unsafe) let prefilter: SlicePrefilter = prefilter
         former.assumeIsolated { old in
             _ = old.catchUp()
-            let rows: FormerRows = FormerRows(
-                old.table, slice: old.newestRows { sieve.rows(of: $0) }, sieve, epoch: old.clock.epoch.rawValue,
+            let rows: PreviousRows = PreviousRows(
+                old.table, slice: old.newestRows { prefilter.rows(of: $0) }, prefilter, epoch: old.clock.epoch.rawValue,
                 forgotten: old.forgotten.rawValue)
             rows.undoing = difference.map { $0.negated() }
-            taken = (old.table, old.elders + [Elder(rows: rows)])
-            (old.left, old.elders, old.indexing.hasRoom) = (rows, [], false)
+            taken = (old.table, old.predecessors + [Predecessor(rows: rows)])
+            (old.left, old.predecessors, old.indexing.hasRoom) = (rows, [], false)
             old.table = ViewTable(types: rows.types, key: rows.key)
         }
-        (table, elders) = taken
+        (table, predecessors) = taken
         // Snapshots know it by the former name.
         table.stateTable(name: "", place: .unmovable).forgetSnapshots()
         clock.note(self)
@@ -453,13 +455,13 @@ package actor ViewShard {
     /// Of some of its rows, those in which two versions can differ, if an amendment has replaced one after this epoch.
     /// Or else the others.
     func rows(of rows: Delta, differingAfter epoch: Epoch, _ differ: Bool) -> Delta? {
-        guard let former: FormerRows = left ?? elders.last?.rows, former.epoch == epoch.rawValue else {
+        guard let former: PreviousRows = left ?? predecessors.last?.rows, former.epoch == epoch.rawValue else {
             return differ ? rows : nil
         }
-        return former.sieve.rows(of: rows, inside: differ)
+        return former.prefilter.rows(of: rows, inside: differ)
     }
 
-    // MARK: Loans
+    // MARK: Leases
 
     /// From now on, it shows the rows of a shard on the same thread.
     func borrow(from other: ViewShard) { lender = other }
@@ -530,10 +532,10 @@ package actor ViewShard {
 
     /// The rows in some slots. nil if the epoch was forgotten. Parts fit together only if they have the same layout.
     func part(
-        _ slots: Range<Int32>, asOf epoch: Epoch, needed: Set<Int>?, sieve: RowSieve
+        _ slots: Range<Int32>, asOf epoch: Epoch, needed: Set<Int>?, prefilter: RowPrefilter
     ) -> (rows: [Delta], layout: Int)? {
         guard keeps(epoch) else { return nil }
-        return (source.rows(asOf: epoch.rawValue, slots: slots, needed: needed, sieve: sieve), source.layout)
+        return (source.rows(asOf: epoch.rawValue, slots: slots, needed: needed, prefilter: prefilter), source.layout)
     }
 
     var extent: (slotEnd: Int32, layout: Int, bytes: Int) { (source.slotEnd, source.layout, source.rowBytes) }
@@ -639,7 +641,7 @@ package actor ViewShard {
 }
 
 /// Passes a worker's output to a shard on the same thread.
-final class ShardOutlet: Outlet {
+final class ShardOutput: RowOutput {
     private let shard: ViewShard
 
     init(_ shard: ViewShard) {

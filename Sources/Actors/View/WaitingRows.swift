@@ -37,13 +37,13 @@ package struct RowErrorCounts: Sendable {
 }
 
 /// For a sink of a view's dead letters.
-final class WithoutWaitingRows: Outlet {
-    private let outlet: any Outlet
+final class WithoutWaitingRows: RowOutput {
+    private let rowOutput: any RowOutput
 
-    init(_ outlet: any Outlet) { self.outlet = outlet }
+    init(_ rowOutput: any RowOutput) { self.rowOutput = rowOutput }
 
     func consume(_ delta: Delta) {
         let dead: Delta = delta.rowErrors(waiting: false)
-        if dead.count > 0 { outlet.consume(dead) }
+        if dead.count > 0 { rowOutput.consume(dead) }
     }
 }

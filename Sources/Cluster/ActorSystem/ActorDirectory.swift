@@ -1,7 +1,7 @@
 internal import Distributed
 internal import Synchronization
 
-/// The distributed actors of this node by name, and the known lives of other nodes.
+/// The distributed actors of this node by name, and the known incarnations of other nodes.
 final class ActorDirectory: Sendable {
     private struct WeakActor {
         weak var actor: (any DistributedActor)?
@@ -16,8 +16,8 @@ final class ActorDirectory: Sendable {
         var node: NodeID
         var actors: [String: WeakActor] = [:]
         var made = 0
-        /// The newest known life of each name, and whether it has ended.
-        var lives: [NodeName: (life: Incarnation, hasEnded: Bool)] = [:]
+        /// The newest known incarnation of each name, and whether it has ended.
+        var incarnations: [NodeName: (incarnation: Incarnation, hasEnded: Bool)] = [:]
         var watches: [Int: Watch] = [:]
         var nextWatch = 0
     }
@@ -56,27 +56,27 @@ final class ActorDirectory: Sendable {
 
     func actor(named name: String) -> (any DistributedActor)? { state.withLock { $0.actors[name]?.actor } }
 
-    // MARK: - Lives
+    // MARK: - Incarnations
 
-    /// Why calls can no longer reach that life of a node. nil if it may still be alive.
+    /// Why calls can no longer reach that incarnation of a node. nil if it may still be alive.
     func ended(_ node: NodeID) -> ActorTermination? { state.withLock { Self.ended(node, $0) } }
 
     private static func ended(_ node: NodeID, _ state: State) -> ActorTermination? {
-        guard let known = state.lives[node.name] else { return nil }
-        if known.life > node.incarnation { return .replaced(by: known.life) }
-        return known.life == node.incarnation && known.hasEnded ? .removed : nil
+        guard let known = state.incarnations[node.name] else { return nil }
+        if known.incarnation > node.incarnation { return .replaced(by: known.incarnation) }
+        return known.incarnation == node.incarnation && known.hasEnded ? .removed : nil
     }
 
-    /// Notes that a life was seen or has ended. Older news are ignored.
+    /// Notes that an incarnation was seen or has ended. Older news are ignored.
     func note(_ node: NodeID, hasEnded: Bool) {
         let ready = state.withLock { state -> [(Watch, ActorTermination)] in
-            if let known = state.lives[node.name] {
-                guard node.incarnation >= known.life else { return [] }
-                state.lives[node.name] = (
-                    node.incarnation, hasEnded || (known.life == node.incarnation && known.hasEnded)
+            if let known = state.incarnations[node.name] {
+                guard node.incarnation >= known.incarnation else { return [] }
+                state.incarnations[node.name] = (
+                    node.incarnation, hasEnded || (known.incarnation == node.incarnation && known.hasEnded)
                 )
             } else {
-                state.lives[node.name] = (node.incarnation, hasEnded)
+                state.incarnations[node.name] = (node.incarnation, hasEnded)
             }
             var ready: [(Watch, ActorTermination)] = []
             for (number, watch) in state.watches where watch.node.name == node.name {
@@ -93,7 +93,7 @@ final class ActorDirectory: Sendable {
         }
     }
 
-    /// Gives the reason once when the life ends, or at once if it has ended. Then it finishes.
+    /// Gives the reason once when the incarnation ends, or at once if it has ended. Then it finishes.
     func watch(_ node: NodeID) -> AsyncStream<ActorTermination> {
         let (stream, continuation) = AsyncStream<ActorTermination>.makeStream(bufferingPolicy: .bufferingOldest(1))
         let (number, reason) = state.withLock { state -> (Int, ActorTermination?) in

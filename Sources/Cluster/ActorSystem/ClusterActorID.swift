@@ -1,6 +1,6 @@
-/// The name of a distributed actor: its node in one life, and its own name there.
+/// The name of a distributed actor: its node in one incarnation, and its own name there.
 ///
-/// Two lives of a node are different targets. A call to an actor of an ended life fails as ``CallStatus/stale``.
+/// Two incarnations of a node are different targets. A call to an actor of an ended incarnation fails as ``CallStatus/stale``.
 package struct ClusterActorID: Hashable, Sendable, Codable, CustomStringConvertible {
     package let node: NodeID
     /// The actor's name on its node. `/` separates its parts.

@@ -2,15 +2,15 @@ package import Distributed
 
 /// Why an actor of another node is gone.
 package enum ActorTermination: Sendable, Equatable {
-    /// Membership has removed that life of the node.
+    /// Membership has removed that incarnation of the node.
     case removed
-    /// The node has begun a later life.
+    /// The node has begun a later incarnation.
     case replaced(by: Incarnation)
 }
 
 /// Swift's distributed actors over the cluster's control connections. Only control calls use it, never rows.
 ///
-/// - An actor's name (``ClusterActorID``) includes its node's life. A call to an ended life fails as `stale`: at the
+/// - An actor's name (``ClusterActorID``) includes its node's incarnation. A call to an ended incarnation fails as `stale`: at the
 ///   caller if it knows, otherwise at the node.
 /// - Only methods and errors in the ``ActorMethodTable`` can cross the wire.
 /// - A call takes at most the time of ``withTimeout(_:_:)``, 10 seconds by default. If the caller's task is cancelled,
@@ -52,10 +52,10 @@ package final class ClusterActorSystem: DistributedActorSystem, Sendable {
         self.connect = connect
     }
 
-    /// This node, in its present life.
+    /// This node, in its present incarnation.
     package var node: NodeID { directory.node }
 
-    /// Sets the new life after the node has joined. Existing actors keep the old life in their names, but are reached
+    /// Sets the new incarnation after the node has joined. Existing actors keep the old incarnation in their names, but are reached
     /// under the new one.
     package func setNode(_ node: NodeID) { directory.node = node }
 
@@ -82,13 +82,13 @@ package final class ClusterActorSystem: DistributedActorSystem, Sendable {
 
     // MARK: - Death watch
 
-    /// Notes that membership knows this life of a node. Earlier lives are over.
+    /// Notes that membership knows this incarnation of a node. Earlier incarnations are over.
     package func observed(_ node: NodeID) { directory.note(node, hasEnded: false) }
 
-    /// Notes that membership has removed this life.
+    /// Notes that membership has removed this incarnation.
     package func removed(_ node: NodeID) { directory.note(node, hasEnded: true) }
 
-    /// Gives one reason when the actor's node has left or begun a new life, and then ends.
+    /// Gives one reason when the actor's node has left or begun a new incarnation, and then ends.
     package func terminations(of id: ClusterActorID) -> AsyncStream<ActorTermination> { directory.watch(id.node) }
 
     // MARK: - DistributedActorSystem

@@ -1,4 +1,4 @@
-/// A node's description of itself when it joins. It does not change during that life.
+/// A node's description of itself when it joins. It does not change during that incarnation.
 package struct NodeDescription: Hashable, Sendable, Codable {
     /// Where other nodes reach it.
     package var cluster: Endpoint

@@ -42,7 +42,7 @@ extension NodeName: Codable {
     }
 }
 
-/// One life of a node. It is the offset of the accepted `Join` record in the control log, so later lives have higher
+/// One incarnation of a node. It is the offset of the accepted `Join` record in the control log, so later incarnations have higher
 /// numbers.
 package struct Incarnation: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let rawValue: Int64
@@ -67,7 +67,7 @@ extension Incarnation: Codable {
     }
 }
 
-/// A node in one of its lives. Sorted by name, then by life.
+/// A node in one of its incarnations. Sorted by name, then by incarnation.
 package struct NodeID: Hashable, Comparable, Sendable, Codable, CustomStringConvertible {
     package let name: NodeName
     package let incarnation: Incarnation

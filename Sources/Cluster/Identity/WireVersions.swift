@@ -26,8 +26,8 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to read epochs and notices that name only the offsets that moved, and short tokens.
     package static let movedOffsets: Int = 10
 
-    /// What a node must speak to read a folded state in pieces.
-    package static let statePieces: Int = 10
+    /// What a node must speak to read a compacted state in chunks.
+    package static let stateChunks: Int = 10
 
     /// What a node must speak to exchange rows over one resumable stream for each pair of nodes, with any number of vnodes.
     package static let nodeStreams: Int = 10

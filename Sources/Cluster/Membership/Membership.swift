@@ -3,7 +3,7 @@
 ///
 /// The control log decides who is a member (``Event/listed(_:version:)``). This state machine only decides whether
 /// members seem to be there, and suggests that to the coordinator. No message ever changes ownership. Claims about
-/// lives that the log does not list are ignored, so the table stays small and two clusters never mix.
+/// incarnations that the log does not list are ignored, so the table stays small and two clusters never mix.
 ///
 /// Each member is probed in turn, in a new random order each round. If it does not answer, other members probe it, too.
 /// If they do not reach it either, it is suspect. If it does not object before the suspicion's time-out, it is dead.
@@ -28,7 +28,7 @@ package struct Membership: Sendable {
         case closed(NodeName)
         /// Another part of this node wants to know now whether the member is there.
         case probe(NodeName)
-        /// All current lives at a control version, with or without this one. Older versions are ignored.
+        /// All current incarnations at a control version, with or without this one. Older versions are ignored.
         case listed([Listed], version: Int64)
         /// This node's report about itself.
         case vitals(Vitals)
@@ -73,7 +73,7 @@ package struct Membership: Sendable {
         package var relays = 0
         package var relaysRefused = 0
         package var stalls = 0
-        /// Messages and claims of lives that the log does not list, no longer or not yet.
+        /// Messages and claims of incarnations that the log does not list, no longer or not yet.
         package var strangers = 0
     }
 
@@ -244,7 +244,7 @@ package struct Membership: Sendable {
         return low < members.count && members[low].node.name == name ? low : nil
     }
 
-    /// The index of exactly this life.
+    /// The index of exactly this incarnation.
     func index(of node: NodeID) -> Int? {
         guard let index = index(of: node.name), members[index].node.incarnation == node.incarnation else { return nil }
         return index

@@ -1,7 +1,7 @@
 /// A message of the membership protocol. All messages are one-way, and an answer is a message of its own.
 package struct MembershipMessage: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
-        /// Are you there, in this life?
+        /// Are you there, in this incarnation?
         case ping(sequence: UInt32, target: NodeID)
         /// Yes. Or: the node that you asked about has answered me.
         case ack(sequence: UInt32)

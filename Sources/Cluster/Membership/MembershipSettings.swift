@@ -38,7 +38,7 @@ package struct MembershipSettings: Sendable, Equatable {
     /// If an event is handled later than this after its time, this process was held up. It then moves its own
     /// deadlines.
     package var stallMin: Int64 = 200_000
-    /// The most lives in the table. The control log lists no more.
+    /// The most incarnations in the table. The control log lists no more.
     package static let membersMax = 1_024
 
     package init() {}

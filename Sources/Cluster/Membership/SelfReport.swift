@@ -31,7 +31,7 @@ package struct SelfReport: Hashable, Sendable {
     }
 
     /// A node that the coordinator gives no work.
-    package struct Benched: Hashable, Sendable {
+    package struct BlockedNode: Hashable, Sendable {
         package let name: NodeName
         /// false if the node is well again, and only waits for the end of its probation.
         package let isSick: Bool
@@ -52,7 +52,7 @@ package struct SelfReport: Hashable, Sendable {
     /// The members that answer this node far later than the others do.
     package var distant: [NodeName] = []
     /// Only from the coordinator.
-    package var benched: [Benched] = []
+    package var blockedNodes: [BlockedNode] = []
 
     /// A message has no more entries of each list.
     package static let entriesMax: Int = 32
@@ -76,8 +76,8 @@ extension SelfReport {
             writer.put(UInt8(names.count))
             for name in names { writer.put(name: name.text) }
         }
-        writer.put(UInt8(min(benched.count, Self.entriesMax)))
-        for entry in benched.prefix(Self.entriesMax) {
+        writer.put(UInt8(min(blockedNodes.count, Self.entriesMax)))
+        for entry in blockedNodes.prefix(Self.entriesMax) {
             writer.put(name: entry.name.text)
             writer.put(entry.isSick ? 1 : 0 as UInt8)
             writer.put(name: String(decoding: entry.reason.utf8.prefix(250), as: UTF8.self))
@@ -95,7 +95,8 @@ extension SelfReport {
         for _ in 0..<(try reader.byte()) {
             let name: NodeName = try MembershipCodec.name(&reader)
             let isSick: Bool = try reader.byte() != 0
-            benched.append(Benched(name: name, isSick: isSick, reason: try reader.text(Int(try reader.byte()))))
+            blockedNodes.append(
+                BlockedNode(name: name, isSick: isSick, reason: try reader.text(Int(try reader.byte()))))
         }
     }
 }

@@ -104,7 +104,7 @@ package final class ClusterTransport: Sendable {
     /// Whether peers' certificates must contain their node's name. nil without TLS.
     package var checksCertificateNames: Bool? { shared.tls?.checksNames }
 
-    /// Sets this node's identity for new handshakes. Its life changes when it joins.
+    /// Sets this node's identity for new handshakes. Its incarnation changes when it joins.
     package func setNode(_ node: NodeID) { shared.setNode(node) }
 
     /// Sets the secret for new handshakes. Open connections continue.

@@ -41,7 +41,7 @@ package struct ReceivedFrame: Sendable {
     package let credit: Int
 }
 
-/// Assembles the frames of one stream from the pieces in which they arrive.
+/// Assembles the frames of one stream from the chunks in which they arrive.
 ///
 /// A frame keeps at most half a window of credit until it is consumed. Credit above that is returned at once.
 /// Otherwise, a frame longer than the window could never be completed. So a stream holds at most half a window of

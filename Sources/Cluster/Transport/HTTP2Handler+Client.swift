@@ -158,7 +158,7 @@ extension HTTP2Handler {
     }
 
     func receiveAnswerBody(_ bytes: UnsafeRawBufferPointer, of stream: HTTP2StreamID) {
-        // This reads only the count. A copy of the call would share its answer's buffer, so that each new piece would
+        // This reads only the count. A copy of the call would share its answer's buffer, so that each new chunk would
         // copy all earlier ones.
         guard let count = calls[stream]?.answer.count else { return }
         guard count + bytes.count <= limits.bodyBytesMax else {

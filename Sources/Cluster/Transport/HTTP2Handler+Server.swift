@@ -66,7 +66,7 @@ extension HTTP2Handler {
     }
 
     func receiveRequestBody(_ bytes: UnsafeRawBufferPointer, of stream: HTTP2StreamID) {
-        // This reads only the count. A copy of the request would share its body's buffer, so that each new piece would
+        // This reads only the count. A copy of the request would share its body's buffer, so that each new chunk would
         // copy all earlier ones.
         guard let count = requests[stream]?.body.count else { return }
         session.consume(bytes.count, of: stream)
@@ -125,7 +125,7 @@ extension HTTP2Handler {
     ) {
         guard let peer, let purpose else { return }
         let connection = connection
-        let kept: KeptCalls = shared.keptCalls
+        let kept: CallCache = shared.callCache
         var onEnd: IncomingCall.Answer?
         if let ticket: CallTicket = request.ticket {
             onEnd = { outcome in

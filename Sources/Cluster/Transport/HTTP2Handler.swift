@@ -212,7 +212,7 @@ final class HTTP2Handler: ChannelInboundHandler {
         if session.isFinished { sessionEnded() }
     }
 
-    /// Each piece is flushed at once. If the socket accepts everything, it reports that within this call, and not again
+    /// Each chunk is flushed at once. If the socket accepts everything, it reports that within this call, and not again
     /// later.
     private func write(to context: ChannelHandlerContext) throws(CallError) {
         var written = 0

@@ -227,7 +227,7 @@ package struct HTTP2Session: ~Copyable {
     /// Changes how many resets the peer may cause.
     package mutating func allowResets(_ limit: RateLimit) { state.allowResets(limit) }
 
-    /// Asks the peer for a sign of life. It answers with ``HTTP2Event/pong(_:)`` and the same number.
+    /// Asks the peer for a heartbeat. It answers with ``HTTP2Event/pong(_:)`` and the same number.
     package mutating func ping(_ number: UInt64) {
         withUnsafeBytes(of: number.littleEndian) { bytes in
             _ = nghttp2_submit_ping(

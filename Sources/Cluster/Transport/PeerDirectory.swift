@@ -4,7 +4,7 @@ internal import Synchronization
 /// The connections that this node makes to its peers. Each node and purpose has its own, and streams have separate
 /// ones. They are made when they are needed.
 ///
-/// A connection leads to one life of a node. If the control log lists another life at that address, or none, the
+/// A connection leads to one incarnation of a node. If the control log lists another incarnation at that address, or none, the
 /// connection is closed and its pending calls fail.
 package actor PeerDirectory {
     private struct Key: Hashable {
@@ -21,7 +21,7 @@ package actor PeerDirectory {
     private var connections: [Key: PeerConnection] = [:]
     /// Callers that wait for a connection that is being made.
     private var waiters: [Key: [Waiter]] = [:]
-    /// Lives that were reached, or that were reported as unreachable.
+    /// Incarnations that were reached, or that were reported as unreachable.
     private var judged: Set<NodeID> = []
     private nonisolated let datagrams: AsyncStream<Datagram>
     private nonisolated let outbox: AsyncStream<Datagram>.Continuation
@@ -39,14 +39,14 @@ package actor PeerDirectory {
     /// After this time, a datagram counts as lost.
     private static let datagramLimit = Duration.seconds(2)
     /// How long a datagram tries to get a connection.
-    private static let datagramPatience: Duration = .milliseconds(20)
+    private static let datagramTimeout: Duration = .milliseconds(20)
 
     package init(_ transport: ClusterTransport) {
         self.transport = transport
         (datagrams, outbox) = AsyncStream.makeStream(bufferingPolicy: .bufferingOldest(Self.datagramsMax))
     }
 
-    /// Sets the current nodes with their addresses, and this node's life. Connections that were made in another life
+    /// Sets the current nodes with their addresses, and this node's incarnation. Connections that were made in another incarnation
     /// are closed.
     package func update(own: NodeID?, endpoints: [NodeID: Endpoint]) {
         if let own, self.own != own {
@@ -70,7 +70,7 @@ package actor PeerDirectory {
     ///
     /// - Parameter isForStreams: use the connection for long-lived streams. They may use up all of its streams, so
     ///   calls on it could wait for ever.
-    /// - Throws: `unavailable` if the node is not listed, cannot be reached or has another life, `refused` if the two
+    /// - Throws: `unavailable` if the node is not listed, cannot be reached or has another incarnation, `refused` if the two
     ///   nodes do not belong together.
     package func connection(
         to node: NodeID, for purpose: ConnectionPurpose, isForStreams: Bool = false
@@ -100,12 +100,12 @@ package actor PeerDirectory {
     }
 
     private func connect(to endpoint: Endpoint, _ key: Key) async throws(CallError) -> PeerConnection {
-        var life = own
+        var identity = own
         var connection = try await transport.connect(to: endpoint, purpose: key.purpose)
-        // The peer knows the connection by the life that this node had when it began to connect.
-        while life != own {
+        // The peer knows the connection by the incarnation that this node had when it began to connect.
+        while identity != own {
             connection.close(CallError(.stale, "this node has begun another life"))
-            life = own
+            identity = own
             connection = try await transport.connect(to: endpoint, purpose: key.purpose)
         }
         guard let peer = connection.peer?.node, peer == key.node else {
@@ -143,7 +143,8 @@ package actor PeerDirectory {
         do throws(CallError) {
             // A cut connection must not make a node suspect. It does no harm if gossip arrives twice.
             _ = try await Reconnection.call(
-                datagram.path, datagram.body, within: Self.datagramLimit, once: false, patience: Self.datagramPatience
+                datagram.path, datagram.body, within: Self.datagramLimit, once: false,
+                connectTimeout: Self.datagramTimeout
             ) { () async throws(CallError) in try await self.connection(to: datagram.node, for: .membership) }
         } catch {
             await datagram.onFailure()

@@ -1,10 +1,10 @@
 /// A node's identity from the handshake, and the wire version that both sides use on the connection.
 package struct PeerIdentity: Sendable, Hashable, CustomStringConvertible {
-    /// Its life is ``noIncarnation`` while the node has no accepted `Join`.
+    /// Its incarnation is ``noIncarnation`` while the node has no accepted `Join`.
     package var node: NodeID
     package var wireVersion: Int
 
-    /// Stands for the life of a node that has not joined yet.
+    /// Stands for the incarnation of a node that has not joined yet.
     package static let noIncarnation = Incarnation(-1)
 
     package init(node: NodeID, wireVersion: Int) {

@@ -31,10 +31,10 @@ package enum Reconnection {
     ///
     /// - Parameter once: the peer runs the call only once, and gives a repetition the same answer.
     package static func call(
-        _ path: String, _ body: [UInt8], within timeout: Duration, once: Bool, patience: Duration = limit,
+        _ path: String, _ body: [UInt8], within timeout: Duration, once: Bool, connectTimeout: Duration = limit,
         _ connect: Connect
     ) async throws(CallError) -> [UInt8] {
-        var connection: PeerConnection = try await Self.connection(within: min(patience, timeout), connect)
+        var connection: PeerConnection = try await Self.connection(within: min(connectTimeout, timeout), connect)
         var ticket: CallTicket? = once ? CallTicket.next() : nil
         let end: ContinuousClock.Instant = .now + timeout
         var left: Duration = timeout
@@ -43,7 +43,7 @@ package enum Reconnection {
                 return try await connection.call(path, body, within: left, ticket: ticket)
             } catch {
                 guard error.status == .unavailable, !connection.isUsable else { throw error }
-                let next: PeerConnection = try await Self.connection(within: min(patience, end - .now), connect)
+                let next: PeerConnection = try await Self.connection(within: min(connectTimeout, end - .now), connect)
                 left = end - .now
                 guard next !== connection, left > .zero else { throw error }
                 connection = next

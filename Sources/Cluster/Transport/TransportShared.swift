@@ -16,7 +16,7 @@ final class TransportShared: Sendable {
     let routes: TransportRoutes
     let tls: TLSFiles?
     let counters = TransportCounters()
-    let keptCalls: KeptCalls
+    let callCache: CallCache
     private let logger: Logger
     private let events: TransportEvents
     private let throttle = LogThrottle()
@@ -28,7 +28,7 @@ final class TransportShared: Sendable {
         calls: AsyncStream<IncomingCall>.Continuation, logger: Logger
     ) {
         limits = configuration.limits
-        keptCalls = KeptCalls(configuration.limits)
+        callCache = CallCache(configuration.limits)
         self.routes = routes
         self.tls = tls
         self.logger = logger

@@ -36,7 +36,7 @@ extension WireReader {
         return text
     }
 
-    /// A node's name and life.
+    /// A node's name and incarnation.
     mutating func node() throws(CallError) -> NodeID {
         let text = try text()
         guard let name = NodeName(text) else {

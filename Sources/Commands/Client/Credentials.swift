@@ -46,7 +46,7 @@ package struct Credentials: Sendable, Codable, Equatable {
         }
         guard let certificateFile, let keyFile else { return configuration }
         let certificate: PEMFile = try PEMFile("cert-file", certificateFile)
-        if let problem: String = try CertificateLife(certificate, isAuthority: false).problem(now: time(nil)) {
+        if let problem: String = try CertificateValidity(certificate, isAuthority: false).problem(now: time(nil)) {
             throw ConfigurationFailure(problem)
         }
         configuration.certificateChain = try certificate.certificates().map { .certificate($0) }

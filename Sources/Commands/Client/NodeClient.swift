@@ -189,7 +189,7 @@ package struct NodeClient: Sendable {
         if lines.isEmpty { lines = [""] }
         lines[lines.count - 1] += row["code"].map { " [\(TableText.printable($0))]" } ?? ""
         if let position = row["position"].flatMap({ Int($0) }) {
-            if let text, !text.mayHoldSecret, let place = ErrorPlace(position, in: text) {
+            if let text, !text.mayHoldSecret, let place = ErrorPosition(position, in: text) {
                 lines += place.lines("line \(place.line): ")
             } else {
                 lines[lines.count - 1] += " at character \(position)"

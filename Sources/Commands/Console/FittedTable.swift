@@ -38,17 +38,17 @@ package struct FittedTable {
 
     /// A row as the several lines that its longest text needs.
     private static func broken(_ row: [(text: String, width: Int)]) -> [[String]] {
-        let cells = row.map { pieces($0.text, $0.width) }
+        let cells = row.map { chunks($0.text, $0.width) }
         let count = cells.map(\.count).max() ?? 0
         return (0..<count).map { line in cells.map { line < $0.count ? $0[line] : "" } }
     }
 
-    /// The text in pieces of at most this width, broken at blanks if possible.
-    package static func pieces(_ text: String, _ width: Int) -> [String] {
-        var pieces: [String] = []
+    /// The text in chunks of at most this width, broken at blanks if possible.
+    package static func chunks(_ text: String, _ width: Int) -> [String] {
+        var chunks: [String] = []
         var start = text.startIndex
         var index = start
-        /// The last blank of the piece, and how wide the piece is up to there.
+        /// The last blank of the chunk, and how wide the chunk is up to there.
         var blank: String.Index?
         var used = 0
         while index < text.endIndex {
@@ -60,13 +60,13 @@ package struct FittedTable {
                 continue
             }
             let end = text[index] == " " ? index : blank ?? index
-            var piece = text[start..<end]
-            while piece.last == " ", piece.count > 1 { piece.removeLast() }
-            pieces.append(String(piece))
+            var chunk = text[start..<end]
+            while chunk.last == " ", chunk.count > 1 { chunk.removeLast() }
+            chunks.append(String(chunk))
             start = text[end...].firstIndex { $0 != " " } ?? text.endIndex
             (index, blank, used) = (start, nil, 0)
         }
-        return pieces + [String(text[start...])]
+        return chunks + [String(text[start...])]
     }
 }
 

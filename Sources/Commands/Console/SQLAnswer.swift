@@ -109,9 +109,9 @@ package struct AnswerStyle {
             let title = "-[ row \(index + 1) ]"
             lines.append(title + String(repeating: "-", count: max(min(columns, ruleWidth) - title.count, 1)))
             for (label, value) in zip(labels, row) {
-                let pieces = FittedTable.pieces(TableText.printable(value ?? TableText.null), room)
-                lines.append(label + (pieces.first ?? ""))
-                lines += pieces.dropFirst().map { blank + $0 }
+                let chunks = FittedTable.chunks(TableText.printable(value ?? TableText.null), room)
+                lines.append(label + (chunks.first ?? ""))
+                lines += chunks.dropFirst().map { blank + $0 }
             }
         }
         return lines

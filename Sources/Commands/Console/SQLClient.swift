@@ -11,7 +11,7 @@ package final class SQLClient {
     private let isInteractive: Bool
     package var style = AnswerStyle()
     /// The statements that it can tell apart, beside PostgreSQL's. A text with others goes to the node as a whole.
-    package var ownStatements: [any OwnStatement.Type] = []
+    package var customStatements: [any CustomStatement.Type] = []
     let output: AnswerOutput
     /// What this client has appended. Later answers cover it.
     private var written = Frontier()
@@ -30,7 +30,7 @@ package final class SQLClient {
     package func executeAll(_ text: String) async throws -> Bool {
         let statements: [ParsedStatement]
         do throws(SQLError) {
-            statements = try SQLCompiler.parse(text, own: ownStatements)
+            statements = try SQLCompiler.parse(text, own: customStatements)
         } catch {
             // The node will say what is wrong with it.
             return try await execute(text)

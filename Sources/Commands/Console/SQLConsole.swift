@@ -10,13 +10,13 @@ package final class SQLConsole {
     /// The last statement that ran, for `\watch` and `\g`.
     private var last = ""
 
-    package init(_ flags: ClientFlags, style: AnswerStyle, own: [any OwnStatement.Type]) throws {
+    package init(_ flags: ClientFlags, style: AnswerStyle, own: [any CustomStatement.Type]) throws {
         let node: NodeClient = try flags.client
         editor = LineEditor()
         url = node.url
         client = SQLClient(node, json: flags.json, isInteractive: editor.isInteractive)
         client.style = style
-        client.ownStatements = own
+        client.customStatements = own
     }
 
     /// Runs to the end of input. Returns false if the statements came through a pipe and one was refused.

@@ -3,7 +3,7 @@ internal import Foundation
 /// Reads SQL just far enough for a console: it knows where quotes and comments begin and end, and so when a statement
 /// is complete.
 struct StatementText {
-    private enum Place: Equatable {
+    private enum LexerState: Equatable {
         case plain, lineComment
         case blockComment(depth: Int)
         /// Inside '…' or "…". If `escapes`, a backslash escapes the next character (E'…').
@@ -15,7 +15,7 @@ struct StatementText {
     private(set) var text = ""
     /// The same as ``text``, but on one line: without comments, and with blanks instead of line ends outside quotes.
     private(set) var line = ""
-    private var place = Place.plain
+    private var place = LexerState.plain
     private var endsWithSemicolon = false
     /// A backslash outside quotes, with the rest of its line.
     private var command: String?

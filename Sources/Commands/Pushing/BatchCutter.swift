@@ -81,13 +81,13 @@ package struct BatchCutter {
         var position: Int = 0
         all.withUnsafeBytes { text in
             while position < text.count,
-                let piece: RecordCutter.Piece = reader.next(in: text, from: position, isLast: isAtEnd)
+                let chunk: RecordCutter.Chunk = reader.next(in: text, from: position, isLast: isAtEnd)
             {
-                let (whole, line): (Slice<UnsafeRawBufferPointer>, Int) = (text[position..<piece.end], inputLine)
-                position = piece.end
+                let (whole, line): (Slice<UnsafeRawBufferPointer>, Int) = (text[position..<chunk.end], inputLine)
+                position = chunk.end
                 inputLine += ends(whole)
                 if toSkip > 0, !converts { header += whole }
-                guard !piece.record.isEmpty else { continue }
+                guard !chunk.record.isEmpty else { continue }
                 guard toSkip == 0 else {
                     toSkip -= 1
                     continue
@@ -95,13 +95,13 @@ package struct BatchCutter {
                 if batch.lines.isEmpty { (batch.body, bodyLine) = (header, 1 + header.count { $0 == layout.lineEnd }) }
                 if converts {
                     batch.lines.append((batch.lines.count + 1, line))
-                    converter?.append(piece.record, readBy: reader, to: &batch.body)
+                    converter?.append(chunk.record, readBy: reader, to: &batch.body)
                 } else if layout.shape == .documents {
                     batch.body.append(UInt8(ascii: batch.lines.isEmpty ? "[" : ","))
-                    batch.lines.append((bodyLine, inputLine - ends(piece.record[...])))
-                    batch.body += piece.record
+                    batch.lines.append((bodyLine, inputLine - ends(chunk.record[...])))
+                    batch.body += chunk.record
                     batch.body.append(layout.lineEnd)
-                    bodyLine += ends(piece.record[...]) + 1
+                    bodyLine += ends(chunk.record[...]) + 1
                 } else {
                     batch.lines.append((bodyLine, line))
                     batch.body += UnsafeRawBufferPointer(rebasing: whole)

@@ -11,7 +11,7 @@ struct CSVConverter {
 
     init(_ input: FormatInput) {
         line = RecordBuilder(input)
-        deletionMark = Array("\"\(TombstoneMark.name(among: input.table.columns))\":true".utf8)
+        deletionMark = Array("\"\(TombstoneMarker.name(among: input.table.columns))\":true".utf8)
         columns = input.table.columns.map {
             (
                 Array((JSON($0.name).text + ":").utf8), [.text, .character].contains($0.type),

@@ -25,7 +25,7 @@ struct PushSender {
     private var told: Set<String> = []
 
     /// For so long, a batch is sent again.
-    private static let patience: Duration = .seconds(60)
+    private static let timeout: Duration = .seconds(60)
     private static let toldMax: Int = 20
 
     init(_ node: NodeClient, topic: String, sender: String?) {
@@ -72,7 +72,7 @@ struct PushSender {
             } catch let error as CommandFailure where error.mayPass {
                 failure = error
             }
-            end = end ?? .now + Self.patience
+            end = end ?? .now + Self.timeout
             guard let end, .now < end else {
                 failure.description += "\n  the last batch may or may not be stored"
                 throw failure

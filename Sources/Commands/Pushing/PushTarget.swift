@@ -33,7 +33,7 @@ package struct PushTarget: Codable {
         return table
     }
 
-    /// nil if only the node can read the table's format, so that the input must go in one piece.
+    /// nil if only the node can read the table's format, so that the input must go in one chunk.
     ///
     /// - Parameter given: the user's options, with the format.
     func cutter(for input: PushInput, _ given: [String: String]) throws -> BatchCutter? {

@@ -83,8 +83,8 @@ package struct DescribeCommand: AsyncParsableCommand {
         let found: InputDescription?
         var rows: SourceBatch?
         do throws(ConnectorError) {
-            found = try FileLook.describe(path, options: options)
-            if let found { rows = try FileLook.rows(of: path, found, count: name == nil ? rowsMax : sentRowsMax) }
+            found = try FileSniffer.describe(path, options: options)
+            if let found { rows = try FileSniffer.rows(of: path, found, count: name == nil ? rowsMax : sentRowsMax) }
         } catch {
             throw CommandFailure(error.message)
         }

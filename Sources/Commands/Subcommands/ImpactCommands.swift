@@ -93,8 +93,8 @@ struct PlanCommand: AsyncParsableCommand {
             guard !flags.json else { return print(answer.body, terminator: "") }
             let rows: [OrderedRow] = answer.rows
             print(TableText.printable("If \(what.joined(separator: " ")) stops for \(length):"))
-            let fates: [OrderedRow] = rows.filter { row in !Self.titles.contains { $0.aspect == row["aspect"] } }
-            let hit: [[String]] = fates.filter { $0["outcome"] != "goes on" }.map { row in
+            let dispositions: [OrderedRow] = rows.filter { row in !Self.titles.contains { $0.aspect == row["aspect"] } }
+            let hit: [[String]] = dispositions.filter { $0["outcome"] != "goes on" }.map { row in
                 ["aspect", "subject", "outcome", "detail"].map(row.shown)
             }
             if !hit.isEmpty {
@@ -102,7 +102,7 @@ struct PlanCommand: AsyncParsableCommand {
                 TableText.lines(["kind", "name", "outcome", "why"], hit, isNumber: [false, false, false, false]).forEach
                 { print($0) }
             }
-            let others: [String] = fates.filter { $0["outcome"] == "goes on" }.map { $0.shown("subject") }
+            let others: [String] = dispositions.filter { $0["outcome"] == "goes on" }.map { $0.shown("subject") }
             if !others.isEmpty {
                 let more: String = others.count > 20 ? " and \(others.count - 20) more" : ""
                 print("\nThese go on: \(others.prefix(20).joined(separator: ", "))\(more)")

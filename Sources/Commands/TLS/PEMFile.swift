@@ -36,7 +36,7 @@ package struct PEMFile: Sendable, Equatable {
 }
 
 /// The time in which the certificates of a file are valid, in seconds since 1970.
-package struct CertificateLife: Sendable {
+package struct CertificateValidity: Sendable {
     /// The flag that names the file.
     package let option: String
     let path: String

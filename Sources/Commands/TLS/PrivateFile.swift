@@ -14,9 +14,9 @@ package enum PrivateFile {
         }
         defer { fclose(file) }
         var bytes: [UInt8] = []
-        var piece: [UInt8] = Array(repeating: 0, count: 8192)
-        while case let count = fread(&piece, 1, piece.count, file), count > 0 {
-            bytes += piece[..<count]
+        var chunk: [UInt8] = Array(repeating: 0, count: 8192)
+        while case let count = fread(&chunk, 1, chunk.count, file), count > 0 {
+            bytes += chunk[..<count]
             guard bytes.count <= bytesMax else {
                 throw ConfigurationFailure("\(option): \(path) has more than \(bytesMax) bytes; is it the right file?")
             }

@@ -17,7 +17,7 @@ final class APIClient {
     }
 
     private let options: OptionValues
-    private let reach: Reach
+    private let outbound: OutboundAccess
     /// Through its positions, all tasks learn of a `Retry-After`. nil for a probe.
     private let task: SourceTask?
     /// Between two requests, in microseconds.
@@ -28,8 +28,8 @@ final class APIClient {
     private static let triesMax: Int = 10
 
     /// - Parameter sharers: how many clients share the rate limit.
-    init(_ options: OptionValues, _ reach: Reach, _ task: SourceTask?, sharers: Int = 1) {
-        (self.options, self.reach, self.task) = (options, reach, task)
+    init(_ options: OptionValues, _ outbound: OutboundAccess, _ task: SourceTask?, sharers: Int = 1) {
+        (self.options, self.outbound, self.task) = (options, outbound, task)
         let one: Int64 = options.text("rate_limit").flatMap { Double($0) }.map { Int64(1_000_000 / $0) } ?? 0
         (spacing, next) = (one * Int64(sharers), WallClock.microseconds + one * Int64(task?.index ?? 0))
     }
@@ -55,7 +55,7 @@ final class APIClient {
     }
 
     private func secret(_ name: String) throws(ConnectorError) -> String? {
-        try options.text(name).map { (reference) throws(ConnectorError) in try reach.secrets.value(reference) }
+        try options.text(name).map { (reference) throws(ConnectorError) in try outbound.secrets.value(reference) }
     }
 
     static func basic(_ user: String, _ password: String) -> String {
@@ -109,7 +109,7 @@ final class APIClient {
     }
 
     func addresses(of url: URL) async throws(ConnectorError) -> [String] {
-        try await reach.addresses(
+        try await outbound.addresses(
             of: try Self.host(of: url), port: url.port ?? (url.scheme?.lowercased() == "https" ? 443 : 80))
     }
 
@@ -149,10 +149,10 @@ final class APIClient {
         let (limit, watch): (Int64, Watch) = (timeout, Watch())
         typealias Parts = AsyncThrowingStream<ByteBuffer, any Error>
         let (parts, sender) = Parts.makeStream(bufferingPolicy: .bufferingOldest(1))
-        let (turns, turn) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingOldest(1))
+        let (demands, demand) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingOldest(1))
         let reader: Task<Void, Never> = Task {
             do {
-                var asked: AsyncStream<Void>.Iterator = turns.makeAsyncIterator()
+                var asked: AsyncStream<Void>.Iterator = demands.makeAsyncIterator()
                 for try await part in response.body {
                     sender.yield(part)
                     guard await asked.next() != nil else { return }
@@ -176,7 +176,7 @@ final class APIClient {
         do {
             for try await part in parts {
                 try await take(part)
-                turn.yield()
+                demand.yield()
             }
         } catch {
             throw error as? ConnectorError

@@ -5,7 +5,7 @@ internal import Foundation
 
 /// Polls an HTTP API, or listens to its server-sent events.
 struct APIConnector: ConnectorKind {
-    let reach: Reach
+    let outbound: OutboundAccess
 
     let description: ConnectorDescription = ConnectorDescription(
         name: "api",
@@ -140,7 +140,7 @@ struct APIConnector: ConnectorKind {
     }
 
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
-        APISource(table: tables[0], reach: reach)
+        APISource(table: tables[0], outbound: outbound)
     }
 
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
@@ -150,7 +150,7 @@ struct APIConnector: ConnectorKind {
             return findings
         }
         let (pages, client): (APIPages, APIClient) = (
-            APIPages(options: probe.options), APIClient(probe.options, reach, nil)
+            APIPages(options: probe.options), APIClient(probe.options, outbound, nil)
         )
         let home: URL = try pages.home(pages.parameters.first ?? "")
         findings.given = BusPart.given(table)

@@ -11,7 +11,7 @@ internal import Reading
 /// A task polls its splits one after the other. Streams of events are read side by side.
 struct APISource: SplitSource {
     let table: FedTable
-    let reach: Reach
+    let outbound: OutboundAccess
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
         let options: OptionValues = table.context.options
@@ -21,10 +21,10 @@ struct APISource: SplitSource {
         let own: [Int] = names.indices.filter(task.owns)
         guard options.text("mode") != "events", !own.isEmpty else {
             return try await SplitLags.each(own) { (number) async throws(ConnectorError) in
-                try await listen(names[number], number, task, APIClient(options, reach, task, sharers: names.count))
+                try await listen(names[number], number, task, APIClient(options, outbound, task, sharers: names.count))
             }
         }
-        let client: APIClient = APIClient(options, reach, task, sharers: min(task.count, names.count))
+        let client: APIClient = APIClient(options, outbound, task, sharers: min(task.count, names.count))
         var splits: [PolledSplit] = []
         for number in own {
             splits.append(try PolledSplit(names[number], number: number, table, try await task.positions()))

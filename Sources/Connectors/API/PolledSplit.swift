@@ -13,7 +13,7 @@ internal import Reading
 /// any time. The cursor moves only when a round is complete, because pages need not be in order. A round with a
 /// *flaw* may have missed records: it adds those that it has, deletes nothing, and ends with an error.
 final class PolledSplit {
-    private struct Place: Codable {
+    private struct Position: Codable {
         /// The highest value of the cursor's field that has come.
         var highest: Int64?
         /// What that was after this round's first page, and after that of the last complete round. Later pages do not
@@ -50,7 +50,7 @@ final class PolledSplit {
     private let files: AnswerFiles?
     private var converted: RecordSet = RecordSet()
     private let prefix: String
-    private var place: Place = Place()
+    private var place: Position = Position()
     /// By id: a hash of the record, and the value of the cursor's field. In a state, that is 1 if the last round lacked it.
     private var seen: [String: [Int64]] = [:]
     private var silentSince: Int64? = WallClock.microseconds
@@ -76,7 +76,7 @@ final class PolledSplit {
         }
         do {
             if let bytes: [UInt8] = positions["split " + parameter] {
-                place = try JSONDecoder().decode(Place.self, from: Data(bytes))
+                place = try JSONDecoder().decode(Position.self, from: Data(bytes))
             }
         } catch {
             throw ConnectorError("the source's position cannot be read: reset the source", isFinal: true)
@@ -268,7 +268,7 @@ final class PolledSplit {
                 silentSince = WallClock.microseconds
             } else if let since: Int64 = silentSince, WallClock.microseconds - since > table.schema.idleTimeout {
                 silentSince = nil
-                batch.mark(RecordMark.idle, origin, in: table, partition: partition)
+                batch.mark(RecordMarker.idle, origin, in: table, partition: partition)
             }
             place.next = hasCursor && flaw == nil ? next : nil
             if !isSame {

@@ -7,11 +7,11 @@ internal import Reading
 internal import Synchronization
 
 extension APIConnector: ServiceConnector {
-    func answerer(parameters: [String], result: ColumnSchema, _ options: OptionValues) -> any Answerer {
-        let client = ServiceClient(options, reach)
+    func functionClient(parameters: [String], result: ColumnSchema, _ options: OptionValues) -> any FunctionClient {
+        let client = ServiceClient(options, outbound)
         return options.text("model") == nil
-            ? ServiceAnswerer(parameters: parameters, result: result.type, client: client)
-            : OpenAIAnswerer(parameters: parameters, result: result, client: client)
+            ? ServiceFunctionClient(parameters: parameters, result: result.type, client: client)
+            : OpenAIFunctionClient(parameters: parameters, result: result, client: client)
     }
 }
 
@@ -36,12 +36,12 @@ final class ServiceClient: Sendable {
     private typealias Lookup = Task<Result<Access, ConnectorError>, Never>
 
     let options: OptionValues
-    private let reach: Reach
+    private let outbound: OutboundAccess
     private let lookup: Mutex<(task: Lookup, until: ContinuousClock.Instant)?> = Mutex(nil)
 
-    init(_ options: OptionValues, _ reach: Reach) {
+    init(_ options: OptionValues, _ outbound: OutboundAccess) {
         self.options = options
-        self.reach = reach
+        self.outbound = outbound
     }
 
     /// - Parameter body: nil for a GET.
@@ -51,7 +51,7 @@ final class ServiceClient: Sendable {
         guard let url: URL = URL(string: base + path), let home: URL = URL(string: base), url.user == nil,
             url.host == home.host, url.port == home.port, !url.pathComponents.contains("..")
         else { throw CallFailure(.lasting, "the url does not lead to a place below \(base)") }
-        let client: APIClient = APIClient(options, reach, nil)
+        let client: APIClient = APIClient(options, outbound, nil)
         let (access, answer): (Access, APIClient.Answer)
         do { access = try await self.access(url) } catch { throw CallFailure(.outage, error.message) }
         do throws(ConnectorError) {
@@ -78,8 +78,8 @@ final class ServiceClient: Sendable {
     private func access(_ url: URL) async throws(ConnectorError) -> Access {
         let task: Lookup = lookup.withLock { known in
             if let known, .now < known.until { return known.task }
-            let new: Lookup = Task { [former = known?.task, options, reach] in
-                let client: APIClient = APIClient(options, reach, nil)
+            let new: Lookup = Task { [former = known?.task, options, outbound] in
+                let client: APIClient = APIClient(options, outbound, nil)
                 if case .success(let last)? = await former?.value { client.token = last.token }
                 do throws(ConnectorError) {
                     return .success(

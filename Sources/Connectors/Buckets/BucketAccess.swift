@@ -10,7 +10,7 @@ struct BucketAccess: Sendable {
     /// What follows that. Empty for all objects.
     let pattern: String
     private let options: OptionValues
-    private let reach: Reach
+    private let outbound: OutboundAccess
 
     static let standardRegion: String = "us-east-1"
     static let options: [ConnectorOption] = [
@@ -22,13 +22,13 @@ struct BucketAccess: Sendable {
         ConnectorOption("secret_access_key", .secret, "Where the key's secret is.").inPlace,
     ]
 
-    init(_ options: OptionValues, _ reach: Reach) throws(OptionError) {
+    init(_ options: OptionValues, _ outbound: OutboundAccess) throws(OptionError) {
         let path: String = try options.required("path")
         let plain: Substring = path.prefix { $0 != "*" && $0 != "?" }
         address =
             plain.count == path.count
             ? path + (path.hasSuffix("/") ? "" : "/") : String(plain[...(plain.lastIndex(of: "/") ?? plain.startIndex)])
-        (pattern, self.options, self.reach) = (String(path.dropFirst(address.count)), options, reach)
+        (pattern, self.options, self.outbound) = (String(path.dropFirst(address.count)), options, outbound)
     }
 
     static func check(path: String, option: String) throws(OptionProblem) {
@@ -48,24 +48,24 @@ struct BucketAccess: Sendable {
     /// - Parameter isLent: whether the node's own may be used here in any case.
     func open(key: AWSCredentials.Key? = nil, isLent: Bool = false) async throws(ConnectorError) -> S3Bucket {
         let (id, endpoint): (String?, String?) = (options.text("access_key_id"), options.text("endpoint"))
-        if key == nil, id == nil, endpoint == nil, isLent || OwnIdentity.isLent(for: address) {
+        if key == nil, id == nil, endpoint == nil, isLent || AmbientIdentity.isLent(for: address) {
             var own: [String: String] = ProcessInfo.processInfo.environment
             if let region: String = options.text("region"), region != Self.standardRegion { own["AWS_REGION"] = region }
             var bucket = S3Bucket(try S3Location(address, environment: own))
-            bucket.hidden = reach.secrets.own?.buckets ?? []
+            bucket.hidden = outbound.secrets.own?.buckets ?? []
             return bucket
         }
-        let secret: String = try options.text("secret_access_key").map(reach.secrets.value) ?? ""
+        let secret: String = try options.text("secret_access_key").map(outbound.secrets.value) ?? ""
         let location: S3Location = try S3Location(
             address, environment: ["AWS_ENDPOINT_URL": endpoint ?? "", "AWS_REGION": options.text("region") ?? ""],
             key: key ?? AWSCredentials.Key(id: id ?? "", secret: secret))
-        return S3Bucket(location, client: try await reach.clients(for: location.server).first)
+        return S3Bucket(location, client: try await outbound.clients(for: location.server).first)
     }
 
     /// An error of the bucket, with what to do if the statement has no key.
     func failure(_ error: SnapshotError) -> ConnectorError {
         let lacksKey: Bool = options.text("access_key_id") == nil && "\(error)".contains("403")
-        let remedy: String = ". Set access_key_id and secret_access_key, or \(OwnIdentity.remedy(for: address))"
+        let remedy: String = ". Set access_key_id and secret_access_key, or \(AmbientIdentity.remedy(for: address))"
         return ConnectorError("\(error)" + (lacksKey ? remedy : ""))
     }
 }

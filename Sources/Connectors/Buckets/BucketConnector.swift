@@ -4,7 +4,7 @@ internal import Reading
 
 /// Reads the objects of a bucket as they appear, and writes changes to objects.
 struct BucketConnector: ConnectorKind {
-    let reach: Reach
+    let outbound: OutboundAccess
 
     let description: ConnectorDescription = ConnectorDescription(
         name: "s3",
@@ -45,11 +45,11 @@ struct BucketConnector: ConnectorKind {
     func spreadsTasks(of table: TableSchema) -> Bool { table.primaryKey.isEmpty }
 
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
-        try BucketSource(tables[0], BucketAccess(tables[0].context.options, reach))
+        try BucketSource(tables[0], BucketAccess(tables[0].context.options, outbound))
     }
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
-        try BucketSink(sink, context, BucketAccess(context.options, reach))
+        try BucketSink(sink, context, BucketAccess(context.options, outbound))
     }
 
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
@@ -60,7 +60,7 @@ struct BucketConnector: ConnectorKind {
         }
         let access: BucketAccess
         do throws(OptionError) {
-            access = try BucketAccess(probe.options, reach)
+            access = try BucketAccess(probe.options, outbound)
         } catch {
             throw ConnectorError(error.description)
         }

@@ -39,7 +39,7 @@ struct BucketSink: SinkTarget {
     }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
-        try await OwnThread().run { () async throws(ConnectorError) in try await write(batch) }
+        try await DedicatedThread().run { () async throws(ConnectorError) in try await write(batch) }
     }
 
     private func write(_ batch: SinkBatch) async throws(ConnectorError) {

@@ -79,7 +79,7 @@ struct BucketSource: SplitSource {
     private static let done: Int64 = -1
     /// A task takes at most so many objects from one list.
     private static let roundMax: Int = 20_000
-    private static let piecesBytes: Int = 2 << 20
+    private static let chunksBytes: Int = 2 << 20
 
     init(_ table: FedTable, _ access: BucketAccess) throws(OptionError) {
         (self.table, self.access) = (table, access)
@@ -154,7 +154,7 @@ struct BucketSource: SplitSource {
                 let open: FileCursor = if let cursor { cursor } else { try files.cursor(file.path) }
                 cursor = open
                 records = try open.read(
-                    bytesMax: Self.piecesBytes, recordsMax: toPass > 0 ? toPass : 50_000, collecting: toPass <= 0)
+                    bytesMax: Self.chunksBytes, recordsMax: toPass > 0 ? toPass : 50_000, collecting: toPass <= 0)
             } catch {
                 // One bad object must not keep all later ones out.
                 let failure: ConnectorError = object.naming(error, file, access)
@@ -168,7 +168,7 @@ struct BucketSource: SplitSource {
             last.add(records, to: table, from: origin)
             last.set(Self.split(object), to: Array("\(object.time) \(cursor?.mark.records ?? 0)".utf8))
         }
-        last.mark(RecordMark.end, origin, in: table)
+        last.mark(RecordMarker.end, origin, in: table)
         last.set(Self.split(object), to: Array("\(object.time) \(Self.done)".utf8))
         try await task.submit(last)
     }

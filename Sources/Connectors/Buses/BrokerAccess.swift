@@ -9,12 +9,12 @@ struct BrokerAccess: Sendable {
     let user: String?
     let usesTLS: Bool
     let options: OptionValues
-    private let reach: Reach
+    private let outbound: OutboundAccess
     /// What a library connects to, within ``connect(_:)``.
     private(set) var target: String
 
     /// How long a broker may take for an answer, and how long it may be silent before it counts as gone.
-    static let patience: Duration = .seconds(15)
+    static let timeout: Duration = .seconds(15)
 
     static func options(port: Int, tlsPort: Int) -> [ConnectorOption] {
         [
@@ -51,8 +51,8 @@ struct BrokerAccess: Sendable {
         }
     }
 
-    init(_ options: OptionValues, _ reach: Reach, port: Int, tlsPort: Int) throws(OptionError) {
-        (self.options, self.reach) = (options, reach)
+    init(_ options: OptionValues, _ outbound: OutboundAccess, port: Int, tlsPort: Int) throws(OptionError) {
+        (self.options, self.outbound) = (options, outbound)
         (host, user, usesTLS) = (try options.required("host"), options.text("user"), options.isOn("tls"))
         self.port = try options.integer("port").map { Int($0) } ?? (usesTLS ? tlsPort : port)
         target = host
@@ -64,7 +64,7 @@ struct BrokerAccess: Sendable {
     /// Tries the addresses that the node may reach. With TLS, libraries get the name, which the certificate must have.
     func connect<Link>(_ open: (BrokerAccess) async throws(ConnectorError) -> Link) async throws(ConnectorError) -> Link
     {
-        let addresses: [String] = try await reach.addresses(of: host, port: port)
+        let addresses: [String] = try await outbound.addresses(of: host, port: port)
         var access: BrokerAccess = self
         if usesTLS { return try await open(access) }
         for address in addresses.dropLast() {
@@ -85,7 +85,7 @@ struct BrokerAccess: Sendable {
     func secret(_ option: String) throws(ConnectorError) -> String? {
         guard let reference: String = options.text(option) else { return nil }
         do throws(ConnectorError) {
-            return try reach.secrets.value(reference)
+            return try outbound.secrets.value(reference)
         } catch {
             throw ConnectorError("option \"\(option)\": \(error.message)")
         }

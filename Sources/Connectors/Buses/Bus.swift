@@ -80,15 +80,15 @@ struct BusRefusal {
 
 /// The time by which a broker must have answered.
 struct BrokerDeadline {
-    private var end: ContinuousClock.Instant = .now + BrokerAccess.patience
+    private var end: ContinuousClock.Instant = .now + BrokerAccess.timeout
 
     /// How long a consumer waits for a first message, in milliseconds. It notices only then that it is cancelled.
-    static let moment: Int32 = 100
+    static let pollMilliseconds: Int32 = 100
 
-    mutating func renew() { end = .now + BrokerAccess.patience }
+    mutating func renew() { end = .now + BrokerAccess.timeout }
 
     func check(_ what: @autoclosure () -> String) throws(ConnectorError) {
         guard !Task.isCancelled else { throw .cancelled }
-        guard .now < end else { throw ConnectorError("\(what()) within \(BrokerAccess.patience)") }
+        guard .now < end else { throw ConnectorError("\(what()) within \(BrokerAccess.timeout)") }
     }
 }

@@ -13,12 +13,12 @@ actor BusSink: SinkTarget {
     private let format: RoutedFormat
     private let access: BrokerAccess
     private let connector: any BusConnector
-    private let thread: OwnThread = OwnThread()
+    private let thread: DedicatedThread = DedicatedThread()
     private var publisher: (any BusPublisher)?
     private var heart: Task<Void, Never>?
     /// The batch that is on its way, and how many of its slices have arrived.
     private var begun: (epoch: Epoch, slices: Int) = (0, 0)
-    private var kept: KeptText?
+    private var kept: CachedText?
     /// Whether the broker keeps each route's last message. A row is then known by its route, so that it leaves its old one.
     private let retains: Bool
 
@@ -96,9 +96,9 @@ actor BusSink: SinkTarget {
         let note: [Substring] = batch.record.note?.split(separator: ",") ?? []
         if begun.epoch != epoch { (begun, kept) = ((epoch, 0), nil) }
         let count: Int = max(1, part?.slices ?? note.first.flatMap { Int($0) } ?? 1)
-        let kept: KeptText =
+        let kept: CachedText =
             kept?.ifValid(for: batch)
-            ?? KeptText(SinkText(batch, of: sink, format, slices: count, isMessages: true), of: batch)
+            ?? CachedText(SinkText(batch, of: sink, format, slices: count, isMessages: true), of: batch)
         self.kept = kept
         let name: [UInt8] = Array("\(note.last ?? "")-".utf8)
         begun.slices = max(begun.slices, part?.slice ?? 0)
@@ -158,7 +158,7 @@ actor BusSink: SinkTarget {
         }
     }
 
-    private func send(_ slice: Int, _ range: Range<Int>?, _ kept: KeptText, name: [UInt8]) throws(ConnectorError) {
+    private func send(_ slice: Int, _ range: Range<Int>?, _ kept: CachedText, name: [UInt8]) throws(ConnectorError) {
         guard let publisher: any BusPublisher = self.publisher else { throw ConnectorError("the broker has gone") }
         let rows: SinkRows = kept.rows(ofSlice: slice)
         let range: Range<Int> = range ?? 0..<rows.count

@@ -94,7 +94,7 @@ struct BusSource: SplitSource {
             partitions: splits.indices.map { $0 % table.partitionCount })
         let lags: SplitLags = SplitLags(task)
         try await SplitLags.each(splits.indices.filter(task.owns)) { (number) async throws(ConnectorError) in
-            try await OwnThread().run { () async throws(ConnectorError) in
+            try await DedicatedThread().run { () async throws(ConnectorError) in
                 try await read(splits[number], number, positions, task, lags)
             }
         }
@@ -126,7 +126,7 @@ struct BusSource: SplitSource {
                 messages.ids?.store(in: &batch)
             } else if let since = silentSince, .now - since > .microseconds(table.schema.idleTimeout) {
                 silentSince = nil
-                batch.mark(RecordMark.idle, origin, in: table, partition: partition)
+                batch.mark(RecordMarker.idle, origin, in: table, partition: partition)
             }
             if consumer.position != stored {
                 stored = consumer.position

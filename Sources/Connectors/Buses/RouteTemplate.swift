@@ -30,7 +30,7 @@ struct RouteTemplate: Sendable {
     func append(_ columns: [Column], row: Int, escapes: Bool = true, value: inout [UInt8], to bytes: inout [UInt8]) {
         template.append(to: &bytes) { slot, bytes in
             guard !columns[slot.column].isNull(row) else { return bytes.append(Self.null) }
-            guard escapes, template.pieces.count > 1 else {
+            guard escapes, template.chunks.count > 1 else {
                 return TextFormat.append(columns[slot.column], row: row, to: &bytes)
             }
             value.removeAll(keepingCapacity: true)

@@ -6,7 +6,7 @@ internal import Dataflow
 /// Whoever fills it escapes the bytes of a value that would look like the text behind that value. So the result shows
 /// where each value ends, and different values give different results.
 struct RowTemplate: Sendable {
-    enum Piece {
+    enum Chunk {
         case text([UInt8])
         case column(Slot)
     }
@@ -42,7 +42,7 @@ struct RowTemplate: Sendable {
         }
     }
 
-    private(set) var pieces: [Piece] = []
+    private(set) var chunks: [Chunk] = []
 
     /// The columns with a text between them.
     init(prefix: String, joining indexes: [Int], with separator: String, columns: [ColumnSchema]) {
@@ -84,25 +84,25 @@ struct RowTemplate: Sendable {
 
     private mutating func add(_ text: Substring) {
         guard !text.isEmpty else { return }
-        guard case .text(let before)? = pieces.last else { return pieces.append(.text(Array(text.utf8))) }
-        pieces[pieces.count - 1] = .text(before + text.utf8)
+        guard case .text(let before)? = chunks.last else { return chunks.append(.text(Array(text.utf8))) }
+        chunks[chunks.count - 1] = .text(before + text.utf8)
     }
 
     private mutating func add(column: Int, of columns: [ColumnSchema]) {
         var separator: [UInt8] = []
-        var place: Int = pieces.count - 1
-        if case .text(let text)? = pieces.last {
+        var place: Int = chunks.count - 1
+        if case .text(let text)? = chunks.last {
             separator = text
             place -= 1
         }
-        if place >= 0, case .column(var previous) = pieces[place] {
+        if place >= 0, case .column(var previous) = chunks[place] {
             previous.separator = separator
-            pieces[place] = .column(previous)
+            chunks[place] = .column(previous)
         }
-        pieces.append(.column(Slot(column: column, type: columns[column].type, isAtStart: pieces.isEmpty)))
+        chunks.append(.column(Slot(column: column, type: columns[column].type, isAtStart: chunks.isEmpty)))
     }
 
-    private var slots: [Slot] { pieces.compactMap { if case .column(let slot) = $0 { slot } else { nil } } }
+    private var slots: [Slot] { chunks.compactMap { if case .column(let slot) = $0 { slot } else { nil } } }
 
     var columns: [Int] { slots.map(\.column) }
 
@@ -122,8 +122,8 @@ struct RowTemplate: Sendable {
 
     /// - Parameter value: appends that of a column.
     func append(to bytes: inout [UInt8], value: (Slot, inout [UInt8]) -> Void) {
-        for piece in pieces {
-            switch piece {
+        for chunk in chunks {
+            switch chunk {
             case .text(let text): bytes.append(contentsOf: text)
             case .column(let slot): value(slot, &bytes)
             }

@@ -36,7 +36,7 @@ extension Capture {
         idle.append(chunk.link)
         table.state?.copy?.rows += Int64(chunk.rows.count)
         table.storeRefusedKeys(adding: chunk.rows.refused)
-        if let misfit: Misfit = chunk.rows.misfit { table.state?.misfit = misfit }
+        if let schemaMismatch: SchemaMismatch = chunk.rows.schemaMismatch { table.state?.misfit = schemaMismatch }
         return chunk
     }
 
@@ -74,7 +74,7 @@ extension Capture {
         to batch: inout TaskBatch
     ) throws(ConnectorError) {
         endCopy(of: table, &batch)
-        guard chunk.rows.misfit == nil else {
+        guard chunk.rows.schemaMismatch == nil else {
             table.numbers = nil
             table.state?.numbering = nil
             return
@@ -91,7 +91,7 @@ extension Capture {
         for changes in chunk.changes { try tables.add(changes, [], of: table, to: &batch) }
     }
 
-    /// Gives the ``FirstCopyMark`` to the tables that are complete without a copy in this release.
+    /// Gives the ``FirstCopyMarker`` to the tables that are complete without a copy in this release.
     func markComplete(_ tables: [CapturedTable], in batch: inout TaskBatch) {
         for table in tables where table.state != nil && table.state?.copy?.keepsRowsRight != false {
             markComplete(table, in: &batch)
@@ -99,7 +99,7 @@ extension Capture {
     }
 
     private func markComplete(_ table: CapturedTable, in batch: inout TaskBatch) {
-        if !exchange(&table.wasComplete, with: true) { FirstCopyMark.set(for: table.fed, in: &batch) }
+        if !exchange(&table.wasComplete, with: true) { FirstCopyMarker.set(for: table.fed, in: &batch) }
     }
 
     /// Gives work to the readers that have none. Returns whether a table is being copied.
@@ -139,8 +139,8 @@ extension Capture {
             copy.readChunk(
                 after: copy.second?.lastKey ?? progress.after, only: progress.only,
                 with: idle.popLast() ?? DatabaseLink(source.access),
-                loan: table.wantsHelp ? loans.lend(table, readers: table.number("tasks")) : nil,
-                findsMisfit: table.canCopyAgain && progress.protectsRows
+                lease: table.wantsHelp ? leases.lend(table, readers: table.number("tasks")) : nil,
+                findsSchemaMismatch: table.canCopyAgain && progress.protectsRows
                     && !state.binding.mirrorsColumns(in: table.fed.schema))
             (free, served) = (free - 1, served + step + 1)
             break

@@ -4,7 +4,7 @@ internal import Log
 internal import Reading
 
 /// Lets look-ups between the tables of one connection wait while the table that they look into lacks changes.
-/// See ``RecordMark/hold``.
+/// See ``RecordMarker/hold``.
 extension Capture {
     /// Appends the marks of new holds. They come in an append of their own, so that all events of the next one wait.
     func beginHolds(_ tables: CapturedTables) async throws(ConnectorError) {

@@ -9,7 +9,7 @@ final class Capture {
     private let session: any DatabaseSession
     let task: SourceTask
     let stream: any ChangeStream
-    let loans: ChunkLoans
+    let leases: ChunkLeases
     /// The readers of chunks that have nothing to do.
     var idle: [DatabaseLink] = []
     /// The table whose turn it is to get a reader.
@@ -33,7 +33,7 @@ final class Capture {
     var isMySQL: Bool { session.isMySQL }
 
     init(_ source: CaptureSource, _ session: any DatabaseSession, _ stream: any ChangeStream, _ task: SourceTask) {
-        (self.source, self.session, self.stream, self.task, loans) = (source, session, stream, task, ChunkLoans(task))
+        (self.source, self.session, self.stream, self.task, leases) = (source, session, stream, task, ChunkLeases(task))
         watch = CatalogueWatch(session, stream, task)
     }
 
@@ -67,8 +67,8 @@ final class Capture {
             try tables.take(into: &batch)
             try await beginHolds(tables)
             for table in tables.all where table.copy != nil { try await addChunks(of: table, tables, to: &batch) }
-            try await loans.recallAbandoned(of: tables)
-            try await loans.exchange(&batch, tables)
+            try await leases.recallAbandoned(of: tables)
+            try await leases.exchange(&batch, tables)
             for table in tables.all {
                 // Before that, a column that looks new or dropped may turn out to be a renamed one.
                 if let changes: [SchemaChange] = table.changes, changes != table.toldChanges,
@@ -106,12 +106,12 @@ final class Capture {
             }
             let isCopying: Bool = try await readChunks(of: tables)
             try stream.confirm(synced.offset.load(ordering: .acquiring))
-            let patience: Duration = try watch.lookBeforeReading(tables)
-            behindSince = try await stream.read(into: tables, patience: isCopying ? .milliseconds(2) : patience)
+            let timeout: Duration = try watch.lookBeforeReading(tables)
+            behindSince = try await stream.read(into: tables, timeout: isCopying ? .milliseconds(2) : timeout)
             // MySQL's library cannot read without waiting.
             guard tables.hasRecords, !isCopying, !isMySQL, behindSince == nil else { continue }
             try await task.gather(tables.committedBytes) { () async throws(ConnectorError) in
-                behindSince = try await stream.read(into: tables, patience: .zero)
+                behindSince = try await stream.read(into: tables, timeout: .zero)
                 return behindSince == nil ? tables.committedBytes : .max
             }
         }
@@ -141,7 +141,7 @@ final class Capture {
         for fed in task.tables {
             let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(fed)])
             all.append(CapturedTable(fed, name: fed.schema.remoteName, state: state, isMySQL: isMySQL))
-            all.last?.wasComplete = FirstCopyMark.isSet(for: fed, in: positions)
+            all.last?.wasComplete = FirstCopyMarker.isSet(for: fed, in: positions)
             all.last?.isHeld = positions[CapturedTable.holdName(fed)] != nil
             all.last?.toldChanges = try [SchemaChange](of: fed.schema.topic, in: positions)
         }
@@ -163,7 +163,7 @@ final class Capture {
             throw ConnectorError(CapturedTables.otherServer(first.name))
         }
         for table in all {
-            table.mendAfterLoans()
+            table.repairAfterLeases()
             guard let start: RowNumbers.Start = table.state?.numbering else { continue }
             table.numbers = try await RowNumbers.read(table.fed, from: start, task)
         }
@@ -202,8 +202,8 @@ final class Capture {
 
     private func show(_ table: CapturedTable) {
         var failure: String? = table.trouble ?? table.copy?.failure
-        if failure == nil, table.state?.copy == nil, let misfit: Misfit = table.state?.misfit {
-            failure = ([misfit.text(for: table.fed.schema)] + table.warnings).joined(separator: "; ")
+        if failure == nil, table.state?.copy == nil, let schemaMismatch: SchemaMismatch = table.state?.misfit {
+            failure = ([schemaMismatch.text(for: table.fed.schema)] + table.warnings).joined(separator: "; ")
         }
         if table.fed.schema.continuesAfterGaps { table.state?.lack = nil }
         if let lack: String = table.state?.lack {

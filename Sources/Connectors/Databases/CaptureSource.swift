@@ -19,7 +19,7 @@ struct CaptureSource: SplitSource {
         var proof: TaskBatch = TaskBatch()
         proof.set(Self.streamName, to: positions[Self.streamName] ?? [])
         try await task.append(proof)
-        try await ChunkLoans(task).recallAll()
+        try await ChunkLeases(task).recallAll()
 
         var slot: SlotClaim = try SlotClaim(positions, token: task.token, session)
         let known: StreamPosition? = try StoredJSON.value(positions[Self.streamName])
@@ -58,7 +58,7 @@ struct CaptureSource: SplitSource {
     }
 
     func drop(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
-        try await ChunkLoans(task).recallAll()
+        try await ChunkLeases(task).recallAll()
         let positions: [String: [UInt8]] = try await task.positions()
         // Nothing is made on the server before the log has a position.
         if positions[Self.streamName] != nil, access.kind.spelling != .mySQL {
@@ -81,7 +81,7 @@ struct CaptureSource: SplitSource {
             }
         }
         let names: [String] =
-            CapturedTable.positionNames(table) + [FirstCopyMark.name(table), CapturedTable.holdName(table)]
+            CapturedTable.positionNames(table) + [FirstCopyMarker.name(table), CapturedTable.holdName(table)]
         try await task.removePositions { task.tables.isEmpty || names.contains($0) }
     }
 

@@ -53,7 +53,7 @@ struct CaptureState: Sendable, Equatable, Codable {
     /// See ``RowEncoder/refused``.
     var refused: Set<UInt64>?
     /// Why the newest copy removes no rows.
-    var misfit: Misfit?
+    var misfit: SchemaMismatch?
     /// Whether the stream has had a column that the catalogue did not show.
     var hasMissedColumn: Bool?
     /// Whether it gets no changes, such as until one of its columns is accepted.

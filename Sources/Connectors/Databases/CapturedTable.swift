@@ -29,9 +29,9 @@ final class CapturedTable {
     let hasOldRows: Bool
     /// nil unless chunks are being read.
     var copy: TableCopy? { willSet { if newValue == nil, copy?.mayRevive == true { state?.copy?.mayRevive = true } } }
-    /// See ``FirstCopyMark``.
+    /// See ``FirstCopyMarker``.
     var wasComplete: Bool = false
-    /// Whether its partitions have a ``RecordMark/hold`` that has not ended.
+    /// Whether its partitions have a ``RecordMarker/hold`` that has not ended.
     var isHeld: Bool = false
     /// What this run of the task has last told the log.
     var declaredPhase: SourcePhase?
@@ -39,7 +39,7 @@ final class CapturedTable {
     var commitNumbers: [Int32] = []
     var largeCommitNumber: Int32 = 0
     /// Where the open transaction's records begin. nil if it has none for this table.
-    var start: RowEncoder.Mark?
+    var start: RowEncoder.Position?
     /// The open transaction's records before those in ``rows``, if it is large.
     var spooled: [PackedRecords] = []
     /// All records of a large transaction that was committed after those in ``rows``.
@@ -107,7 +107,7 @@ final class CapturedTable {
     }
 
     /// Call it when chunks of other nodes were given up. Reading them again mends all but rows that they have revived.
-    func mendAfterLoans() {
+    func repairAfterLeases() {
         if state?.copy?.mayRevive == true || copy?.mayRevive == true { copyAgain(because: "") }
     }
 }

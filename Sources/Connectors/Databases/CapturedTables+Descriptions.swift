@@ -153,7 +153,9 @@ extension CapturedTables {
             old?.narrow?.allSatisfy((narrow + frozen + found.addressColumns(unknownTo: was)).contains) == false
         {
             copyAgain(table, because: "a column is now wide enough for its values")
-        } else if let misfit: Misfit = state.misfit, misfit.columns != Misfit.signature(of: schema) {
+        } else if let schemaMismatch: SchemaMismatch = state.misfit,
+            schemaMismatch.columns != SchemaMismatch.signature(of: schema)
+        {
             copyAgain(table, because: "its rows may fit the source's new columns")
         } else if table.rows.isNumbered, table.numbers == nil, state.copy == nil {
             copyAgain(table, because: "it has no key, and its rows must be counted anew")

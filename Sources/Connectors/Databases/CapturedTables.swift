@@ -58,7 +58,7 @@ final class CapturedTables {
 
     private func spill() throws(ConnectorError) {
         for table in touched {
-            if let start: RowEncoder.Mark = table.start {
+            if let start: RowEncoder.Position = table.start {
                 table.spooled += try spool.keep(table.rows.take(from: start))
             }
         }
@@ -77,7 +77,7 @@ final class CapturedTables {
             committedBytes += Self.batchBytes
         }
         for table in touched {
-            guard let start: RowEncoder.Mark = table.start.take(), table.rows.size > start.size else { continue }
+            guard let start: RowEncoder.Position = table.start.take(), table.rows.size > start.size else { continue }
             if !table.rows.hasKey, table.state?.copy != nil {
                 // Without a key, a row must not come both from the stream and from the copy.
                 let records: RecordSet = table.rows.take(from: start)
@@ -112,7 +112,7 @@ final class CapturedTables {
         for table in all where table.rows.size > 0 || !table.committed.isEmpty {
             number(table)
             let commits: [Int32] = exchange(&table.commitNumbers, with: [])
-            if table.mayOverflow, try hasMisfit(table) {
+            if table.mayOverflow, try hasSchemaMismatch(table) {
                 _ = table.rows.take()
                 table.committed = []
                 table.state?.binding.overflows = true
@@ -122,7 +122,7 @@ final class CapturedTables {
             }
             let hasOrder: Bool = table.fed.schema.hasCommitOrder
             let records: RecordSet = hasOrder ? table.rows.take(placedAt: commits) : table.rows.take()
-            let pieces: [PackedRecords] = exchange(&table.committed, with: [])
+            let chunks: [PackedRecords] = exchange(&table.committed, with: [])
             table.storeRefusedKeys()
             // The next copy numbers all rows anew.
             if table.rows.isNumbered, table.state?.copy != nil || table.trouble != nil || table.state?.misfit != nil {
@@ -130,30 +130,32 @@ final class CapturedTables {
             }
             if table.needsSecondCopy {
                 // The chunks of a copy that has not begun will have these changes.
-                try table.copy?.second?.add(records, pieces)
+                try table.copy?.second?.add(records, chunks)
                 // A look-up is never corrected, so it needs each change when it is committed.
                 guard table.fed.schema.use?.isLookedUp == true else { continue }
             }
-            try add(records, pieces, of: table, to: &batch, placed, commit: hasOrder ? table.largeCommitNumber : nil)
+            try add(records, chunks, of: table, to: &batch, placed, commit: hasOrder ? table.largeCommitNumber : nil)
         }
         committedBytes = 0
-        for table in all where table.rows.labels.takeNews() { try look(at: table) }
+        for table in all where table.rows.labels.takeUpdates() { try look(at: table) }
     }
 
-    private func hasMisfit(_ table: CapturedTable) throws(ConnectorError) -> Bool {
-        for piece in table.committed {
+    private func hasSchemaMismatch(_ table: CapturedTable) throws(ConnectorError) -> Bool {
+        for chunk in table.committed {
             let records: RecordSet
-            do { records = try piece.unpacked() } catch { throw ConnectorError(error.message) }
-            if Misfit.first(among: records, hasKey: table.rows.hasKey, for: table.fed.schema) != nil { return true }
+            do { records = try chunk.unpacked() } catch { throw ConnectorError(error.message) }
+            if SchemaMismatch.first(among: records, hasKey: table.rows.hasKey, for: table.fed.schema) != nil {
+                return true
+            }
         }
-        return Misfit.first(in: table.rows, for: table.fed.schema) != nil
+        return SchemaMismatch.first(in: table.rows, for: table.fed.schema) != nil
     }
 
     /// Adds records, and then those that wait on disk. It numbers them if the table needs that.
     ///
-    /// - Parameter commit: the number of the transaction that the pieces are of.
+    /// - Parameter commit: the number of the transaction that the chunks are of.
     func add(
-        _ records: RecordSet, _ pieces: [PackedRecords], of table: CapturedTable, to batch: inout TaskBatch,
+        _ records: RecordSet, _ chunks: [PackedRecords], of table: CapturedTable, to batch: inout TaskBatch,
         _ spool: RecordSpool = RecordSpool(), commit: Int32? = nil
     ) throws(ConnectorError) {
         func keyed(_ records: RecordSet) throws(ConnectorError) -> RecordSet {
@@ -165,8 +167,8 @@ final class CapturedTables {
             return table.numbers?.number(records, table.rows.fields) ?? records
         }
         batch.add(try keyed(records), to: table.fed)
-        try spool.add(pieces, of: table.fed, to: &batch) { (piece) throws(ConnectorError) in
-            let records: RecordSet = try keyed(piece)
+        try spool.add(chunks, of: table.fed, to: &batch) { (chunk) throws(ConnectorError) in
+            let records: RecordSet = try keyed(chunk)
             return commit.map { records.with(places: Array(repeating: $0, count: records.count)) } ?? records
         }
         if table.numbers?.isAstray == true {

@@ -33,15 +33,15 @@ final class CatalogueWatch {
     private var stoppedCount = 0
 
     /// How long the stream may take to explain a transaction, before lost keys and fingerprints are looked for.
-    private static let keyPatience: Duration = .milliseconds(10)
-    private static let fingerprintPatience: Duration = .milliseconds(100)
+    private static let keyTimeout: Duration = .milliseconds(10)
+    private static let fingerprintTimeout: Duration = .milliseconds(100)
     /// The bounds of the pause between two looks that records wait for.
     private static let vouchingPauses: ClosedRange<Duration> = .milliseconds(50) ... .milliseconds(250)
     private static let routineInterval: Duration = .seconds(10)
     private static let descriptionInterval: Duration = .seconds(60)
     /// The longest read of a stream that has just moved, and of one that has not.
-    private static let busyPatience: Duration = .milliseconds(10)
-    private static let idlePatience: Duration = .milliseconds(100)
+    private static let busyTimeout: Duration = .milliseconds(10)
+    private static let idleTimeout: Duration = .milliseconds(100)
 
     init(_ session: any DatabaseSession, _ stream: any ChangeStream, _ task: SourceTask) {
         self.session = session
@@ -54,12 +54,12 @@ final class CatalogueWatch {
     /// Call it before each read of the stream. Returns how long that read may wait for a change.
     func lookBeforeReading(_ tables: CapturedTables) throws(ConnectorError) -> Duration {
         let hasMoved: Bool = exchange(&readOffset, with: stream.position.offset) != stream.position.offset
-        let patience: Duration = hasMoved ? Self.busyPatience : Self.idlePatience
-        guard let doubt: Instant = stream.keysInDoubtSince else { return patience }
-        let wait: Duration = max(doubt + Self.keyPatience, keysAllowed) - .now
-        guard wait <= .zero else { return min(max(wait, .milliseconds(1)), patience) }
+        let timeout: Duration = hasMoved ? Self.busyTimeout : Self.idleTimeout
+        guard let doubt: Instant = stream.keysInDoubtSince else { return timeout }
+        let wait: Duration = max(doubt + Self.keyTimeout, keysAllowed) - .now
+        guard wait <= .zero else { return min(max(wait, .milliseconds(1)), timeout) }
         try lookForLostKeys(tables)
-        return Self.busyPatience
+        return Self.busyTimeout
     }
 
     /// The database refuses its users' updates of a published table that has lost its key. So that is looked for at
@@ -80,11 +80,11 @@ final class CatalogueWatch {
     /// such as a partition with rows that was attached, answers would show a state that the database never had.
     func vouch(for tables: CapturedTables) async throws(ConnectorError) {
         guard tables.hasRecords else { return }
-        let due: Instant = max(.now + Self.keyPatience, vouchingAllowed)
+        let due: Instant = max(.now + Self.keyTimeout, vouchingAllowed)
         while stream.mayHideAlteration {
             let wait: Duration = due - .now
             guard wait > .zero, !tables.isFull else { return try compareFingerprints(of: tables) }
-            _ = try await stream.read(into: tables, patience: min(wait, try lookBeforeReading(tables)))
+            _ = try await stream.read(into: tables, timeout: min(wait, try lookBeforeReading(tables)))
         }
     }
 
@@ -92,7 +92,7 @@ final class CatalogueWatch {
     func look(at tables: CapturedTables, behindSince: Int64?, into batch: inout TaskBatch) throws(ConnectorError) {
         tables.settleClaims(at: stream.position.offset)
         let now: Instant = .now
-        let isInDoubt: Bool = stream.tablesInDoubtSince.map { now >= $0 + Self.fingerprintPatience } ?? false
+        let isInDoubt: Bool = stream.tablesInDoubtSince.map { now >= $0 + Self.fingerprintTimeout } ?? false
         if now >= routineDue {
             heldBytes = try stream.heldBytes()
             try stream.checkServer()

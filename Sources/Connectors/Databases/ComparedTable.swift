@@ -8,8 +8,8 @@ extension DatabaseConnector: ComparingConnector {
     /// A source that polls less often cannot be waited for.
     private static let pollIntervalMax: Duration = .seconds(10)
 
-    func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
-        -> any Counterpart
+    func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+        -> any RemoteSide
     {
         let (schema, options): (TableSchema, OptionValues) = (table.schema, table.context.options)
         let interval: Duration? = options.text("cursor").map { _ in
@@ -22,7 +22,7 @@ extension DatabaseConnector: ComparingConnector {
         }
         let state: CaptureState? = try StoredJSON.value(positions[CapturedTable.positionName(table)])
         let link: DatabaseLink = DatabaseLink(try access(options))
-        return try await link.run { session throws(ConnectorError) -> any Counterpart in
+        return try await link.run { session throws(ConnectorError) -> any RemoteSide in
             guard var remote: RemoteTable = try session.describe(schema.remoteName) else {
                 throw ConnectorError("the database has no table \(schema.remoteName), or the user may not see it")
             }
@@ -74,8 +74,8 @@ extension DatabaseConnector: ComparingConnector {
         return side
     }
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
-        async throws(ConnectorError) -> any Counterpart
+    func remoteSide(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any RemoteSide
     {
         let link: DatabaseLink = DatabaseLink(try access(options))
         return try await link.run { session throws(ConnectorError) -> ComparedTable in
@@ -99,7 +99,7 @@ extension DatabaseConnector: ComparingConnector {
 
 /// A database's table, for comparing it with ours. Both sides sort their rows into buckets by key, and sum up hashes of
 /// their texts. Only buckets with different sums are read. Typed values then decide, so another spelling costs only time.
-private struct ComparedTable: Counterpart {
+private struct ComparedTable: RemoteSide {
     enum Role: Sendable {
         case source(TableSchema, pollsEvery: Duration?)
         case sink(SinkTable)
@@ -296,7 +296,7 @@ private struct ComparedTable: Counterpart {
 
 extension DatabaseLink {
     /// Holds once a capture has all that the database has now.
-    fileprivate func barrier(for own: TableSchema) async throws(ConnectorError) -> Counterpart.Barrier {
+    fileprivate func barrier(for own: TableSchema) async throws(ConnectorError) -> RemoteSide.Barrier {
         let end: UInt64 = try await run { session throws(ConnectorError) in
             try session.query("BEGIN")
             return try session.endSnapshot()

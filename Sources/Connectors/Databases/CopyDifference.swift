@@ -20,9 +20,10 @@ struct CopyDifference: Sendable {
         let ends: [Int64] = try await task.ends(of: table)
         let starts: [Int64] = try await task.beginnings(of: table)
         var comparison = CopyComparison(table, task, offsets: zip(starts, ends).map { min($0, $1)..<$1 }, copy: copy)
-        // With `newest_by`, a key's last record need not be its row. Until an era has ends, its records have no known values.
+        // With `newest_by`, a key's last record need not be its row. Until a schema version has ends, its records have no known values.
         var isComparable: Bool =
-            table.schema.options["newest_by"] == nil && table.schema.lineage?.eras.contains { $0.ends == nil } != true
+            table.schema.options["newest_by"] == nil
+            && table.schema.lineage?.schemaVersions.contains { $0.ends == nil } != true
         if isComparable { isComparable = try await comparison.run() }
         let spool = RecordSpool()
         var deletions: [PackedRecords]? = []
@@ -46,7 +47,7 @@ private struct CopyComparison {
     /// For each partition.
     private let offsets: [Range<Int64>]
     private let copy: [PackedRecords]
-    /// For each record of each piece of the copy, whether the table has that row already.
+    /// For each record of each chunk of the copy, whether the table has that row already.
     private var isUnchanged: [[Bool]]
     /// For each partition, the offsets of the rows that the copy lacks.
     private var goneRows: [[Int64]]
@@ -77,8 +78,8 @@ private struct CopyComparison {
             guard isRead else { return false }
         }
         let decoder: SourceDecoder = decoder(partition: 0, isOfLog: false)
-        for (index, piece) in copy.enumerated() {
-            let batch = RecordBatch(firstOffset: 0, appendTime: WallClock.microseconds, records: try Self.unpack(piece))
+        for (index, chunk) in copy.enumerated() {
+            let batch = RecordBatch(firstOffset: 0, appendTime: WallClock.microseconds, records: try Self.unpack(chunk))
             try copied.add(steps(in: batch, decoder, part: index))
         }
         for share in 0..<logged.shareCount { try compare(share: share, of: logged, with: copied) }
@@ -114,7 +115,7 @@ private struct CopyComparison {
     /// A deletion for each row that the copy lacks. nil if records were deleted meanwhile.
     func deletions(in spool: RecordSpool) async throws(ConnectorError) -> [PackedRecords]? {
         let schema: TableSchema = table.schema
-        var pieces: [PackedRecords] = []
+        var chunks: [PackedRecords] = []
         var records = RecordSet()
         for (partition, gone) in goneRows.enumerated() {
             guard let first: Int64 = gone.min(), let last: Int64 = gone.max() else { continue }
@@ -129,24 +130,24 @@ private struct CopyComparison {
                     write(row, &key)
                     records.append(key: key, value: nil)
                 }
-                if records.bytes.count >= RecordSpool.pieceBytes {
-                    pieces += try spool.keep(exchange(&records, with: RecordSet()))
+                if records.bytes.count >= RecordSpool.chunkBytes {
+                    chunks += try spool.keep(exchange(&records, with: RecordSet()))
                 }
                 return true
             }
             guard isRead else { return nil }
         }
-        return pieces + (try spool.keep(records))
+        return chunks + (try spool.keep(records))
     }
 
     /// The copy without the rows that the table has already.
     func changedRecords(in spool: RecordSpool) throws(ConnectorError) -> [PackedRecords] {
-        var pieces: [PackedRecords] = []
-        for (piece, unchanged) in zip(copy, isUnchanged) where unchanged.contains(false) {
+        var chunks: [PackedRecords] = []
+        for (chunk, unchanged) in zip(copy, isUnchanged) where unchanged.contains(false) {
             let parts: [UInt16] = unchanged.map { $0 ? 1 : 0 }
-            pieces += try spool.keep(try Self.unpack(piece).split(by: parts, into: 2, placesFrom: nil)[0])
+            chunks += try spool.keep(try Self.unpack(chunk).split(by: parts, into: 2, placesFrom: nil)[0])
         }
-        return pieces
+        return chunks
     }
 
     // MARK: Reading
@@ -157,9 +158,9 @@ private struct CopyComparison {
         return SourceDecoder(schema: schema.withoutLateness, partition: partition, isAmended: isOfLog)
     }
 
-    private static func unpack(_ piece: PackedRecords) throws(ConnectorError) -> RecordSet {
+    private static func unpack(_ chunk: PackedRecords) throws(ConnectorError) -> RecordSet {
         guard !Task.isCancelled else { throw .cancelled }
-        do throws(LogError) { return try piece.unpacked() } catch { throw ConnectorError(error.message) }
+        do throws(LogError) { return try chunk.unpacked() } catch { throw ConnectorError(error.message) }
     }
 
     /// Returns false if `body` does, or if the log no longer has these records.
@@ -172,7 +173,7 @@ private struct CopyComparison {
             guard let batches: [RecordBatch] = try await task.read(table, partition: partition, from: offset),
                 let end: Int64 = batches.last?.end, end > offset
             else { return false }
-            let next: Int64 = min(end, range.upperBound, serving.endOfEra(at: offset, in: partition))
+            let next: Int64 = min(end, range.upperBound, serving.endOfSchemaVersion(at: offset, in: partition))
             for case let batch? in batches.map({ $0.slice(offset..<next) }) {
                 guard try body(batch) else { return false }
             }

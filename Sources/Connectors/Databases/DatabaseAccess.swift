@@ -12,7 +12,7 @@ struct DatabaseAccess: Sendable {
     let user: String
     let security: Security
     private let options: OptionValues
-    private let reach: Reach
+    private let outbound: OutboundAccess
 
     static func options(port: Int) -> [ConnectorOption] {
         [
@@ -35,10 +35,10 @@ struct DatabaseAccess: Sendable {
         ]
     }
 
-    init(_ kind: any (DatabaseSession & SendableMetatype).Type, _ options: OptionValues, _ reach: Reach)
+    init(_ kind: any (DatabaseSession & SendableMetatype).Type, _ options: OptionValues, _ outbound: OutboundAccess)
         throws(OptionError)
     {
-        (self.kind, self.options, self.reach) = (kind, options, reach)
+        (self.kind, self.options, self.outbound) = (kind, options, outbound)
         (host, database) = (try options.required("host"), try options.required("database"))
         (user, port) = (try options.required("user"), Int(try options.integer("port") ?? Int64(kind.product.port)))
         security =
@@ -48,7 +48,7 @@ struct DatabaseAccess: Sendable {
     /// The user's own publication in PostgreSQL.
     var publication: String? { options.text("publication") }
 
-    /// Call it on an ``OwnThread``.
+    /// Call it on a ``DedicatedThread``.
     func connect() async throws(ConnectorError) -> any DatabaseSession { try kind.init(self, hosts: await hosts()) }
 
     func hosts() async throws(ConnectorError) -> [String] {
@@ -58,12 +58,12 @@ struct DatabaseAccess: Sendable {
             throw ConnectorError(
                 "the option host must be one name or address, without a scheme, a user or a path", isFinal: true)
         }
-        return try await reach.addresses(of: host, port: port)
+        return try await outbound.addresses(of: host, port: port)
     }
 
     func secret(_ option: String) throws(ConnectorError) -> String? {
         guard let reference: String = options.text(option) else { return nil }
-        return try reach.secrets.value(reference)
+        return try outbound.secrets.value(reference)
     }
 
     /// A secret for a library that reads only files.
@@ -91,7 +91,7 @@ struct DatabaseAccess: Sendable {
     static let connectTimeout: Duration = .seconds(10)
     /// How long a statement may go without a byte of its answer.
     static let silenceMax: Duration = .seconds(600)
-    /// The same for a stream, whose server sends signs of life.
+    /// The same for a stream, whose server sends heartbeats.
     static let streamSilenceMax: Duration = .seconds(60)
 }
 
@@ -99,7 +99,7 @@ struct DatabaseAccess: Sendable {
 // SAFETY: only the thread uses `session`, for one call at a time.
 final class DatabaseLink: @unchecked Sendable {
     private let access: DatabaseAccess
-    private let thread: OwnThread = OwnThread()
+    private let thread: DedicatedThread = DedicatedThread()
     private var session: (any DatabaseSession)?
 
     init(_ access: DatabaseAccess) { self.access = access }

@@ -7,11 +7,11 @@ internal import Reading
 struct DatabaseConnector: ConsumingConnector {
     let description: ConnectorDescription
     let kind: any (DatabaseSession & SendableMetatype).Type
-    let reach: Reach
+    let outbound: OutboundAccess
     private let pools: LinkPool.All = LinkPool.All()
 
-    init(_ kind: any (DatabaseSession & SendableMetatype).Type, reach: Reach) {
-        (self.kind, self.reach) = (kind, reach)
+    init(_ kind: any (DatabaseSession & SendableMetatype).Type, outbound: OutboundAccess) {
+        (self.kind, self.outbound) = (kind, outbound)
         let table: ConnectorOption = ConnectorOption(
             "table", .text, "The database's table, with or without its schema.", example: "table = 'public.orders'")
         let memory: ConnectorOption = ConnectorOption(
@@ -95,7 +95,7 @@ struct DatabaseConnector: ConsumingConnector {
 
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
         let options: OptionValues = tables[0].context.options
-        let access: DatabaseAccess = try DatabaseAccess(kind, options, reach)
+        let access: DatabaseAccess = try DatabaseAccess(kind, options, outbound)
         guard let cursor: String = options.text("cursor") else {
             return CaptureSource(access: access, options: options)
         }
@@ -104,13 +104,13 @@ struct DatabaseConnector: ConsumingConnector {
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
         DatabaseSink(
-            sink, pools.pool(for: try DatabaseAccess(kind, context.options, reach), context.options),
+            sink, pools.pool(for: try DatabaseAccess(kind, context.options, outbound), context.options),
             table: try context.options.required("table"),
             followsColumns: context.options.isOn(ConnectorOption.followColumns.name))
     }
 
     func access(_ options: OptionValues) throws(ConnectorError) -> DatabaseAccess {
-        do throws(OptionError) { return try DatabaseAccess(kind, options, reach) } catch {
+        do throws(OptionError) { return try DatabaseAccess(kind, options, outbound) } catch {
             throw ConnectorError(error.description)
         }
     }
@@ -127,7 +127,7 @@ struct DatabaseConnector: ConsumingConnector {
             let table = try SinkTable(sink, named: probe.options.text("table") ?? "", session)
             let follows: Bool = OptionValues("", sink.options, [.followColumns]).isOn(
                 ConnectorOption.followColumns.name)
-            findings.misfits = try table.misfits(session, follows: follows)
+            findings.schemaMismatches = try table.schemaMismatches(session, follows: follows)
             if probe.positions == nil { findings.missing = try table.missing(session) }
         case .source(let table):
             guard var remote: RemoteTable = try session.describe(table.remoteName) else {

@@ -105,6 +105,6 @@ extension CapturedTables {
             }
         }
         return SourceProgress.Report(
-            SourceMark(offsets: [position.offset], gtids: position.gtids), obstacles: obstacles)
+            SourceOffsets(offsets: [position.offset], gtids: position.gtids), obstacles: obstacles)
     }
 }

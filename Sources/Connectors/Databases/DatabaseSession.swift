@@ -3,7 +3,7 @@ internal import Dataflow
 
 /// A connection to a database, and what differs from one database to the next.
 ///
-/// Its calls block, so it lives on an ``OwnThread``. They end soon after the task is cancelled. After an error, a
+/// Its calls block, so it lives on a ``DedicatedThread``. They end soon after the task is cancelled. After an error, a
 /// transaction may still be open.
 protocol DatabaseSession: AnyObject, TransactionLister {
     /// The name of the connector, the name of the product, and its usual port.
@@ -188,7 +188,7 @@ protocol ChangeStream: AnyObject {
     var position: StreamPosition { get }
     /// Adds whole transactions to their tables. Returns when there are some and no more are waiting, when the tables
     /// have enough, or after about this time. Its answer is the commit time of the last one if more are waiting.
-    func read(into tables: CapturedTables, patience: Duration) async throws(ConnectorError) -> Int64?
+    func read(into tables: CapturedTables, timeout: Duration) async throws(ConnectorError) -> Int64?
     /// Tells the server that all before this offset is safe.
     func confirm(_ offset: UInt64) throws(ConnectorError)
     /// The offset of the log's end.

@@ -13,10 +13,10 @@ actor DatabaseSink: SinkTarget {
     private let link: LinkPool
     private let followsColumns: Bool
     private var table: SinkTable?
-    private var last: Mark = Mark(sink: String(UInt128.random(in: 0...UInt128.max), radix: 36), batch: 0)
-    private var kept: (batch: Int64, text: KeptText)?
+    private var last: Marker = Marker(sink: String(UInt128.random(in: 0...UInt128.max), radix: 36), batch: 0)
+    private var kept: (batch: Int64, text: CachedText)?
 
-    private struct Mark: Sendable {
+    private struct Marker: Sendable {
         let sink: String
         var batch: Int64
         /// The rows of the batch below this number have arrived, or were passed.
@@ -37,7 +37,7 @@ actor DatabaseSink: SinkTarget {
     }
 
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
-        let (sink, name, mark): (SinkDefinition, String, Mark?) = (sink, name, record.flatMap(Mark.init))
+        let (sink, name, mark): (SinkDefinition, String, Marker?) = (sink, name, record.flatMap(Marker.init))
         let followsColumns: Bool = followsColumns
         if let mark { last = mark }
         let found: (table: SinkTable, batch: Int64?) = try await link.run { session throws(ConnectorError) in
@@ -77,10 +77,10 @@ actor DatabaseSink: SinkTarget {
     func prepare(_ batch: SinkBatch) -> String? { batch.record.note ?? "\(last.sink),\(last.batch + 1)" }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
-        guard let table, let mark: Mark = Mark(batch.record) else { throw ConnectorError("the sink is not open") }
-        let text: KeptText =
+        guard let table, let mark: Marker = Marker(batch.record) else { throw ConnectorError("the sink is not open") }
+        let text: CachedText =
             (kept?.batch == mark.batch ? kept?.text.ifValid(for: batch) : nil)
-            ?? KeptText(SinkText(batch, of: sink, table.format, slices: 1, isMessages: true), of: batch)
+            ?? CachedText(SinkText(batch, of: sink, table.format, slices: 1, isMessages: true), of: batch)
         (kept, last) = ((mark.batch, text), mark)
         let rows: SinkRows = text.text.ordered(text.rows(ofSlice: 0), by: table.links)
         let range: Range<Int>? = batch.record.part?.slice == 1 ? 0..<0 : batch.record.part?.rows
@@ -96,7 +96,7 @@ actor DatabaseSink: SinkTarget {
     }
 
     /// Returns why a row was refused. nil if all have arrived, now or earlier.
-    private static func commit(_ write: TableWrite, as mark: Mark, _ table: SinkTable, _ session: any DatabaseSession)
+    private static func commit(_ write: TableWrite, as mark: Marker, _ table: SinkTable, _ session: any DatabaseSession)
         throws(ConnectorError) -> ConnectorError?
     {
         let (marks, owner): (String, String) = (

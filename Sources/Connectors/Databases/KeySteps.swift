@@ -21,7 +21,7 @@ final class KeySteps {
         /// A hash of the record's bytes and values.
         var hash: UInt64
         var offset: Int64
-        /// The record's partition, or its piece of a copy.
+        /// The record's partition, or its chunk of a copy.
         var part: Int32
         var kind: Kind
     }
@@ -29,10 +29,10 @@ final class KeySteps {
     /// A share has at most about so many keys, which take some 100 bytes each while they are compared.
     private static let keysPerShare: Int = 1_000_000
     /// So many steps of a share go to the file together.
-    private static let stepsPerPiece: Int = 2048
+    private static let stepsPerChunk: Int = 2048
 
     private let spool = RecordSpool()
-    private var shares: [(pieces: [PackedRecords], rest: [Step])]
+    private var shares: [(chunks: [PackedRecords], rest: [Step])]
 
     init(keysMax: Int) { shares = Array(repeating: ([], []), count: keysMax / Self.keysPerShare + 1) }
 
@@ -43,20 +43,20 @@ final class KeySteps {
             let own = Int(UInt64(truncatingIfNeeded: step.key) % UInt64(shares.count))
             for share in step.kind == .sweep ? shares.indices : own..<own + 1 {
                 shares[share].rest.append(step)
-                guard shares[share].rest.count == Self.stepsPerPiece else { continue }
-                var piece = RecordSet()
-                exchange(&shares[share].rest, with: []).withUnsafeBytes { piece.append(key: nil, value: $0) }
-                shares[share].pieces += try spool.keep(piece)
+                guard shares[share].rest.count == Self.stepsPerChunk else { continue }
+                var chunk = RecordSet()
+                exchange(&shares[share].rest, with: []).withUnsafeBytes { chunk.append(key: nil, value: $0) }
+                shares[share].chunks += try spool.keep(chunk)
             }
         }
     }
 
     /// Calls `body` for the steps of one share, in the order in which they were added.
     func forEach(inShare share: Int, _ body: (Step) -> Void) throws(ConnectorError) {
-        for piece in shares[share].pieces {
+        for chunk in shares[share].chunks {
             guard !Task.isCancelled else { throw .cancelled }
             let records: RecordSet
-            do throws(LogError) { records = try piece.unpacked() } catch { throw ConnectorError(error.message) }
+            do throws(LogError) { records = try chunk.unpacked() } catch { throw ConnectorError(error.message) }
             records.bytes.withUnsafeBytes { bytes in
                 for start in stride(from: 0, to: bytes.count, by: MemoryLayout<Step>.stride) {
                     body(bytes.loadUnaligned(fromByteOffset: start, as: Step.self))

@@ -27,5 +27,5 @@ struct KnownLabels {
     }
 
     /// Whether a row has had an unknown label since the last call. The table should be described again then.
-    mutating func takeNews() -> Bool { exchange(&hasNewLabel, with: false) }
+    mutating func takeUpdates() -> Bool { exchange(&hasNewLabel, with: false) }
 }

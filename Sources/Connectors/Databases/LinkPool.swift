@@ -14,7 +14,7 @@ actor LinkPool {
 
     private static let size: Int = 4
     /// A session that is busy for longer may wait for a lock. It no longer counts, so it holds up no other sink.
-    private static let patience: Duration = .seconds(2)
+    private static let timeout: Duration = .seconds(2)
 
     /// The pools of one connector. Each lasts as long as a sink has it.
     final class All: Sendable {
@@ -53,7 +53,7 @@ actor LinkPool {
         line.append(ticket)
         defer { line.removeAll { $0 == ticket } }
         while let place: Int = line.firstIndex(of: ticket),
-            place + busy.values.count(where: { .now < $0 + Self.patience }) >= Self.size
+            place + busy.values.count(where: { .now < $0 + Self.timeout }) >= Self.size
         {
             try await ConnectorError.sleep(for: .milliseconds(1 + place / Self.size))
         }

@@ -31,7 +31,7 @@ struct PollingSource: SplitSource {
         /// Whether a pass over all rows must keep those that it cannot replace. After a reset, it need not.
         var protectsRows: Bool?
         /// Why the newest such pass removes no rows.
-        var misfit: Misfit?
+        var misfit: SchemaMismatch?
         var binding: TableBinding?
         var changes: [SchemaChange]?
         /// Whether a column has other values than the last pass over all rows has read.
@@ -57,7 +57,7 @@ struct PollingSource: SplitSource {
     /// So many of the highest numbers may be far too high without hiding later changes.
     private static let outliersMax: Int = 10
     /// A pass over all rows waits so long for the transactions that are open. After a slower one, all rows are read again.
-    private static let transactionPatience: Duration = .seconds(2)
+    private static let transactionTimeout: Duration = .seconds(2)
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
         var fed: FedTable = task.tables[0]
@@ -65,7 +65,7 @@ struct PollingSource: SplitSource {
         let server: String = try session.identity()
         let positions: [String: [UInt8]] = try await task.positions()
         var position: Position = try StoredJSON.value(positions[Self.name]) ?? Position(server: server)
-        var wasComplete: Bool = FirstCopyMark.isSet(for: fed, in: positions)
+        var wasComplete: Bool = FirstCopyMarker.isSet(for: fed, in: positions)
         guard position.server == server else { throw ConnectorError(CapturedTables.otherServer(fed.schema.remoteName)) }
         if positions[Self.name] == nil {
             position.ends = try await task.ends(of: fed)
@@ -81,7 +81,7 @@ struct PollingSource: SplitSource {
             try await pass(fed, session, task, &position, &known, hiddenBecause: hiddenBecause)
             if position.ends == nil, !exchange(&wasComplete, with: true) {
                 var batch = TaskBatch()
-                FirstCopyMark.set(for: fed, in: &batch)
+                FirstCopyMarker.set(for: fed, in: &batch)
                 try await task.submit(batch)
             }
             task.report(SourceLag(records: 0, microseconds: 0))
@@ -95,7 +95,7 @@ struct PollingSource: SplitSource {
     }
 
     func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
-        try await task.removePositions { $0 != FirstCopyMark.name(table) }
+        try await task.removePositions { $0 != FirstCopyMarker.name(table) }
     }
 
     static func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState {
@@ -160,7 +160,7 @@ struct PollingSource: SplitSource {
         _ fed: FedTable, _ session: any DatabaseSession, _ task: SourceTask, _ position: inout Position,
         _ known: inout KnownRows, hiddenBecause: String?
     ) async throws(ConnectorError) {
-        let began = SourceMark(offsets: [PollEnds.now])
+        let began = SourceOffsets(offsets: [PollEnds.now])
         func report(_ obstacle: SourceObstacle.Kind?) {
             task.reach(SourceProgress.Report(began, obstacles: obstacle.map { [fed.schema.topic: $0] } ?? [:]))
         }
@@ -195,7 +195,8 @@ struct PollingSource: SplitSource {
         // The rows that do not change lack a new column.
         let lacksColumns: Bool = stored.fed.map { !Set($0).isSuperset(of: position.fed ?? []) } ?? false
         let mayFitNow: Bool =
-            position.isOutdated.take() ?? stored.misfit.map { $0.columns != Misfit.signature(of: fed.schema) } ?? false
+            position.isOutdated.take() ?? stored.misfit.map { $0.columns != SchemaMismatch.signature(of: fed.schema) }
+            ?? false
         let isReplaced: Bool = hasGoneBack || stored.table ?? table.id != table.id
         // A pass that only fills new columns changes no row that serves.
         if isReplaced || mayFitNow, position.ends == nil { position.isSecondCopy = true }
@@ -249,8 +250,10 @@ struct PollingSource: SplitSource {
                 conditions = ["\(name) >= least(\(start), \(earlier))"]
             }
         }
-        if let misfit: Misfit = position.misfit { warnings.append(misfit.text(for: fed.schema)) }
-        // A pass that must keep the rows which it cannot replace reports a misfit instead.
+        if let schemaMismatch: SchemaMismatch = position.misfit {
+            warnings.append(schemaMismatch.text(for: fed.schema))
+        }
+        // A pass that must keep the rows which it cannot replace reports a schema mismatch instead.
         rows.removesFormerRows = position.ends == nil
         let trouble: String? = position.changes?.trouble(of: table.fullName, frozen: binding.frozen)
         task.show(
@@ -275,7 +278,7 @@ struct PollingSource: SplitSource {
             }
             if rows.size > 64 << 20 { count = max(count / 4, 1) }
             if position.ends != nil, position.protectsRows == true, position.misfit == nil {
-                position.misfit = Misfit.first(in: rows, for: fed.schema)
+                position.misfit = SchemaMismatch.first(in: rows, for: fed.schema)
             }
             var batch: TaskBatch = TaskBatch()
             position.after = end
@@ -288,8 +291,8 @@ struct PollingSource: SplitSource {
                 try RecordSpool().add(difference.records, of: fed, to: &batch) { $0 }
                 batch.sweep(fed, below: difference.sweptBelow ?? [])
             } else {
-                for piece in Self.fresh(rows.take(), known.last, floor == nil ? [] : known.earlier, &seen).pieces {
-                    batch.add(piece, to: fed)
+                for chunk in Self.fresh(rows.take(), known.last, floor == nil ? [] : known.earlier, &seen).chunks {
+                    batch.add(chunk, to: fed)
                 }
             }
             if end == nil {
@@ -324,7 +327,7 @@ struct PollingSource: SplitSource {
         // While the cursor stands still, no transaction is overtaken.
         guard position.highest != position.passed || !transactions.isEmpty else { return }
         transactions.update(to: try session.openTransactions(), passed: position.passed)
-        let deadline: ContinuousClock.Instant = .now + Self.transactionPatience
+        let deadline: ContinuousClock.Instant = .now + Self.transactionTimeout
         while position.passed == nil, position.highest != nil, transactions.reachesBeginning, .now < deadline {
             try await ConnectorError.sleep(for: .milliseconds(100))
             transactions.update(to: try session.openTransactions(), passed: position.highest)

@@ -17,13 +17,13 @@ extension RecordSet {
     }
 
     /// The same records in sets that the log can store as one batch each.
-    var pieces: [RecordSet] {
+    var chunks: [RecordSet] {
         guard bytes.count > RecordSpool.memoryBytes else { return [self] }
-        var pieces: [RecordSet] = [RecordSet()]
+        var chunks: [RecordSet] = [RecordSet()]
         forEachRecord { key, value in
-            if pieces[pieces.count - 1].bytes.count > RecordSpool.memoryBytes { pieces.append(RecordSet()) }
-            pieces[pieces.count - 1].append(key: key, value: value)
+            if chunks[chunks.count - 1].bytes.count > RecordSpool.memoryBytes { chunks.append(RecordSet()) }
+            chunks[chunks.count - 1].append(key: key, value: value)
         }
-        return pieces
+        return chunks
     }
 }

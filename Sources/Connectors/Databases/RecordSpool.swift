@@ -5,15 +5,15 @@ internal import Log
 
 /// A temporary file for records that are too many for memory. It is gone with the last of them.
 final class RecordSpool {
-    /// More bytes of one transaction than this go to a file, and about so many make one piece there.
-    static let (memoryBytes, pieceBytes): (Int, Int) = (16 << 20, 4 << 20)
+    /// More bytes of one transaction than this go to a file, and about so many make one chunk there.
+    static let (memoryBytes, chunkBytes): (Int, Int) = (16 << 20, 4 << 20)
 
     private var file: ScratchFile?
     private var size: Int = 0
 
     func keep(_ records: RecordSet) throws(ConnectorError) -> [PackedRecords] {
         let all: RecordBatch = RecordBatch(firstOffset: 0, appendTime: 0, records: records)
-        let step: Int = records.count / (records.bytes.count / Self.pieceBytes + 1) + 1
+        let step: Int = records.count / (records.bytes.count / Self.chunkBytes + 1) + 1
         return try stride(from: 0, to: all.end, by: step).map { start throws(ConnectorError) in
             try PackedRecords(all.slice(start..<start + Int64(step))?.records ?? RecordSet(), keep: write)
         }
@@ -33,19 +33,19 @@ final class RecordSpool {
         }
     }
 
-    /// Adds pieces to a batch. They are sorted into the table's partitions one at a time, and stay on disk.
+    /// Adds chunks to a batch. They are sorted into the table's partitions one at a time, and stay on disk.
     func add(
-        _ pieces: [PackedRecords], of table: FedTable, to batch: inout TaskBatch,
+        _ chunks: [PackedRecords], of table: FedTable, to batch: inout TaskBatch,
         through change: (RecordSet) throws(ConnectorError) -> RecordSet
     ) throws(ConnectorError) {
-        guard !pieces.isEmpty else { return }
+        guard !chunks.isEmpty else { return }
         let placement: KeyPlacement? =
             table.schema.primaryKey.isEmpty ? nil : KeyPlacement(table.schema, partitionCount: table.partitionCount)
         var count: Int = 0
-        for piece in pieces {
+        for chunk in chunks {
             guard !Task.isCancelled else { throw .cancelled }
             let records: RecordSet
-            do throws(LogError) { records = try piece.unpacked() } catch { throw ConnectorError(error.message) }
+            do throws(LogError) { records = try chunk.unpacked() } catch { throw ConnectorError(error.message) }
             let changed: RecordSet = try change(records)
             let placed: PlacedRecords = placement?.place(changed, from: count) ?? PlacedRecords(changed, partition: 0)
             count += records.count

@@ -45,7 +45,7 @@ final class RowEncoder {
     private var frozen: [String] = []
     private var frozenPrefix: [UInt8] = []
     /// The fields that read the same column as an earlier one.
-    private var twins: [(first: Int, later: Int)] = []
+    private var duplicates: [(first: Int, later: Int)] = []
     /// Of the key's fields whose values may not fit.
     private var limits: [(index: Int, limit: KeyLimit)] = []
     /// The fields whose rows are refused if MySQL has a zero date there.
@@ -63,17 +63,17 @@ final class RowEncoder {
     /// It is up to date whenever records have just been taken.
     var refused = RefusedKeys()
     /// nil unless the records are for a table with a key.
-    private var judge: RowJudge?
+    private var validator: RowValidator?
     private var keyFields: [Int] = []
     var labels = KnownLabels()
     /// The records before this place have been judged.
-    private var judged: Mark = (0, 0)
+    private var judged: Position = (0, 0)
     /// By the number of a record that the table refuses: the records that take its place when it is taken.
     private var substitutes: [Int: RecordSet] = [:]
 
     /// A place between two records.
-    typealias Mark = (count: Int, size: Int)
-    var mark: Mark { (lengths.count, size) }
+    typealias Position = (count: Int, size: Int)
+    var mark: Position { (lengths.count, size) }
 
     /// A buffer that has grown beyond this is not kept.
     private static let keptBytesMax: Int = 8 << 20
@@ -107,7 +107,7 @@ final class RowEncoder {
     /// Says which table reads the records from now on.
     func write(for schema: TableSchema) {
         judgeRows()
-        judge = schema.primaryKey.isEmpty ? nil : RowJudge(for: schema)
+        validator = schema.primaryKey.isEmpty ? nil : RowValidator(for: schema)
         recordBytesMax = min(schema.recordBytesMax, schema.use?.recordBytesMax ?? .max)
     }
 
@@ -119,8 +119,8 @@ final class RowEncoder {
         keyFields = fields.indices.filter { fields[$0].isKey }
         labels = KnownLabels(of: fields)
         self.frozen = frozen
-        frozenPrefix = frozen.isEmpty ? [] : KeptColumns.prefix(frozen)
-        twins = fields.indices.compactMap { index in
+        frozenPrefix = frozen.isEmpty ? [] : UnchangedColumns.prefix(frozen)
+        duplicates = fields.indices.compactMap { index in
             fields[..<index].firstIndex { $0.remote.id == fields[index].remote.id }.map { ($0, index) }
         }
         cells.deallocate()
@@ -172,8 +172,8 @@ final class RowEncoder {
 
     /// A stream fills only the first field of each column. Call this afterwards.
     @inline(__always)
-    func fillTwins() {
-        for (first, later) in twins {
+    func fillDuplicates() {
+        for (first, later) in duplicates {
             cells[later] = cells[first]
             former[later] = former[first]
         }
@@ -234,7 +234,7 @@ final class RowEncoder {
     }
 
     private func refuse(_ row: UnsafeMutablePointer<Cell>, _ reason: String) {
-        let start: Mark = mark
+        let start: Position = mark
         for index in columns.indices where row[index].isKept { row[index] = .null }
         add(row, onlyKey: false)
         addRefusal(remove(from: start).bytes, because: reason)
@@ -244,7 +244,7 @@ final class RowEncoder {
     private func add(_ row: UnsafeMutablePointer<Cell>, onlyKey: Bool) {
         let lacksKeptValues: Bool = !onlyKey && columns.indices.contains { row[$0].isKept } && mayLackRow()
         // MySQL always sends whole rows, so its refused keys need not be known.
-        if hasKey, removesFormerRows || !isMySQL { judge?.expect(record: lengths.count, row, keyFields: keyFields) }
+        if hasKey, removesFormerRows || !isMySQL { validator?.expect(record: lengths.count, row, keyFields: keyFields) }
         guard lacksKeptValues else { return encodeOrRefuse(row, onlyKey: onlyKey) }
         refuse(
             keyOf: row,
@@ -254,7 +254,7 @@ final class RowEncoder {
 
     /// Adds a dead letter that names the row by its key.
     private func refuse(keyOf row: UnsafeMutablePointer<Cell>, because reason: String) {
-        let start: Mark = mark
+        let start: Position = mark
         if hasKey { encode(row, onlyKey: true) }
         addRefusal(remove(from: start).bytes, because: reason)
     }
@@ -265,7 +265,7 @@ final class RowEncoder {
             return refuse(keyOf: row, because: "the key does not fit \"\(own.name)\", which is \(own.typeName)")
         }
         for index in strictDates where Self.isZeroDate(row[index]) && (!onlyKey || columns[index].isKey) {
-            let start: Mark = mark
+            let start: Position = mark
             encode(row, onlyKey: onlyKey)
             return addRefusal(
                 remove(from: start).bytes,
@@ -285,7 +285,7 @@ final class RowEncoder {
         }
         let prefix: [UInt8] =
             keeps
-            ? KeptColumns.prefix(frozen + fields.indices.filter { row[$0].isKept }.map { fields[$0].own.name })
+            ? UnchangedColumns.prefix(frozen + fields.indices.filter { row[$0].isKept }.map { fields[$0].own.name })
             : onlyKey ? [] : frozenPrefix
         let frame: Int = prefix.count &+ names.count &+ columns.count &+ 1 &+ (isNumbered ? Self.numberBytesMax : 0)
         // A byte takes up to six in JSON.
@@ -339,15 +339,15 @@ final class RowEncoder {
 
     /// Judges the rows that were added since the last call. The records stay where they are, so all marks remain valid.
     private func judgeRows() {
-        let first: Mark = exchange(&judged, with: mark)
-        guard let judge, judge.hasWaitingRows else { return }
-        let verdicts: [RowJudge.Verdict] = lengths[first.count...].withUnsafeBytes { sizes in
+        let first: Position = exchange(&judged, with: mark)
+        guard let validator, validator.hasWaitingRows else { return }
+        let verdicts: [RowValidator.Verdict] = lengths[first.count...].withUnsafeBytes { sizes in
             let records = RawRecords(
                 bytes: buffer + first.size, lengths: sizes.baseAddress.unsafelyUnwrapped,
                 count: lengths.count - first.count, firstOffset: Int64(first.count), appendTime: WallClock.microseconds)
-            return judge.judge(records, includesAccepted: !refused.isEmpty)
+            return validator.validate(records, includesAccepted: !refused.isEmpty)
         }
-        var next: Mark = first
+        var next: Position = first
         for verdict in verdicts {
             guard let refusal = verdict.refusal else {
                 refused.remove(verdict.key)
@@ -355,13 +355,13 @@ final class RowEncoder {
             }
             let start: Int = lengths[next.count..<verdict.record].reduce(next.size) { $0 + Self.byteCount($1) }
             next = (verdict.record, start)
-            guard let deletion: RecordSet = deletion(of: verdict.key), judge.accepts(deletion) else { continue }
+            guard let deletion: RecordSet = deletion(of: verdict.key), validator.accepts(deletion) else { continue }
             if !isMySQL { refused.insert(verdict.key) }
             guard removesFormerRows, lengths[verdict.record].value >= 0 else { continue }
             var record = Array(
                 UnsafeBufferPointer(start: buffer + start, count: Self.byteCount(lengths[verdict.record])))
             // If such a row were let in later, the values that it keeps would be gone.
-            if record.withUnsafeBytes({ KeptColumns.isPrefix(of: $0) }) {
+            if record.withUnsafeBytes({ UnchangedColumns.isPrefix(of: $0) }) {
                 record = []
                 Array(refusal.text.utf8).withUnsafeBytes {
                     RefusedRecord.append($0, because: refusal.message, to: &record)
@@ -378,7 +378,7 @@ final class RowEncoder {
 
     /// The record that deletes a key's row. nil if the table cannot have such a key.
     private func deletion(of key: [[UInt8]?]) -> RecordSet? {
-        let start: Mark = mark
+        let start: Position = mark
         var row: [Cell] = Array(repeating: .null, count: fields.count)
         key.flatMap { $0 ?? [] }.withUnsafeBufferPointer { bytes in
             var next: UnsafePointer<UInt8>? = bytes.baseAddress
@@ -405,7 +405,7 @@ final class RowEncoder {
         return take().with(places: all)
     }
 
-    func records(from start: Mark) -> RecordSet {
+    func records(from start: Position) -> RecordSet {
         judgeRows()
         guard substitutes.keys.contains(where: { $0 >= start.count }) else { return addedRecords(from: start) }
         var records = RecordSet()
@@ -422,7 +422,7 @@ final class RowEncoder {
     }
 
     /// Removes the records.
-    func take(from start: Mark = (0, 0)) -> RecordSet {
+    func take(from start: Position = (0, 0)) -> RecordSet {
         let records: RecordSet = records(from: start)
         substitutes = substitutes.filter { $0.key < start.count }
         judged = start
@@ -430,19 +430,19 @@ final class RowEncoder {
         return records
     }
 
-    private func addedRecords(from start: Mark) -> RecordSet {
+    private func addedRecords(from start: Position) -> RecordSet {
         RecordSet(
             bytes: Array(UnsafeBufferPointer(start: buffer + start.size, count: size - start.size)),
             lengths: Array(lengths[start.count...]))
     }
 
     /// Takes back records that were only added to be quoted.
-    private func remove(from start: Mark) -> RecordSet {
+    private func remove(from start: Position) -> RecordSet {
         defer { cut(at: start) }
         return addedRecords(from: start)
     }
 
-    private func cut(at start: Mark) {
+    private func cut(at start: Position) {
         lengths.removeLast(lengths.count - start.count)
         size = start.size
         if size == 0, capacity > Self.keptBytesMax {
@@ -515,8 +515,8 @@ final class RowEncoder {
 
     private static func put(quoted text: UnsafePointer<UInt8>, _ count: Int, _ out: inout Out) {
         put(UInt8(ascii: "\""), &out)
-        JSONFormat.escape(UnsafeBufferPointer(start: text, count: count)) { piece in
-            if let start: UnsafePointer<UInt8> = piece.baseAddress { put(start, piece.count, &out) }
+        JSONFormat.escape(UnsafeBufferPointer(start: text, count: count)) { chunk in
+            if let start: UnsafePointer<UInt8> = chunk.baseAddress { put(start, chunk.count, &out) }
         }
         put(UInt8(ascii: "\""), &out)
     }

@@ -93,7 +93,7 @@ final class RowNumbers {
     }
 
     private static func isTruncation(_ key: UnsafeRawBufferPointer?) -> Bool {
-        key.map { RecordMark.isMarked($0) && $0.elementsEqual(RecordMark.key([.truncate])) } == true
+        key.map { RecordMarker.isMarked($0) && $0.elementsEqual(RecordMarker.key([.truncate])) } == true
     }
 
     /// The same records with their keys. A deletion comes with its whole row. Rows that do not fit become dead letters.

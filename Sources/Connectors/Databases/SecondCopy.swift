@@ -14,7 +14,7 @@ final class SecondCopy {
     private let spool = RecordSpool()
     /// The records in the file, and the newer ones that are too few for it. Once the comparison has begun, these are only the
     /// changes that have come since.
-    private var pieces: [PackedRecords] = []
+    private var chunks: [PackedRecords] = []
     private var rest = RecordSet()
     private var comparison: (task: Task<Void, Never>, outcome: Outcome)?
 
@@ -29,24 +29,24 @@ final class SecondCopy {
     /// Takes records in the order in which the table would get them.
     func add(_ records: RecordSet, _ spooled: [PackedRecords] = []) throws(ConnectorError) {
         rest.append(contentsOf: records.with(places: []))
-        guard !spooled.isEmpty || rest.bytes.count >= RecordSpool.pieceBytes else { return }
-        pieces = try takePieces() + spooled
+        guard !spooled.isEmpty || rest.bytes.count >= RecordSpool.chunkBytes else { return }
+        chunks = try takeChunks() + spooled
     }
 
-    private func takePieces() throws(ConnectorError) -> [PackedRecords] {
+    private func takeChunks() throws(ConnectorError) -> [PackedRecords] {
         let last: [PackedRecords] = try spool.keep(exchange(&rest, with: RecordSet()))
-        return exchange(&pieces, with: []) + last
+        return exchange(&chunks, with: []) + last
     }
 
     /// Begins the comparison. The log must have all records that were submitted for the table.
     ///
     /// - Parameter removes: whether the rows that the copy lacks are deleted.
     func compare(with table: FedTable, removes: Bool, _ task: SourceTask) throws(ConnectorError) {
-        let copy: [PackedRecords] = try takePieces()
+        let copy: [PackedRecords] = try takeChunks()
         let outcome = Outcome()
         let running: Task<Void, Never> = Task {
             do throws(ConnectorError) {
-                let difference: CopyDifference = try await OwnThread().run { () async throws(ConnectorError) in
+                let difference: CopyDifference = try await DedicatedThread().run { () async throws(ConnectorError) in
                     try await CopyDifference(of: copy, from: table, removes: removes, task)
                 }
                 outcome.result.withLock { $0 = .success(difference) }
@@ -61,7 +61,7 @@ final class SecondCopy {
     func difference(from table: FedTable, removes: Bool, _ task: SourceTask) async throws(ConnectorError)
         -> CopyDifference
     {
-        try await CopyDifference(of: try takePieces(), from: table, removes: removes, task)
+        try await CopyDifference(of: try takeChunks(), from: table, removes: removes, task)
     }
 
     /// What the log needs, with the changes that have come during the comparison. nil until the comparison has ended.
@@ -69,7 +69,7 @@ final class SecondCopy {
         guard var difference: CopyDifference = try comparison?.outcome.result.withLock({ $0 })?.get() else {
             return nil
         }
-        difference.records += try takePieces()
+        difference.records += try takeChunks()
         return difference
     }
 }

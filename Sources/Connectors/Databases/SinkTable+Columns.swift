@@ -46,7 +46,7 @@ extension SinkTable {
     /// Why the sink would stop at this table, each with what mends it.
     ///
     /// - Parameter follows: whether ``followColumns(_:)`` comes first.
-    func misfits(_ session: any DatabaseSession, follows: Bool) throws(ConnectorError) -> [String] {
+    func schemaMismatches(_ session: any DatabaseSession, follows: Bool) throws(ConnectorError) -> [String] {
         guard exists else { return [] }
         let former: [ColumnSchema]? = isComplete ? try formerColumns(session) : nil
         let alter: String = "run ALTER TABLE \(session.name(of: table))"
@@ -71,7 +71,7 @@ extension SinkTable {
             {
                 continue
             }
-            found.append(misfit(of: own, column, session))
+            found.append(schemaMismatch(of: own, column, session))
         }
         return try found
             + requiredColumns(session).filter { name in !sink.columns.contains { table[$0.name]?.name == name } }.map {
@@ -86,11 +86,12 @@ extension SinkTable {
                 let column: RemoteColumn = table[own.name], own.outgrows(column.schema(), after: was),
                 column.declared != session.typeName(for: own, keyCount: 0)
             else { continue }
-            throw ConnectorError(misfit(of: own, column, session))
+            throw ConnectorError(schemaMismatch(of: own, column, session))
         }
     }
 
-    private func misfit(of own: ColumnSchema, _ column: RemoteColumn, _ session: any DatabaseSession) -> String {
+    private func schemaMismatch(of own: ColumnSchema, _ column: RemoteColumn, _ session: any DatabaseSession) -> String
+    {
         let type: String = session.typeName(for: own, keyCount: 0)
         let name: String = session.quoted(column.name)
         let change: String =

@@ -50,7 +50,7 @@ final class TableCopy {
     deinit { giveUp() }
 
     /// Whether a chunk of another node may have a row that the stream has deleted.
-    var mayRevive: Bool { hasDeletions && chunks.contains { $0.loan != nil } || hasLeftDeletions }
+    var mayRevive: Bool { hasDeletions && chunks.contains { $0.lease != nil } || hasLeftDeletions }
 
     var chunkCount: Int { chunks.count }
 
@@ -60,7 +60,7 @@ final class TableCopy {
     var wantsChunk: Bool {
         guard second?.hasAllChunks != true else { return false }
         guard let last: Chunk = chunks.last else { return .now >= notBefore }
-        guard let cut: Cut = last.progress.cut else { return false }
+        guard let cut: ChunkBoundary = last.progress.cut else { return false }
         return cut.end != nil
     }
 
@@ -83,12 +83,14 @@ final class TableCopy {
     ///
     /// - Parameter done: the last key that was appended.
     /// - Parameter only: see ``CaptureState/Copy/only``.
-    func readChunk(after done: [String]?, only: [Int]?, with link: DatabaseLink, loan: ChunkLoan?, findsMisfit: Bool) {
+    func readChunk(
+        after done: [String]?, only: [Int]?, with link: DatabaseLink, lease: ChunkLease?, findsSchemaMismatch: Bool
+    ) {
         let request: Request = Request(
-            fed: fed, binding: binding, loan: loan, order: order, after: chunks.last?.progress.cut?.end ?? done,
+            fed: fed, binding: binding, lease: lease, order: order, after: chunks.last?.progress.cut?.end ?? done,
             rowCount: rowCount, isDense: isDense, awaitsWriters: exchange(&hasForgotten, with: false),
             bytesMax: order.isEmpty ? min(bytesMax, RecordSpool.memoryBytes) : Self.chunkBytesMax, isMySQL: isMySQL,
-            findsMisfit: findsMisfit, only: only, isPlaced: !order.isEmpty && second == nil)
+            findsSchemaMismatch: findsSchemaMismatch, only: only, isPlaced: !order.isEmpty && second == nil)
         let progress: Progress = Progress()
         let task: Task<Void, Never> = Task {
             do throws(ConnectorError) {
@@ -100,7 +102,7 @@ final class TableCopy {
                 progress.finish(.failure(error))
             }
         }
-        chunks.append(Chunk(progress: progress, task: task, link: link, loan: loan))
+        chunks.append(Chunk(progress: progress, task: task, link: link, lease: lease))
     }
 
     /// A chunk that can be appended.
@@ -129,7 +131,7 @@ final class TableCopy {
             return nil
         case .success(var rows):
             if rows.isLent {
-                guard case .answered(let answer)? = first.loan?.stage else { return nil }
+                guard case .answered(let answer)? = first.lease?.stage else { return nil }
                 guard answer.failure == nil else {
                     giveUp()
                     return nil
@@ -137,8 +139,8 @@ final class TableCopy {
                 (rows.count, rows.offset) = (answer.rowCount, answer.offset)
                 rows.refused = answer.refused ?? []
             }
-            guard offset >= rows.offset, let cut: Cut = first.progress.cut else { return nil }
-            chunks.removeFirst().loan?.advance(to: .settled)
+            guard offset >= rows.offset, let cut: ChunkBoundary = first.progress.cut else { return nil }
+            chunks.removeFirst().lease?.advance(to: .settled)
             recent.removeAll { cut.snapshot.sees($0.id, $0.end) }
             (recentBytes, failure) = (recent.reduce(0) { $0 + $1.records.bytes.count }, nil)
             hasDeletions = recent.contains { $0.records.lengths.contains { $0.value < 0 } }
@@ -151,7 +153,7 @@ final class TableCopy {
             }
             var changes: [RecordSet] = [RecordSet()]
             for transaction in recent {
-                if changes[changes.count - 1].bytes.count > RecordSpool.pieceBytes { changes.append(RecordSet()) }
+                if changes[changes.count - 1].bytes.count > RecordSpool.chunkBytes { changes.append(RecordSet()) }
                 changes[changes.count - 1].append(contentsOf: transaction.records)
             }
             return Ready(rows: rows, changes: changes, end: cut.end, link: first.link)
@@ -162,7 +164,7 @@ final class TableCopy {
         hasLeftDeletions = mayRevive
         for chunk in chunks {
             chunk.task.cancel()
-            chunk.loan?.advance(to: .abandoned)
+            chunk.lease?.advance(to: .abandoned)
         }
         (chunks, recent, recentBytes, hasForgotten, hasDeletions) = ([], [], 0, true, false)
     }
@@ -179,11 +181,11 @@ final class TableCopy {
         let progress: Progress
         let task: Task<Void, Never>
         let link: DatabaseLink
-        let loan: ChunkLoan?
+        let lease: ChunkLease?
         let begun: ContinuousClock.Instant = .now
     }
 
-    private struct Cut: Sendable {
+    private struct ChunkBoundary: Sendable {
         let snapshot: DatabaseSnapshot
         let end: [String]?
     }
@@ -199,7 +201,7 @@ final class TableCopy {
         var count: Int = 0
         /// The stream must reach it first.
         var offset: UInt64 = 0
-        var misfit: Misfit?
+        var schemaMismatch: SchemaMismatch?
         /// See ``RefusedKeys/hashes``.
         var refused: Set<UInt64> = []
     }
@@ -207,18 +209,18 @@ final class TableCopy {
     /// What the reader of a chunk has found so far.
     private final class Progress: Sendable {
         private struct Found {
-            var cut: Cut?
+            var cut: ChunkBoundary?
             var outcome: Result<Rows, ConnectorError>?
             var isTooLarge: Bool = false
         }
 
         private let found: Mutex<Found> = Mutex(Found())
 
-        var cut: Cut? { found.withLock { $0.cut } }
+        var cut: ChunkBoundary? { found.withLock { $0.cut } }
         var outcome: Result<Rows, ConnectorError>? { found.withLock { $0.outcome } }
         var isTooLarge: Bool { found.withLock { $0.isTooLarge } }
 
-        func set(_ cut: Cut) { found.withLock { $0.cut = cut } }
+        func set(_ cut: ChunkBoundary) { found.withLock { $0.cut = cut } }
         func noteTooLarge() { found.withLock { $0.isTooLarge = true } }
         func finish(_ outcome: Result<Rows, ConnectorError>) { found.withLock { $0.outcome = outcome } }
     }
@@ -226,7 +228,7 @@ final class TableCopy {
     private struct Request: Sendable {
         let fed: FedTable
         let binding: TableBinding
-        let loan: ChunkLoan?
+        let lease: ChunkLease?
         let order: [RemoteColumn]
         let after: [String]?
         let rowCount: Int
@@ -234,7 +236,7 @@ final class TableCopy {
         let awaitsWriters: Bool
         let bytesMax: Int
         let isMySQL: Bool
-        let findsMisfit: Bool
+        let findsSchemaMismatch: Bool
         let only: [Int]?
         /// Whether the rows are sorted into their partitions at once.
         let isPlaced: Bool
@@ -257,7 +259,7 @@ final class TableCopy {
             let snapshot: DatabaseSnapshot = try await session.beginSnapshot(of: table, isExact: !rows.hasKey)
             if isPlaced { rows.keys = ChunkKeys(fields, of: fed.schema) }
             let end: [String]? = order.isEmpty ? nil : try bound(session)
-            progress.set(Cut(snapshot: snapshot, end: end))
+            progress.set(ChunkBoundary(snapshot: snapshot, end: end))
             var conditions: [String] = session.range(order, after: after, upTo: end)
             if let only {
                 let tests: [String] = table.columns.filter { only.contains($0.id) }.map {
@@ -266,12 +268,12 @@ final class TableCopy {
                 conditions.append("(\((tests + ["false"]).joined(separator: " OR ")))")
             }
             // The last chunk stays here, so a table has all its rows only when they are right.
-            if let loan, end != nil {
+            if let lease, end != nil {
                 try session.query("COMMIT")
-                loan.advance(
+                lease.advance(
                     to: .cut(
-                        ChunkLoan.Order(
-                            ticket: .random(in: 1 ... .max), server: loan.server, schema: fed.schema, binding: binding,
+                        ChunkLease.Order(
+                            ticket: .random(in: 1 ... .max), server: lease.server, schema: fed.schema, binding: binding,
                             conditions: conditions)))
                 return Rows(isLent: true)
             }
@@ -281,7 +283,9 @@ final class TableCopy {
             let spool: RecordSpool = RecordSpool()
             rows.makeRoom = { rows in
                 guard order.isEmpty else { return false }
-                if findsMisfit, found.misfit == nil { found.misfit = Misfit.first(in: rows, for: fed.schema) }
+                if findsSchemaMismatch, found.schemaMismatch == nil {
+                    found.schemaMismatch = SchemaMismatch.first(in: rows, for: fed.schema)
+                }
                 do throws(ConnectorError) { found.spooled += try spool.keep(rows.take()) } catch {
                     failure = error
                     return false
@@ -297,7 +301,9 @@ final class TableCopy {
             (found.offset, found.count) = (
                 try session.endSnapshot(), found.spooled.reduce(rows.mark.count) { $0 + $1.count }
             )
-            if findsMisfit, found.misfit == nil { found.misfit = Misfit.first(in: rows, for: fed.schema) }
+            if findsSchemaMismatch, found.schemaMismatch == nil {
+                found.schemaMismatch = SchemaMismatch.first(in: rows, for: fed.schema)
+            }
             if isPlaced {
                 found.batch.add(chunk: rows, to: fed)
             } else if found.spooled.isEmpty {

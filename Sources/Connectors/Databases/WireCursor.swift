@@ -2,11 +2,11 @@ internal import Dataflow
 
 /// Reads a message of a server. Beyond the end it gives zeros and no bytes, and ``isBroken`` tells.
 struct WireCursor {
-    private struct Cut: CursorError {
-        static func cut(wanted: Int, remaining: Int) -> Cut { Cut() }
+    private struct Truncated: CursorError {
+        static func cut(wanted: Int, remaining: Int) -> Truncated { Truncated() }
     }
 
-    private typealias Cursor = ByteCursor<UnsafeRawBufferPointer, Cut>
+    private typealias Cursor = ByteCursor<UnsafeRawBufferPointer, Truncated>
 
     private var cursor: Cursor
     private(set) var isBroken: Bool = false
@@ -22,7 +22,7 @@ struct WireCursor {
     }
 
     @inline(__always)
-    private mutating func read<Value>(_ field: (inout Cursor) throws(Cut) -> Value) -> Value? {
+    private mutating func read<Value>(_ field: (inout Cursor) throws(Truncated) -> Value) -> Value? {
         do { return try field(&cursor) } catch {
             fail()
             return nil
@@ -31,7 +31,7 @@ struct WireCursor {
 
     @inline(__always)
     mutating func bytes(_ count: Int) -> UnsafeBufferPointer<UInt8> {
-        (read { cursor throws(Cut) in try cursor.take(count) } ?? cursor.rest).assumingMemoryBound(to: UInt8.self)
+        (read { cursor throws(Truncated) in try cursor.take(count) } ?? cursor.rest).assumingMemoryBound(to: UInt8.self)
     }
 
     @inline(__always)
@@ -46,13 +46,13 @@ struct WireCursor {
     mutating func rest() -> UnsafeBufferPointer<UInt8> { bytes(remaining) }
 
     @inline(__always)
-    mutating func byte() -> UInt8 { read { cursor throws(Cut) in try cursor.byte() } ?? 0 }
+    mutating func byte() -> UInt8 { read { cursor throws(Truncated) in try cursor.byte() } ?? 0 }
 
     @inline(__always)
-    mutating func big(_ count: Int) -> UInt64 { read { cursor throws(Cut) in try cursor.big(count) } ?? 0 }
+    mutating func big(_ count: Int) -> UInt64 { read { cursor throws(Truncated) in try cursor.big(count) } ?? 0 }
 
     @inline(__always)
-    mutating func little(_ count: Int) -> UInt64 { read { cursor throws(Cut) in try cursor.little(count) } ?? 0 }
+    mutating func little(_ count: Int) -> UInt64 { read { cursor throws(Truncated) in try cursor.little(count) } ?? 0 }
 
     /// The same for a count of at most four bytes.
     @inline(__always)

@@ -72,7 +72,7 @@ struct DocumentSource: SplitSource {
     }
 
     private func open(_ file: FoundFile) throws(ConnectorError) -> FileCursor {
-        let (text, isWhole) = try FileLook.beginning(of: file.path, in: files.folders, .bytes)
+        let (text, isWhole) = try FileSniffer.beginning(of: file.path, in: files.folders, .bytes)
         guard isWhole, text.isEmpty || files.format.description.isText && text.allSatisfy({ $0 <= 0x20 }) else {
             return try files.cursor(file.path)
         }

@@ -114,7 +114,7 @@ struct FileConnector: TopicOpener, FileGuard {
 
     func close(_ topic: String) async { await thread.close(topic) }
 
-    func close(lane: LaneID) async { await thread.close(lane: lane) }
+    func close(dataflow: DataflowID) async { await thread.close(dataflow: dataflow) }
 }
 
 extension FileConnector: OriginNamingConnector {

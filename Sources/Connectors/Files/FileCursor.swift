@@ -6,11 +6,11 @@ internal import Log
 internal import Reading
 
 /// A mark of what was read of a file. After a restart, it shows whether the file is still the same.
-package struct FileMark: Hashable, Sendable, Codable {
+package struct FileFingerprint: Hashable, Sendable, Codable {
     /// Decompressed bytes up to the end of the last record.
     package var bytes: Int64 = 0
     package var records: Int64 = 0
-    /// The hash of these bytes (``FileMark/Hashing``).
+    /// The hash of these bytes (``FileFingerprint/Hashing``).
     package var hash: UInt64 = 0
 
     package init() {}
@@ -23,7 +23,7 @@ package struct FileMark: Hashable, Sendable, Codable {
 
     /// How the hash goes on with each record. Both are stored formats.
     enum Hashing {
-        /// ``FileMark/mix(_:)``.
+        /// ``FileFingerprint/mix(_:)``.
         case folded
         /// The record's XXH3 is folded in, which is quicker.
         case xxh3
@@ -80,10 +80,10 @@ final class FileCursor {
     private let input: FormatInput
     private let isFollowed: Bool
     /// How the mark's hash is kept up to date. A reader behind an index that hashes does not need it.
-    let hashing: FileMark.Hashing?
+    let hashing: FileFingerprint.Hashing?
     /// How many records at the start are not data.
     private var toSkip: Int
-    private(set) var mark: FileMark
+    private(set) var mark: FileFingerprint
     /// Bytes that were read but not returned yet.
     private var pending: [UInt8] = []
     private var pendingUsed = 0
@@ -99,15 +99,15 @@ final class FileCursor {
 
     static let recordsPerRead: Int64 = 50_000
 
-    /// How many bytes are read at once. They stay in the processor's cache until they are taken.
+    /// How many bytes are read at once. They stay in the CPU's cache until they are taken.
     private static let chunkBytes = 192 << 10
     /// A record without an end within this many bytes stops the file.
     private static let recordBytesMax = 64 << 20
 
     /// Starts at `mark`, which must belong to the same file. It must be 0 if the file is not seekable.
     init(
-        path: String, of files: TableFiles, _ layout: InputLayout, isFollowed: Bool, hashing: FileMark.Hashing?,
-        from mark: FileMark = FileMark()
+        path: String, of files: TableFiles, _ layout: InputLayout, isFollowed: Bool, hashing: FileFingerprint.Hashing?,
+        from mark: FileFingerprint = FileFingerprint()
     ) throws(ConnectorError) {
         stream = try FileStream(path: path, in: files.folders, files.reading, isWatched: hashing != nil)
         input = FormatInput(files.schema, layout: layout)
@@ -193,7 +193,7 @@ final class FileCursor {
     enum Comparison { case same, shorter, different }
 
     /// Reads up to an earlier mark, and tells whether the file has what was read then.
-    func pass(to earlier: FileMark) throws(ConnectorError) -> Comparison {
+    func pass(to earlier: FileFingerprint) throws(ConnectorError) -> Comparison {
         guard earlier.records > 0 else { return .same }
         try pass(records: earlier.records)
         guard mark.records == earlier.records else { return .shorter }
@@ -203,12 +203,12 @@ final class FileCursor {
             if pending.count - pendingUsed < min(wanted, Self.chunkBytes), try fill() { continue }
             let isBlank: Bool = pending.withUnsafeBytes { all in
                 let text: UnsafeRawBufferPointer = .init(rebasing: all.prefix(pendingUsed + wanted))
-                guard let piece = reader.next(in: text, from: pendingUsed, isLast: true), piece.record.isEmpty else {
+                guard let chunk = reader.next(in: text, from: pendingUsed, isLast: true), chunk.record.isEmpty else {
                     return false
                 }
-                mark.add(UnsafeRawBufferPointer(rebasing: text[pendingUsed..<piece.end]), hashing)
+                mark.add(UnsafeRawBufferPointer(rebasing: text[pendingUsed..<chunk.end]), hashing)
                 mark.records -= 1
-                pendingUsed = piece.end
+                pendingUsed = chunk.end
                 return true
             }
             guard isBlank else { return pendingUsed == pending.count ? .shorter : .different }
@@ -235,20 +235,20 @@ final class FileCursor {
                     isLimited = true
                     return
                 }
-                let next: RecordCutter.Piece? = reader.next(in: all, from: pendingUsed, isLast: isLast)
+                let next: RecordCutter.Chunk? = reader.next(in: all, from: pendingUsed, isLast: isLast)
                 if joinsGaps { isInGap = next?.record.isEmpty == true && next?.end == all.count }
-                guard let piece = next, !isInGap else { return }
-                mark.add(UnsafeRawBufferPointer(rebasing: all[pendingUsed..<piece.end]), hashing)
-                pendingUsed = piece.end
-                guard !piece.record.isEmpty, toSkip == 0 else {
+                guard let chunk = next, !isInGap else { return }
+                mark.add(UnsafeRawBufferPointer(rebasing: all[pendingUsed..<chunk.end]), hashing)
+                pendingUsed = chunk.end
+                guard !chunk.record.isEmpty, toSkip == 0 else {
                     mark.records -= 1
-                    if !piece.record.isEmpty { toSkip -= 1 }
+                    if !chunk.record.isEmpty { toSkip -= 1 }
                     continue
                 }
                 guard collecting else { continue }
-                last = piece.record
+                last = chunk.record
                 let before = builder.bytes.count
-                let outcome = reader.read(piece.record, key: nil, into: &builder)
+                let outcome = reader.read(chunk.record, key: nil, into: &builder)
                 lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - before))
             }
         }
@@ -261,8 +261,8 @@ final class FileCursor {
         _ lengths: inout [RecordSet.Lengths]
     ) {
         guard let base: UnsafeRawPointer = all.baseAddress else { return }
-        let hashing: FileMark.Hashing? = hashing
-        var (position, mark): (Int, FileMark) = (pendingUsed, mark)
+        let hashing: FileFingerprint.Hashing? = hashing
+        var (position, mark): (Int, FileFingerprint) = (pendingUsed, mark)
         let room: Int = collecting ? all.count - position : 0
         bytes.append(addingCapacity: room) { output in
             output.withUnsafeMutableBufferPointer { target, used in

@@ -6,7 +6,7 @@ package struct FileFolders: Sendable, Equatable {
     /// The real paths without links, as the kernel gives them. nil allows all folders.
     private let folders: [String]?
     /// What is refused within these folders. nil outside of a node.
-    package var own: OwnPlaces?
+    package var own: ProtectedLocations?
     /// Whether the files of secrets may be opened.
     var opensSecrets: Bool = false
 
@@ -30,10 +30,10 @@ package struct FileFolders: Sendable, Equatable {
 
     /// Opens a regular file of one of the folders for reading.
     package func open(_ path: String) throws(ConnectorError) -> Int32 {
-        var judge: FileJudge? = judge()
-        if var known: FileJudge = judge {
+        var classifier: FileClassifier? = classifier()
+        if var known: FileClassifier = classifier {
             try Self.check(path, with: &known)
-            judge = known
+            classifier = known
         }
         // Do not open other kinds of files: opening a FIFO wakes its writer, and a device may do anything.
         try Self.checkKind(path) { stat(path, &$0) }
@@ -43,7 +43,7 @@ package struct FileFolders: Sendable, Equatable {
             // Another file may have taken its place.
             try Self.checkKind(path) { fstat(descriptor, &$0) }
             let opened: String = Self.target("/proc/self/fd/\(descriptor)") ?? Self.resolved(path) ?? path
-            try Self.follow(judge?.verdict(on: opened, isFolder: false) ?? .allowed, on: path)
+            try Self.follow(classifier?.verdict(on: opened, isFolder: false) ?? .allowed, on: path)
         } catch {
             close(descriptor)
             throw error
@@ -60,29 +60,29 @@ package struct FileFolders: Sendable, Equatable {
             let slash = start.lastIndex(of: UInt8(ascii: "/"))
             try check(slash.map { String(decoding: start[...$0], as: UTF8.self) } ?? ".")
         }
-        var judge: FileJudge? = isPattern ? judge() : nil
+        var classifier: FileClassifier? = isPattern ? classifier() : nil
         return FilePattern.files(matching: path).filter { path in
             var status = stat()
             guard isPattern, !known.contains(path), stat(path, &status) == 0 else { return true }
             guard status.st_mode & S_IFMT == S_IFREG else { return false }
             guard own != nil, let real: String = Self.resolved(path) else { return true }
-            return ![.own, .secret].contains(judge?.verdict(on: real, isFolder: false))
+            return ![.own, .secret].contains(classifier?.verdict(on: real, isFolder: false))
         }
     }
 
     /// Checks that the path may be used, whether or not it exists. It reveals nothing about other places.
     func check(_ path: String) throws(ConnectorError) {
-        guard var judge: FileJudge = judge() else { return }
-        try Self.check(path, with: &judge)
+        guard var classifier: FileClassifier = classifier() else { return }
+        try Self.check(path, with: &classifier)
     }
 
-    private static func check(_ path: String, with judge: inout FileJudge) throws(ConnectorError) {
+    private static func check(_ path: String, with classifier: inout FileClassifier) throws(ConnectorError) {
         var place = Array(path.utf8)
         while true {
             if let found = resolved(String(decoding: place, as: UTF8.self)) {
                 var status = stat()
                 let isFolder: Bool = stat(found, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
-                return try follow(judge.verdict(on: found, isFolder: isFolder), on: path)
+                return try follow(classifier.verdict(on: found, isFolder: isFolder), on: path)
             }
             // The working directory may have been removed.
             guard place != [UInt8(ascii: ".")], place != [UInt8(ascii: "/")] else { throw outside(path) }
@@ -95,12 +95,12 @@ package struct FileFolders: Sendable, Equatable {
     }
 
     /// nil if every file may be used.
-    private func judge() -> FileJudge? {
+    private func classifier() -> FileClassifier? {
         guard folders != nil || own != nil else { return nil }
-        return FileJudge(folders: folders, own: own?.paths, secrets: opensSecrets ? [] : own?.secretFiles ?? [])
+        return FileClassifier(folders: folders, own: own?.paths, secrets: opensSecrets ? [] : own?.secretFiles ?? [])
     }
 
-    private static func follow(_ verdict: FileJudge.Verdict, on path: String) throws(ConnectorError) {
+    private static func follow(_ verdict: FileClassifier.Verdict, on path: String) throws(ConnectorError) {
         switch verdict {
         case .allowed: return
         case .outside: throw outside(path)

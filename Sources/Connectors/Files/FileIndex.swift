@@ -17,14 +17,14 @@ final class FileIndex {
     private var readers: [Reader: FileCursor] = [:]
 
     struct Reader: Hashable {
-        var lane: LaneID
+        var dataflow: DataflowID
         var partition: Int
     }
 
     /// How far the index has got.
     struct State {
         /// The marks of the records that were counted in each partition.
-        var marks: [FileMark] = []
+        var marks: [FileFingerprint] = []
         /// Whether there is nothing more to count at the moment.
         var isComplete = true
         /// Why a file is no longer read.
@@ -35,9 +35,9 @@ final class FileIndex {
 
     private struct Partition {
         var index: FileCursor
-        var marks: [FileMark] = [FileMark()]
+        var marks: [FileFingerprint] = [FileFingerprint()]
         /// The mark recorded before a restart. The index must reach it with the same hash.
-        var expected: FileMark?
+        var expected: FileFingerprint?
         var failure: String?
         /// Whether the end of a file that is not followed was found.
         var isDone = false
@@ -59,9 +59,11 @@ final class FileIndex {
     }
 
     /// Nodes that do not know these rules do not know that hash: see docs/decisions/0079-hashes-of-files.md.
-    private var hashing: FileMark.Hashing { files.schema.rules >= ReadingRules.exact ? .xxh3 : .folded }
+    private var hashing: FileFingerprint.Hashing { files.schema.rules >= ReadingRules.exact ? .xxh3 : .folded }
 
-    private func cursor(_ number: Int, hashing: FileMark.Hashing?, from mark: FileMark = FileMark())
+    private func cursor(
+        _ number: Int, hashing: FileFingerprint.Hashing?, from mark: FileFingerprint = FileFingerprint()
+    )
         throws(ConnectorError)
         -> FileCursor
     {
@@ -72,7 +74,7 @@ final class FileIndex {
     }
 
     /// Says how far the files were read before. It comes before the first scan.
-    func expect(_ marks: [FileMark]) {
+    func expect(_ marks: [FileFingerprint]) {
         for (number, mark) in zip(partitions.indices, marks) where mark.records > 0 {
             partitions[number].expected = mark
         }
@@ -92,7 +94,7 @@ final class FileIndex {
             let partition = partitions[number]
             // Records up to the recorded mark count only once the file has proved to be the same.
             let isChecked = partition.expected == nil
-            state.marks.append(isChecked ? partition.index.mark : FileMark())
+            state.marks.append(isChecked ? partition.index.mark : FileFingerprint())
             if let failure = partition.failure { state.failure = failure }
             if partition.failure == nil && (!partition.index.isAtEnd || !isChecked) { state.isComplete = false }
         }
@@ -148,7 +150,7 @@ final class FileIndex {
         } else {
             let isSeekable = partitions[reader.partition].index.isSeekable
             let mark = isSeekable ? partitions[reader.partition].marks.last { $0.records <= offset } : nil
-            cursor = try self.cursor(reader.partition, hashing: nil, from: mark ?? FileMark())
+            cursor = try self.cursor(reader.partition, hashing: nil, from: mark ?? FileFingerprint())
             readers[reader] = cursor
         }
         while cursor.mark.records < offset {
@@ -167,7 +169,7 @@ final class FileIndex {
         return [RecordBatch(firstOffset: offset, appendTime: opening.created, records: records)]
     }
 
-    func close(_ lane: LaneID) {
-        readers = readers.filter { $0.key.lane != lane }
+    func close(_ dataflow: DataflowID) {
+        readers = readers.filter { $0.key.dataflow != dataflow }
     }
 }

@@ -9,7 +9,7 @@ internal import Reading
 struct FilePosition: Codable, Sendable, Equatable {
     var path: String
     var partition: Int
-    var mark = FileMark()
+    var mark = FileFingerprint()
     /// The mark's hash after the first record. nil if it was not kept.
     var first: UInt64?
     /// Of a followed file, hashes of its first and last records. nil if they were not kept.
@@ -89,7 +89,7 @@ struct FilePosition: Codable, Sendable, Equatable {
                 let records = Int64(fields[2]), let hash = UInt64(fields[3])
             else { throw ConnectorError("the recorded position cannot be read: \(line)", isFinal: true) }
             var position = FilePosition(path: String(fields[4]), partition: partition)
-            position.mark = FileMark(bytes: bytes, records: records, hash: hash)
+            position.mark = FileFingerprint(bytes: bytes, records: records, hash: hash)
             return position
         }
     }
@@ -131,7 +131,7 @@ struct RecordSamples: Codable, Sendable, Equatable {
         var start = numbers.lowerBound == 0 ? 0 : records.bytes.count - sizes.reduce(0, +)
         return records.bytes.withUnsafeBytes { bytes in
             sizes.map { size in
-                var mark = FileMark()
+                var mark = FileFingerprint()
                 mark.add(UnsafeRawBufferPointer(rebasing: bytes[start..<start + size]), .folded)
                 start += size
                 return mark.hash

@@ -23,7 +23,7 @@ package final class FileSet {
     /// How each was listed before it was last read to its end. While it stays so, it need not be open.
     private var whenRead: [FoundFile.ID: FoundFile] = [:]
     /// Files that may be copies, by path.
-    private var doubts: [String: Doubt] = [:]
+    private var doubts: [String: SuspectedCopy] = [:]
     /// See ``FilePosition/pattern``.
     private let pattern: UInt32
     private var isListed: Bool = false
@@ -31,7 +31,7 @@ package final class FileSet {
     private var silentSince: [Int: ContinuousClock.Instant] = [:]
     /// Notes that were not returned yet.
     private var notes: [String] = []
-    private var marks: OriginMarks
+    private var marks: OriginMarkers
     private var isAnnounced: Bool = false
     private var hasMarkedEnds: Bool = false
     /// How many files the last position has that was handed out.
@@ -58,7 +58,7 @@ package final class FileSet {
     ) throws(ConnectorError) {
         self.options = options
         self.partitionCount = partitionCount
-        marks = OriginMarks(files.schema)
+        marks = OriginMarkers(files.schema)
         positions = try FilePosition.decode(recorded)
         recordedCount = positions.count
         self.share = share
@@ -419,7 +419,7 @@ package final class FileSet {
     // MARK: new files
 
     /// A file that begins like a known text.
-    private struct Doubt {
+    private struct SuspectedCopy {
         let file: FoundFile
         let first: UInt64
         /// Which of the texts that it was compared with were gone.
@@ -449,7 +449,7 @@ package final class FileSet {
     }
 
     private func add(_ file: FoundFile) throws(ConnectorError) {
-        let known: Doubt? = doubts[file.path].flatMap {
+        let known: SuspectedCopy? = doubts[file.path].flatMap {
             $0.file == file && $0.gone == originals(of: file, first: $0.first).map(isGone) ? $0 : nil
         }
         if let known {
@@ -471,7 +471,9 @@ package final class FileSet {
             guard share.has(position.partition) else { return foreign[file.path] = (file, .now) }
         }
         let (own, others): (FileText, [Int]) = (text(file.path, layout), originals(of: file, first: first))
-        var (doubt, waits): (Doubt, Bool) = (Doubt(file: file, first: first, gone: others.map(isGone)), false)
+        var (doubt, waits): (SuspectedCopy, Bool) = (
+            SuspectedCopy(file: file, first: first, gone: others.map(isGone)), false
+        )
         for place in others {
             let other: FilePosition = positions[place]
             let comparison: FileCursor.Comparison = try own.open().pass(to: other.mark)

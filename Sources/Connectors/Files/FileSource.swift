@@ -8,10 +8,10 @@ struct FileSource: DividedSource {
     private let files: TableFiles
 
     /// How many bytes one batch in the log has.
-    private static let bytesPerPiece = 2 << 20
+    private static let bytesPerChunk = 2 << 20
     /// How many batches of all files one append has, unless there are more files. Each append becomes an epoch, whose
     /// cost depends on the keys that it changes. So larger appends cost less per record.
-    private static let piecesPerAppend = 8
+    private static let chunksPerAppend = 8
     /// How often followed files are checked.
     private static let poll: Duration = .milliseconds(100)
 
@@ -53,7 +53,7 @@ struct FileSource: DividedSource {
         private var last: [Int: Int] = [:]
 
         mutating func add(_ records: RecordSet, to partition: Int) {
-            guard let index = last[partition], parts[index].bytes + records.bytes.count <= bytesPerPiece else {
+            guard let index = last[partition], parts[index].bytes + records.bytes.count <= bytesPerChunk else {
                 last[partition] = parts.count
                 return parts.append((partition, [records], records.bytes.count))
             }
@@ -109,7 +109,7 @@ struct FileSource: DividedSource {
                 try await writer.append(list, marks: marks, position: last.position, identity: identity)
                 appended = last.position
                 writer.report(SourceLag(microseconds: Int64((.now - caughtUp) / .microseconds(1))))
-                rounds = min(2 * rounds, max(1, Self.piecesPerAppend / last.records.count))
+                rounds = min(2 * rounds, max(1, Self.chunksPerAppend / last.records.count))
                 continue
             }
             if !last.position.isEmpty { appended = last.position }

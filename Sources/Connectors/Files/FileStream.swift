@@ -26,7 +26,7 @@ final class FileStream {
     private(set) var taken: Int64 = 0
     /// If the file is watched: the hash of the first whole blocks of these bytes, what there is of the next block, and
     /// the last bytes.
-    private var head = FileMark()
+    private var head = FileFingerprint()
     private var headRest: [UInt8] = []
     private var tail: [UInt8] = []
     private let isWatched: Bool
@@ -206,7 +206,7 @@ final class FileStream {
     }
 
     private func hasSameHead() throws(ConnectorError) -> Bool {
-        var now = FileMark()
+        var now = FileFingerprint()
         try bytes(at: 0, count: Int(head.bytes)).withUnsafeBytes { all in
             for start in stride(from: 0, to: all.count, by: Self.blockBytes) {
                 now.add(UnsafeRawBufferPointer(rebasing: all[start...].prefix(Self.blockBytes)), .folded)

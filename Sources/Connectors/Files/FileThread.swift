@@ -24,9 +24,9 @@ package actor FileThread {
 
     func close(_ name: String) { topics[name] = nil }
 
-    /// Closes the readers of a lane that has ended.
-    func close(lane: LaneID) {
-        for topic in topics.values { topic.close(lane) }
+    /// Closes the readers of a dataflow that has ended.
+    func close(dataflow: DataflowID) {
+        for topic in topics.values { topic.close(dataflow) }
     }
 
     /// Checks that these files can be opened. The error names the first one that cannot.
@@ -44,7 +44,7 @@ package actor FileThread {
     func scan(_ name: String) -> FileIndex.State { topics[name]?.scan() ?? FileIndex.State() }
 
     /// Counts records until what was read before has been found again, or a file turns out to differ.
-    func verify(_ name: String, _ expected: [FileMark]) async -> FileIndex.State {
+    func verify(_ name: String, _ expected: [FileFingerprint]) async -> FileIndex.State {
         topics[name]?.expect(expected)
         while true {
             let state = scan(name)
@@ -59,9 +59,10 @@ package actor FileThread {
     package func files(matching path: String) throws(ConnectorError) -> [String] { try folders.files(matching: path) }
 
     func read(
-        _ name: String, partition: Int, lane: LaneID, from offset: Int64, bytesMax: Int
+        _ name: String, partition: Int, dataflow: DataflowID, from offset: Int64, bytesMax: Int
     ) throws(ConnectorError) -> [RecordBatch] {
         guard let topic = topics[name] else { throw ConnectorError("\(name)/\(partition) is not open", isFinal: true) }
-        return try topic.read(FileIndex.Reader(lane: lane, partition: partition), from: offset, bytesMax: bytesMax)
+        return try topic.read(
+            FileIndex.Reader(dataflow: dataflow, partition: partition), from: offset, bytesMax: bytesMax)
     }
 }

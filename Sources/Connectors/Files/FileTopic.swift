@@ -5,7 +5,7 @@ internal import Log
 internal import Reading
 
 /// A virtual topic of files that only grow. Each file is a partition.
-struct FileTopic: OutsideTopic {
+struct FileTopic: ExternalTopic {
     let files: TableFiles
     let options: FileOptions
     let paths: [String]
@@ -33,10 +33,11 @@ struct FileTopic: OutsideTopic {
         let thread: FileThread
 
         func read(
-            partition: Int, from offset: Int64, bytesMax: Int, lane: LaneID
+            partition: Int, from offset: Int64, bytesMax: Int, dataflow: DataflowID
         ) async throws(ConnectorError) -> [RecordBatch] {
             do throws(ConnectorError) {
-                return try await thread.read(name, partition: partition, lane: lane, from: offset, bytesMax: bytesMax)
+                return try await thread.read(
+                    name, partition: partition, dataflow: dataflow, from: offset, bytesMax: bytesMax)
             } catch {
                 throw ConnectorError(error.message, isFinal: true)
             }
@@ -55,10 +56,10 @@ private actor FileWatcher: TopicWatcher {
     private var layoutTexts: [String] = []
     private var notes: [String] = []
     /// What must be found again before anything counts. nil once that was done.
-    private var expected: [FileMark]?
+    private var expected: [FileFingerprint]?
     /// What the next memo says. nil if the last one has said it.
-    private var unrecorded: [FileMark]?
-    private var marks: [FileMark] = []
+    private var unrecorded: [FileFingerprint]?
+    private var marks: [FileFingerprint] = []
     /// A note that names a file which matches a followed pattern and is no partition, and when that was looked for.
     private var laterFile: (note: String?, checked: ContinuousClock.Instant)?
 
@@ -89,11 +90,11 @@ private actor FileWatcher: TopicWatcher {
         return TopicOpening(table: topic.files.schema, partitions: topic.paths, created: created, layouts: layouts)
     }
 
-    func look(covered: [Int64]) async -> TopicLook {
+    func look(covered: [Int64]) async -> TopicPoll {
         let expected = expected
         self.expected = nil
         let state = if let expected { await topic.thread.verify(name, expected) } else { await topic.thread.scan(name) }
-        var look = TopicLook(ends: state.ends)
+        var look = TopicPoll(ends: state.ends)
         look.isComplete = state.isComplete
         look.notes = notes + [await noteOnLaterFile()].compactMap(\.self)
         if let failure = state.failure {
@@ -142,15 +143,15 @@ private actor FileWatcher: TopicWatcher {
     }
 
     /// What was read of each file, and how. The layouts are nil if they must still be found.
-    private func decode(_ memo: [UInt8]?) throws(TopicStop) -> ([FileMark], [InputLayout]?) {
-        var marks = topic.paths.map { _ in FileMark() }
+    private func decode(_ memo: [UInt8]?) throws(TopicStop) -> ([FileFingerprint], [InputLayout]?) {
+        var marks = topic.paths.map { _ in FileFingerprint() }
         var layouts: [InputLayout] = []
         for (number, line) in zip(marks.indices, (memo ?? []).split(separator: 0x0A)) {
             let fields = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 3)
             guard fields.count >= 3, let bytes = Int64(fields[0]), let records = Int64(fields[1]),
                 let hash = UInt64(fields[2])
             else { continue }
-            marks[number] = FileMark(bytes: bytes, records: records, hash: hash)
+            marks[number] = FileFingerprint(bytes: bytes, records: records, hash: hash)
             guard fields.count == 4 else { continue }
             do {
                 layouts.append(try JSONDecoder().decode(InputLayout.self, from: Data(fields[3].utf8)))

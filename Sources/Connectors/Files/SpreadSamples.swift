@@ -74,7 +74,7 @@ struct SpreadSamples: Codable, Sendable, Equatable {
     }
 
     private static func hash(_ record: UnsafeRawBufferPointer) -> UInt32 {
-        var mark = FileMark()
+        var mark = FileFingerprint()
         mark.add(record, .folded)
         return UInt32(truncatingIfNeeded: mark.hash)
     }

@@ -29,7 +29,7 @@ package struct TableFiles: Sendable {
         _ = try withUnsafeMutableBytes(of: &first) { buffer in
             Result { () throws(ConnectorError) in try stream.read(into: buffer) }
         }.get()
-        return stream.unpacker?.columns.filter { $0.name != TombstoneMark.name }
+        return stream.unpacker?.columns.filter { $0.name != TombstoneMarker.name }
     }
 
     /// Reads a whole file once.
@@ -52,11 +52,11 @@ package struct TableFiles: Sendable {
         } else if schema.options["format"] == nil {
             // This tries the columns on the file.
             let options: [String: String] = schema.options.merging(["format": schema.formatName]) { $1 }
-            findings.columns = try FileLook.describe(path, in: folders, options: options).map {
+            findings.columns = try FileSniffer.describe(path, in: folders, options: options).map {
                 FoundColumns($0.schema.columns)
             }
         } else {
-            findings.beginning = try FileLook.beginning(of: path, in: folders, reading).text
+            findings.beginning = try FileSniffer.beginning(of: path, in: folders, reading).text
         }
     }
 
@@ -69,7 +69,7 @@ package struct TableFiles: Sendable {
     /// How a file's records are read. nil if the file has no complete line yet but may get one.
     func layout(of path: String, isFollowed: Bool) throws(ConnectorError) -> InputLayout? {
         if let firstLayout { return firstLayout }
-        let (text, isWhole) = try FileLook.beginning(of: path, in: folders, reading)
+        let (text, isWhole) = try FileSniffer.beginning(of: path, in: folders, reading)
         let values: [String: String?] =
             schema.rules >= ReadingRules.exact ? FileNames.values(in: objectName ?? path) : [:]
         let layout = text.withUnsafeBytes {

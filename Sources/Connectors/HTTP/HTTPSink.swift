@@ -19,7 +19,7 @@ actor HTTPSink: SinkTarget {
     private let headers: String?
     /// The batch that is on its way, and how many of its slices have arrived.
     private var begun: (epoch: Epoch, slices: Int) = (0, 0)
-    private var kept: KeptText?
+    private var kept: CachedText?
     /// The server has asked not to come back before this.
     private var notBefore: ContinuousClock.Instant?
 
@@ -59,9 +59,9 @@ actor HTTPSink: SinkTarget {
         let count: Int =
             part?.slices ?? note.first.flatMap { Int($0) } ?? SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)
         let isOld: Bool = note.count == 1 && note[0].first != "+"
-        let kept: KeptText =
+        let kept: CachedText =
             kept?.ifValid(for: batch)
-            ?? KeptText(SinkText(batch, of: sink, format, slices: max(count, 1), repeatsOldBatch: isOld), of: batch)
+            ?? CachedText(SinkText(batch, of: sink, format, slices: max(count, 1), repeatsOldBatch: isOld), of: batch)
         self.kept = kept
         let name: String = "\(sink.plainName)-\(note.count > 1 ? String(note[1]) : "\(sink.id)")-\(epoch)"
         begun.slices = max(begun.slices, part?.slice ?? 0)
@@ -77,7 +77,7 @@ actor HTTPSink: SinkTarget {
     }
 
     /// Posts a slice, or the part's rows of it.
-    private func post(_ slice: Int, _ part: SinkPart?, _ kept: KeptText, name: String) async throws(ConnectorError) {
+    private func post(_ slice: Int, _ part: SinkPart?, _ kept: CachedText, name: String) async throws(ConnectorError) {
         let range: Range<Int>? = part?.rows
         let rows: SinkRows = kept.rows(ofSlice: slice)
         var file: SinkFile = kept.text.file()

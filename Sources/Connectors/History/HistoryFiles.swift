@@ -49,12 +49,12 @@ struct HistoryFiles: Sendable {
         for option in BucketAccess.options {
             options[option.name] = table.schema.options[SourceHistory.connectionPrefix + option.name]
         }
-        guard let reach = (registry.kind(named: "s3") as? BucketConnector)?.reach else {
+        guard let outbound = (registry.kind(named: "s3") as? BucketConnector)?.outbound else {
             throw ConnectorError("this node cannot read buckets", isFinal: true)
         }
         let access: BucketAccess
         do throws(OptionError) {
-            access = try BucketAccess(OptionValues(table.schema.name, options, BucketAccess.options), reach)
+            access = try BucketAccess(OptionValues(table.schema.name, options, BucketAccess.options), outbound)
         } catch {
             throw ConnectorError(error.description, isFinal: true)
         }

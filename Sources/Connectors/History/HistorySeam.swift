@@ -8,7 +8,7 @@ internal import Synchronization
 ///
 /// While a task works through the overlap, such records are duplicates, and are only counted. One that comes long after that
 /// is probably not in the files. It becomes a dead letter, so that it is not lost without a trace.
-final class HistorySeam: RecordScreen {
+final class HistorySeam: RecordFilter {
     private struct State {
         let reader: EventTimeReader
         var skipped: Int = 0
@@ -50,7 +50,7 @@ final class HistorySeam: RecordScreen {
                 var refusal: [UInt8] = []
                 RefusedRecord.append(value, because: Self.refusal, to: &refusal)
                 kept.append(key: key.map { Array($0) }, value: refusal)
-            } else if let key, RecordMark.isMarked(key) {
+            } else if let key, RecordMarker.isMarked(key) {
                 // The marks also hold for the records that follow.
                 kept.append(key: key, value: nil)
             }

@@ -86,7 +86,7 @@ struct HistorySource: DividedSource {
         }
         var end = try batch(recording: progress)
         if let last = progress.times?.upperBound, table.schema.eventTime != nil {
-            end.mark(.reach(column: RecordMark.column(of: table.schema), time: last), inAllPartitionsOf: table)
+            end.mark(.reach(column: RecordMarker.column(of: table.schema), time: last), inAllPartitionsOf: table)
         }
         try await task.append(end)
         if progress.firstLeftOut != nil { try await waitForOverlap(with: nearSeam, task) }

@@ -4,7 +4,7 @@ internal import Log
 internal import Synchronization
 
 /// Looks through a live input for the records that the files of a history have near the seam, and appends nothing.
-final class OverlapSearch: RecordScreen {
+final class OverlapSearch: RecordFilter {
     struct Findings: Sendable {
         /// The files' records that were not found.
         var counts: SeamCounts
@@ -18,7 +18,7 @@ final class OverlapSearch: RecordScreen {
 
     private let table: FedTable
     private let findings: Mutex<Findings>
-    private let news = Doorbell()
+    private let updates = AsyncSignal()
 
     init(for counts: SeamCounts, _ table: FedTable) {
         self.table = table
@@ -32,17 +32,17 @@ final class OverlapSearch: RecordScreen {
         let preview: Task<Void, Never> = Task {
             let ending: Result<Void, ConnectorError>
             do throws(ConnectorError) {
-                try await OwnThread().run { () async throws(ConnectorError) in
+                try await DedicatedThread().run { () async throws(ConnectorError) in
                     try await source.preview(task, through: self)
                 }
                 ending = .success(())
             } catch { ending = .failure(error) }
             findings.withLock { $0.ending = ending }
-            news.ring()
+            updates.notify()
         }
         var found: Findings = findings.withLock { $0 }
         while !Task.isCancelled, !found.counts.isEmpty, found.ending == nil, !isEnough(found) {
-            await news.wait(atMost: .seconds(1))
+            await updates.wait(atMost: .seconds(1))
             found = findings.withLock { $0 }
         }
         preview.cancel()
@@ -60,13 +60,13 @@ final class OverlapSearch: RecordScreen {
             if let least: Int64 = times.min() { found.earliest = min(found.earliest ?? .max, least) }
             return found.counts.isEmpty
         }
-        if isDone { news.ring() }
+        if isDone { updates.notify() }
         return RecordSet()
     }
 
     func note(_ lag: SourceLag) {
         guard lag.records == 0 else { return }
         findings.withLock { $0.hasSeenAll = true }
-        news.ring()
+        updates.notify()
     }
 }

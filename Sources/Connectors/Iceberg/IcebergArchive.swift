@@ -2,7 +2,7 @@ package import Actors
 package import Lake
 
 /// The archive in a folder or a bucket, with an Iceberg table for each topic.
-package struct IcebergArchive: ArchivePlace {
+package struct IcebergArchive: ArchiveLocation {
     package var home: String = ""
     package let files: any FileStore
 
@@ -31,18 +31,18 @@ package struct IcebergArchive: ArchivePlace {
         init(_ store: any FileStore) { self.store = store }
 
         func show(
-            _ stretches: [Stretch], as fields: [LakeField], edition: UInt64, expiringBefore time: Int64,
-            statistics: @Sendable (Stretch) async throws -> FileStatistics
+            _ segments: [ArchiveSegment], as fields: [LakeField], edition: UInt64, expiringBefore time: Int64,
+            statistics: @Sendable (ArchiveSegment) async throws -> FileStatistics
         ) async throws -> Set<String> {
             let (table, isNew): (IcebergTable, Bool) = try await open(fields)
             var old: [String: IcebergFile] = [:]
             for file in try await table.files(of: table.current) { old[file.path] = file }
             var change = IcebergTable.Change(marks: [Self.editionName: .text("\(edition)")])
-            var new: [(stretch: Stretch, file: IcebergFile)] = []
-            for stretch in stretches where old.removeValue(forKey: store.address + stretch.name) == nil {
-                var file = IcebergFile(path: store.address + stretch.name, rows: stretch.rows, bytes: stretch.bytes)
-                file.statistics = try await statistics(stretch)
-                new.append((stretch, file))
+            var new: [(segment: ArchiveSegment, file: IcebergFile)] = []
+            for segment in segments where old.removeValue(forKey: store.address + segment.name) == nil {
+                var file = IcebergFile(path: store.address + segment.name, rows: segment.rows, bytes: segment.bytes)
+                file.statistics = try await statistics(segment)
+                new.append((segment, file))
             }
             if table.metadata["properties"][Self.editionName] == change.marks[Self.editionName],
                 case let merges = merges(of: old.values, into: new), !merges.added.isEmpty
@@ -70,20 +70,24 @@ package struct IcebergArchive: ArchivePlace {
         }
 
         /// The part of a change in which files take the place of others with the same records.
-        private func merges(of old: some Sequence<IcebergFile>, into new: [(stretch: Stretch, file: IcebergFile)])
+        private func merges(
+            of old: some Sequence<IcebergFile>, into new: [(segment: ArchiveSegment, file: IcebergFile)]
+        )
             -> IcebergTable.Change
         {
             var change = IcebergTable.Change(isCompaction: true)
-            let gone: [(stretch: Stretch, file: IcebergFile)] = old.compactMap { file in
-                Stretch(name: String(file.path.dropFirst(store.address.count)), bytes: file.bytes).map { ($0, file) }
+            let gone: [(segment: ArchiveSegment, file: IcebergFile)] = old.compactMap { file in
+                ArchiveSegment(name: String(file.path.dropFirst(store.address.count)), bytes: file.bytes).map {
+                    ($0, file)
+                }
             }
-            for (partition, own) in Dictionary(grouping: gone, by: \.stretch.partition) {
-                let added: [(stretch: Stretch, file: IcebergFile)] = new.filter { later in
-                    later.stretch.partition == partition
-                        && own.contains { $0.stretch.offsets.overlaps(later.stretch.offsets) }
+            for (partition, own) in Dictionary(grouping: gone, by: \.segment.partition) {
+                let added: [(segment: ArchiveSegment, file: IcebergFile)] = new.filter { later in
+                    later.segment.partition == partition
+                        && own.contains { $0.segment.offsets.overlaps(later.segment.offsets) }
                 }
                 let replaced: [IcebergFile] = own.filter { earlier in
-                    added.contains { $0.stretch.offsets.contains(earlier.stretch.offsets.lowerBound) }
+                    added.contains { $0.segment.offsets.contains(earlier.segment.offsets.lowerBound) }
                 }.map(\.file)
                 guard added.map(\.file.rows).reduce(0, +) == replaced.map(\.rows).reduce(0, +) else { continue }
                 change.added += added.map(\.file)

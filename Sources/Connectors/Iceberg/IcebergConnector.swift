@@ -4,7 +4,7 @@ internal import Lake
 
 /// Reads and writes tables of Apache Iceberg.
 struct IcebergConnector: ConnectorKind {
-    let reach: Reach
+    let outbound: OutboundAccess
     let folders: FileFolders
 
     let description: ConnectorDescription = ConnectorDescription(
@@ -44,11 +44,12 @@ struct IcebergConnector: ConnectorKind {
         connection: IcebergAccess.logIn + BucketAccess.options)
 
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
-        try IcebergSource(tables[0], IcebergAccess(options: tables[0].context.options, reach: reach, folders: folders))
+        try IcebergSource(
+            tables[0], IcebergAccess(options: tables[0].context.options, outbound: outbound, folders: folders))
     }
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
-        try IcebergSink(sink, IcebergAccess(options: context.options, reach: reach, folders: folders))
+        try IcebergSink(sink, IcebergAccess(options: context.options, outbound: outbound, folders: folders))
     }
 
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
@@ -57,7 +58,7 @@ struct IcebergConnector: ConnectorKind {
             findings.notes = ["only a source or a sink names a table, so check one of these"]
             return findings
         }
-        let access: IcebergAccess = IcebergAccess(options: probe.options, reach: reach, folders: folders)
+        let access: IcebergAccess = IcebergAccess(options: probe.options, outbound: outbound, folders: folders)
         do {
             _ = try ParquetLibrary()
             guard let table = try await IcebergTable(access.catalog(writes: false)) else {
@@ -92,7 +93,7 @@ struct IcebergConnector: ConnectorKind {
         do {
             _ = try IcebergSchema.fields(
                 for: sink.columns, after: table.schema, lastID: 0, keepsRows: sink.input != nil && table.current != nil)
-        } catch { findings.misfits = ["\(error)"] }
+        } catch { findings.schemaMismatches = ["\(error)"] }
         return findings
     }
 }
@@ -100,7 +101,7 @@ struct IcebergConnector: ConnectorKind {
 /// The table that a statement names, and the way there.
 struct IcebergAccess: Sendable {
     let options: OptionValues
-    let reach: Reach
+    let outbound: OutboundAccess
     let folders: FileFolders
 
     static let places: [ConnectorOption] = [
@@ -197,10 +198,10 @@ struct IcebergAccess: Sendable {
                 .passing, "the catalog gives no key for \(location); remove vended_credentials, and set access_key_id")
         }
         let isLent: Bool =
-            isS3Tables && options.text("path") == nil && options.text("catalog").map(OwnIdentity.isLent) == true
+            isS3Tables && options.text("path") == nil && options.text("catalog").map(AmbientIdentity.isLent) == true
             && location.split(separator: "/").dropFirst().first?.hasSuffix("--table-s3") == true
         return BucketStore(
-            bucket: try await BucketAccess(OptionValues(name, given, []), reach).open(key: key, isLent: isLent))
+            bucket: try await BucketAccess(OptionValues(name, given, []), outbound).open(key: key, isLent: isLent))
     }
 }
 

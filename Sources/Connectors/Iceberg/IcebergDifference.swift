@@ -218,9 +218,9 @@ final class IcebergDifference {
         var first: Int = 0
         for (number, group) in footer.outline.groups.enumerated() where group.rows > 0 {
             try Task.checkCancellation()
-            let pieces: [FilePiece] = try await table.store.pieces(
+            let chunks: [FileChunk] = try await table.store.chunks(
                 of: table.store.name(of: file.path), places.compactMap { $0.map { group.chunks[$0] } })
-            do { body(try await EqualityDeletes.values(of: fields, group: number, of: footer, pieces), first) } catch {
+            do { body(try await EqualityDeletes.values(of: fields, group: number, of: footer, chunks), first) } catch {
                 throw LakeError(LakeError(error).kind, "\(file.path): \(error)")
             }
             first += group.rows

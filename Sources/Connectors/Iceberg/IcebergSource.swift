@@ -158,7 +158,7 @@ struct IcebergSource: SplitSource {
         let (whole, held): (Origin, Range<Int>) = (
             Origin(name: Self.split), 0..<(parts.isEmpty ? 0 : fed.partitionCount)
         )
-        for partition in held { batch.mark(RecordMark.begin, whole, in: fed, partition: partition) }
+        for partition in held { batch.mark(RecordMarker.begin, whole, in: fed, partition: partition) }
         for (number, part) in parts.enumerated().dropFirst(position.part) {
             task.show("reading file \(number + 1) of \(parts.count)", of: fed)
             let listed: [Int64] = try await difference.positions(of: part)
@@ -179,7 +179,7 @@ struct IcebergSource: SplitSource {
                 try await task.submit(exchange(&batch, with: TaskBatch()))
             }
         }
-        for partition in held { batch.mark(RecordMark.end, whole, in: fed, partition: partition) }
+        for partition in held { batch.mark(RecordMarker.end, whole, in: fed, partition: partition) }
         if let ends: [Int64] = position.ends { batch.sweep(fed, below: ends) }
         position = Position(table: position.table, done: position.next, ids: position.ids, binding: position.binding)
         batch.set(Self.split, to: StableJSON.encode(position))
@@ -188,7 +188,7 @@ struct IcebergSource: SplitSource {
     }
 
     /// The current snapshot, for `VERIFY`.
-    func counterpart(columns: Int, positions: [String: [UInt8]]) -> ScannedSide {
+    func remoteSide(columns: Int, positions: [String: [UInt8]]) -> ScannedSide {
         var side = ScannedSide(key: fed.schema.primaryKey) { visit async throws(ConnectorError) in
             do {
                 let table: IcebergTable = try await access.table()
@@ -283,10 +283,10 @@ struct IcebergSource: SplitSource {
         for (number, group) in footer.outline.groups.enumerated() {
             var row: Int = exchange(&end, with: end + group.rows)
             guard end > max(start, row), !part.stays || firstListed(from: row) < end else { continue }
-            let pieces: [FilePiece] = try await table.store.pieces(
+            let chunks: [FileChunk] = try await table.store.chunks(
                 of: table.store.name(of: part.file.path), names.keys.map { group.chunks[$0] })
             do {
-                try await footer.forEachLines(of: number, names: names, pieces) { lines in
+                try await footer.forEachLines(of: number, names: names, chunks) { lines in
                     try Task.checkCancellation()
                     var (builder, lengths): (RecordBuilder, [RecordSet.Lengths]) = (RecordBuilder(input), [])
                     try lines.withUnsafeBytes { all in

@@ -152,7 +152,7 @@ final class IcebergTable {
             let needed: Int = ParquetFooter.size(endingWith: tail)
             if needed > tail.count, needed < size { tail = try await store.read(name, (0..<size).suffix(needed)) }
             return try LakeError.naming(file.path) {
-                try ParquetFooter(FilePiece(offset: size - tail.count, bytes: tail))
+                try ParquetFooter(FileChunk(offset: size - tail.count, bytes: tail))
             }
         }
         let footer: ParquetFooter
@@ -175,11 +175,11 @@ final class IcebergTable {
         let places: [Int?] = fields.map { footer.place(of: $0.id, named: $0.name) }
         var first: Int = 0
         for (number, group) in footer.outline.groups.enumerated() where group.rows > 0 {
-            let pieces: [FilePiece] = try await store.pieces(
+            let chunks: [FileChunk] = try await store.chunks(
                 of: store.name(of: file.path), places.compactMap { $0.map { group.chunks[$0] } })
             let columns: [Column] = try LakeError.naming(file.path) {
                 try zip(places, fields).map { place, field in
-                    try place.map { try footer.column($0, as: field, group: number, pieces) }
+                    try place.map { try footer.column($0, as: field, group: number, chunks) }
                         ?? Column(nulls: group.rows, of: field.type)
                 }
             }

@@ -122,8 +122,10 @@ final class RESTCatalog: IcebergCatalog {
     }
 
     private func ask(_ address: String, _ body: JSONTree? = nil) async throws -> JSONTree {
-        let given: String? = try access.options.text("token").map(access.reach.secrets.value)
-        if token == nil, let secret: String = try access.options.text("client_secret").map(access.reach.secrets.value) {
+        let given: String? = try access.options.text("token").map(access.outbound.secrets.value)
+        if token == nil,
+            let secret: String = try access.options.text("client_secret").map(access.outbound.secrets.value)
+        {
             var form: [String: String] = ["grant_type": "client_credentials", "client_secret": secret]
             for name in ["client_id", "scope"] { form[name] = access.options.text(name) }
             token = try await send(
@@ -136,12 +138,12 @@ final class RESTCatalog: IcebergCatalog {
     private func signature(of address: String, _ body: String?, for service: String) async throws -> [(String, String)]
     {
         let given: AWSCredentials.Key? = try access.options.text("access_key_id").map {
-            .init(id: $0, secret: try access.options.text("secret_access_key").map(access.reach.secrets.value) ?? "")
+            .init(id: $0, secret: try access.options.text("secret_access_key").map(access.outbound.secrets.value) ?? "")
         }
         let catalog: String = access.options.text("catalog") ?? ""
-        guard given != nil || OwnIdentity.isLent(for: catalog) else {
+        guard given != nil || AmbientIdentity.isLent(for: catalog) else {
             throw LakeError(
-                .passing, "option \"signing_name\" needs access_key_id. Or \(OwnIdentity.remedy(for: catalog))")
+                .passing, "option \"signing_name\" needs access_key_id. Or \(AmbientIdentity.remedy(for: catalog))")
         }
         let own: S3Location = try .ofService(key: given)
         let key: AWSCredentials.Key = try await own.credentials.key()
@@ -172,7 +174,7 @@ final class RESTCatalog: IcebergCatalog {
             request.headers.add(contentsOf: try await signature(of: address, body, for: service))
         }
         var reason: String = ""
-        for client in try await access.reach.clients(for: address) {
+        for client in try await access.outbound.clients(for: address) {
             let (status, bytes): (UInt, [UInt8])
             do {
                 let response: HTTPClientResponse = try await client.execute(request, timeout: .seconds(60))

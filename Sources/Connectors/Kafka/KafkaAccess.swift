@@ -8,7 +8,7 @@ struct KafkaAccess: Sendable {
     private let brokers: String
     /// By option name.
     private let properties: [String: String]
-    private let reach: Reach
+    private let outbound: OutboundAccess
     /// The topic that it is for. nil for a connection alone.
     private let topic: String?
     private let filter: BrokerFilter
@@ -72,19 +72,19 @@ struct KafkaAccess: Sendable {
     private static let all = properties + writing
 
     /// - Parameter table: the table that reads a topic. A sink's topic is among its options.
-    init(_ options: OptionValues, _ reach: Reach, of table: TableSchema? = nil) throws(OptionError) {
+    init(_ options: OptionValues, _ outbound: OutboundAccess, of table: TableSchema? = nil) throws(OptionError) {
         brokers = try options.required("brokers")
         var properties: [String: String] = [:]
         for option in Self.all where options.text(option.name) != option.standard {
             properties[option.name] = options.text(option.name)
         }
         self.properties = properties
-        self.reach = reach
+        self.outbound = outbound
         topic = table?.kafkaTopic ?? options.text("topic")
         filter = BrokerFilter { host, port, address in
-            switch reach.targets.isNamed(host, port: port) {
+            switch outbound.targets.isNamed(host, port: port) {
             case true: nil
-            case false where reach.targets.refusal(of: address) == nil: nil
+            case false where outbound.targets.refusal(of: address) == nil: nil
             default:
                 "the cluster names the broker \(host):\(port), which connectors may not reach: start the node with --post-to \(host), too"
             }
@@ -110,7 +110,7 @@ struct KafkaAccess: Sendable {
             let name = option.name.replacing("_", with: ".")
             if case .secret = option.type {
                 do throws(ConnectorError) {
-                    value = try reach.secrets.value(value)
+                    value = try outbound.secrets.value(value)
                 } catch {
                     throw LogError(.nameInvalid, "option \"\(option.name)\": \(error.message)")
                 }
@@ -119,7 +119,7 @@ struct KafkaAccess: Sendable {
         }
         if values["sasl.mechanism"] == KafkaTokens.mechanism {
             let places: [String] = brokers.split { $0 == "," || $0 == " " }.map { "kafka://" + $0 }
-            let isLent: Bool = values["sasl.username"] == nil && places.allSatisfy(OwnIdentity.isLent)
+            let isLent: Bool = values["sasl.username"] == nil && places.allSatisfy(AmbientIdentity.isLent)
             guard values["sasl.password"]?.isEmpty == false || isLent,
                 ![brokers, values["sasl.username"], values["sasl.password"]].contains(where: {
                     $0?.utf8.contains { $0 < 0x20 } == true
@@ -127,7 +127,7 @@ struct KafkaAccess: Sendable {
             else {
                 throw LogError(
                     .nameInvalid,
-                    "\(KafkaTokens.mechanism) needs a key in sasl_username and sasl_password. Or \(OwnIdentity.remedy(for: places.joined(separator: ",")))"
+                    "\(KafkaTokens.mechanism) needs a key in sasl_username and sasl_password. Or \(AmbientIdentity.remedy(for: places.joined(separator: ",")))"
                 )
             }
         }
@@ -139,7 +139,7 @@ struct KafkaAccess: Sendable {
         }
         var settings = KafkaSettings(brokers: brokers, values: values)
         settings.filter = filter
-        if let topic, try await reach.secrets.own?.isOfLog(topic, at: settings) == true {
+        if let topic, try await outbound.secrets.own?.isOfLog(topic, at: settings) == true {
             throw LogError(
                 .nameInvalid,
                 "the topic \"\(topic)\" belongs to the node's own log, which no connector may use: read or write its table instead"
@@ -154,7 +154,7 @@ struct KafkaAccess: Sendable {
         else {
             throw LogError(.nameInvalid, "OAUTHBEARER needs an https:// address in sasl_oauthbearer_token_endpoint_url")
         }
-        do throws(ConnectorError) { _ = try await reach.addresses(of: host, port: url.port ?? port) } catch {
+        do throws(ConnectorError) { _ = try await outbound.addresses(of: host, port: url.port ?? port) } catch {
             throw LogError(.nameInvalid, error.message)
         }
     }
@@ -172,8 +172,8 @@ struct KafkaAccess: Sendable {
             }
             let host: String = name.isEmpty ? "localhost" : String(name.filter { $0 != "[" && $0 != "]" })
             // One broker of the list may be gone.
-            if reach.targets.isNamed(host, port: port) == false, await HostAddress.all(of: host).isEmpty { continue }
-            do throws(ConnectorError) { _ = try await reach.addresses(of: host, port: port) } catch {
+            if outbound.targets.isNamed(host, port: port) == false, await HostAddress.all(of: host).isEmpty { continue }
+            do throws(ConnectorError) { _ = try await outbound.addresses(of: host, port: port) } catch {
                 throw LogError(.nameInvalid, error.message)
             }
         }

@@ -16,14 +16,14 @@ extension KafkaConnector: OptionFinder {
     func find(_ option: String, of table: TableSchema, _ format: any RecordFormat) async throws(ConnectorError)
         -> String?
     {
-        let registry: SchemaRegistry? = SchemaRegistry(table.options, reach)
+        let registry: SchemaRegistry? = SchemaRegistry(table.options, outbound)
         guard option == "key_format" else {
             return String(try await registry?.newestVersion(of: table.valueSubject) ?? 1)
         }
         let survey = KafkaKeySurvey(table, format)
         guard survey.candidates.count > 1 else { return survey.candidates.first }
         let access: KafkaAccess = try OptionError.final { () throws(OptionError) in
-            try KafkaAccess(OptionValues(table, Self.tables), reach, of: table)
+            try KafkaAccess(OptionValues(table, Self.tables), outbound, of: table)
         }
         if let chosen: String = try await survey.choose(from: try await access.sample(of: table.kafkaTopic)) {
             return chosen

@@ -4,18 +4,20 @@ internal import Log
 
 extension KafkaConnector {
     /// How long a probe waits for records.
-    private static let patience: Duration = .seconds(5)
+    private static let timeout: Duration = .seconds(5)
 
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
-        let asker: KafkaConsumer
+        let metadataClient: KafkaConsumer
         do {
-            asker = try await KafkaConsumer(KafkaAccess(probe.options, reach, of: probe.table).settings())
+            metadataClient = try await KafkaConsumer(KafkaAccess(probe.options, outbound, of: probe.table).settings())
         } catch {
             throw ConnectorError("\(error)")
         }
         let result: Result<Findings, LogError>
-        do throws(LogError) { result = .success(try await look(probe, asker)) } catch { result = .failure(error) }
-        await asker.close()
+        do throws(LogError) { result = .success(try await look(probe, metadataClient)) } catch {
+            result = .failure(error)
+        }
+        await metadataClient.close()
         return try result.mapError(ConnectorError.init(kafka:)).get()
     }
 
@@ -44,7 +46,7 @@ extension KafkaConnector {
         let partitions: [TopicPartition] = (0..<count).map { TopicPartition(topic, $0) }
         let starts: [TopicPartition: Int64] = try await consumer.offsets(partitions, at: .earliest)
         let ends: [TopicPartition: Int64] = try await consumer.offsets(partitions, at: .end)
-        let end: ContinuousClock.Instant = .now + Self.patience
+        let end: ContinuousClock.Instant = .now + Self.timeout
         var records: [RecordSet] = []
         for partition in partitions where starts[partition] != ends[partition] && .now < end {
             let cursor: KafkaCursor = try await consumer.cursor(

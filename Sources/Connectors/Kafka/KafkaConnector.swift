@@ -5,7 +5,7 @@ internal import Reading
 
 /// Copies records from a Kafka topic or reads them in place, and writes changes to one.
 struct KafkaConnector: ConnectorKind {
-    let reach: Reach
+    let outbound: OutboundAccess
 
     var shortcomings: String? { KafkaLibrary.shortcomings }
 
@@ -110,18 +110,18 @@ struct KafkaConnector: ConnectorKind {
     func spreadsTasks(of table: TableSchema) -> Bool { table.primaryKey.isEmpty }
 
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {
-        try KafkaSource(table, context.format, reach)
+        try KafkaSource(table, context.format, outbound)
     }
 
     func virtualTopic(
         _ table: TableSchema, format: any RecordFormat, partitions: [String]
     ) throws(OptionError) -> any VirtualTopic {
-        try KafkaTopic(table, format: format, starts: partitions, reach)
+        try KafkaTopic(table, format: format, starts: partitions, outbound)
     }
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
         let options = context.options
-        let output = KafkaTopicOutput(try KafkaAccess(options, reach), topic: try options.required("topic"))
+        let output = KafkaTopicOutput(try KafkaAccess(options, outbound), topic: try options.required("topic"))
         return KafkaSink(sink, format: context.format, output: output)
     }
 }

@@ -9,7 +9,7 @@ final class KafkaCopy {
 
     private let schema: TableSchema
     private let consumer: KafkaConsumer
-    private let asker: KafkaConsumer
+    private let metadataClient: KafkaConsumer
     private let writer: ConnectorWriter
     private let converter: KafkaConverter
     private(set) var cursors: [KafkaCursor] = []
@@ -21,7 +21,7 @@ final class KafkaCopy {
     /// nil for a table without a key.
     private var merge: KafkaMerge?
     private var tombstones: KafkaTombstones?
-    private var marks: OriginMarks
+    private var marks: OriginMarkers
     /// Whether marks wait that change which partitions hold the watermark back. They are appended even if no record comes.
     private var hasUrgentMarks: Bool = false
     /// For each partition, since when it has had no record. nil once the log says that it is idle.
@@ -46,16 +46,16 @@ final class KafkaCopy {
     }
 
     init(
-        _ schema: TableSchema, _ converter: KafkaConverter, consumer: KafkaConsumer, asker: KafkaConsumer,
+        _ schema: TableSchema, _ converter: KafkaConverter, consumer: KafkaConsumer, metadataClient: KafkaConsumer,
         to writer: ConnectorWriter
     ) {
         self.schema = schema
         self.consumer = consumer
-        self.asker = asker
+        self.metadataClient = metadataClient
         self.writer = writer
         self.converter = converter
         merge = KafkaMerge(schema, partitionCount: writer.partitionCount)
-        marks = OriginMarks(schema)
+        marks = OriginMarkers(schema)
     }
 
     private var topic: String { schema.kafkaTopic }
@@ -79,11 +79,11 @@ final class KafkaCopy {
 
     func run() async throws(ConnectorError) {
         position = try KafkaPosition(await writer.position, identity: await writer.identity)
-        tombstones = try await KafkaTombstones(of: schema, asker)
+        tombstones = try await KafkaTombstones(of: schema, metadataClient)
         var written: KafkaPosition = position
         let group = KafkaGroup(of: schema)
         var hadRecords: Bool = false
-        var reported: SourceMark?
+        var reported: SourceOffsets?
         var splitCount: Int = 0
         var isLoaded: Bool = false
         defer { writer.pace.note(backlog: false, of: schema.topic) }
@@ -122,20 +122,21 @@ final class KafkaCopy {
                 isLoaded = true
                 writer.noteCaughtUp()
             }
-            if let lag: SourceLag = await gauge.look(at: cursors, asker), isLoaded || lag.records != 0 {
+            if let lag: SourceLag = await gauge.look(at: cursors, metadataClient), isLoaded || lag.records != 0 {
                 writer.report(lag)
             }
             if let group {
                 group.report(
                     Dictionary(
-                        uniqueKeysWithValues: cursors.map { ($0.partition, position.places[$0.partition].next) }), asker
+                        uniqueKeysWithValues: cursors.map { ($0.partition, position.places[$0.partition].next) }),
+                    metadataClient
                 )
                 writer.show(group.problem)
             }
             if hasRecords {
                 if !hasBacklog { await writer.pace.gather(since: began) }
             } else if !looks, nextLook > .now,
-                !cursors.contains(where: { $0.hasNews && hasRoom(in: $0.partition) })
+                !cursors.contains(where: { $0.hasUpdates && hasRoom(in: $0.partition) })
             {
                 await consumer.waitForArrival(atMost: Self.wait)
             }
@@ -143,9 +144,11 @@ final class KafkaCopy {
     }
 
     /// How far the log has the partitions of this task.
-    private var mark: SourceMark {
-        SourceMark(
-            offsets: position.places.enumerated().map { isOwn($0) ? UInt64(max($1.next, 0)) : SourceMark.ofAnotherTask }
+    private var mark: SourceOffsets {
+        SourceOffsets(
+            offsets: position.places.enumerated().map {
+                isOwn($0) ? UInt64(max($1.next, 0)) : SourceOffsets.ofAnotherTask
+            }
         )
     }
 
@@ -171,7 +174,7 @@ final class KafkaCopy {
         var senders: Set<Int32> = []
         for cursor in cursors where hasRoom(in: cursor.partition) {
             filled.remove(cursor.partition)
-            guard cursor.hasNews else { continue }
+            guard cursor.hasUpdates else { continue }
             let found: KafkaRecords
             do throws(LogError) {
                 found = try await cursor.next(
@@ -209,7 +212,7 @@ final class KafkaCopy {
     /// librdkafka would go on at the same offsets in a topic that was made anew. The next try finds out what was lost.
     private func checkTopic(knownTo brokers: Set<Int32>) async throws(LogError) {
         for broker in brokers where position.id != nil {
-            guard let state: KafkaTopicState = try await asker.state(of: topic, knownTo: broker),
+            guard let state: KafkaTopicState = try await metadataClient.state(of: topic, knownTo: broker),
                 !state.isOther(than: position.id)
             else { throw otherTopic }
             if state.partitions.count > firstEnds.count { nextLook = .now }
@@ -238,7 +241,7 @@ final class KafkaCopy {
     private func look() async throws(ConnectorError) -> [Batch] {
         var gaps: [(partition: Int, text: String)]
         do throws(LogError) { gaps = try await open() } catch { throw ConnectorError(kafka: error) }
-        gaps += try await tombstones?.look(at: cursors, &position, asker) ?? []
+        gaps += try await tombstones?.look(at: cursors, &position, metadataClient) ?? []
         nextLook = .now + (cursors.isEmpty && marks.announces ? Self.firstPartitionInterval : Self.partitionsInterval)
         for gap in gaps { writer.note(gap.text) }
         return gaps.map { ($0.partition % writer.partitionCount, KafkaMessages.refusal($0.text)) }
@@ -247,7 +250,7 @@ final class KafkaCopy {
     private func isOwn(_ partition: Int) -> Bool { writer.share.has(partition % writer.partitionCount) }
 
     private func open() async throws(LogError) -> [(partition: Int, text: String)] {
-        let (state, losses) = try await asker.losses(
+        let (state, losses) = try await metadataClient.losses(
             of: topic, id: position.id, at: firstEnds.isEmpty ? position.places : [])
         guard firstEnds.isEmpty || !state.isOther(than: position.id) else { throw otherTopic }
         let continues: Bool = schema.options["on_gap"] == "continue"
@@ -266,8 +269,8 @@ final class KafkaCopy {
         noteChanges(of: state, isWhole: losses.isEmpty)
         // What was added while the table was read is read from its beginning.
         let start: KafkaStart = position.places.isEmpty ? KafkaStart(of: schema) : .position(.earliest)
-        let starts: [Int64] = try await start.find(in: topic, partitions: count, asker)
-        let ends: [Int64] = try await KafkaStart.position(.end).find(in: topic, partitions: count, asker)
+        let starts: [Int64] = try await start.find(in: topic, partitions: count, metadataClient)
+        let ends: [Int64] = try await KafkaStart.position(.end).find(in: topic, partitions: count, metadataClient)
         let formerCount: Int = position.places.count
         if losses[0] == .madeAnew {
             position.places = []
@@ -278,7 +281,7 @@ final class KafkaCopy {
         let isFirstLook: Bool = firstEnds.isEmpty
         position.follow(state)
         for number in firstEnds.count..<count {
-            var place = KafkaPlace(next: starts[number])
+            var place = KafkaReadPosition(next: starts[number])
             if number == position.places.count {
                 position.places.append(place)
             } else if let loss: KafkaLoss = losses[number] {

@@ -28,7 +28,7 @@ final class KafkaGroup: Sendable {
     /// Why the last report has failed.
     var problem: String? { state.withLock { $0.problem } }
 
-    func report(_ offsets: [Int: Int64], _ asker: KafkaConsumer) {
+    func report(_ offsets: [Int: Int64], _ metadataClient: KafkaConsumer) {
         let isDue: Bool = state.withLock { state in
             let pause: Duration = offsets == state.reported ? Self.renewal : Self.interval
             guard !offsets.isEmpty, !state.isRunning, state.began.map({ .now - $0 >= pause }) != false else {
@@ -41,7 +41,7 @@ final class KafkaGroup: Sendable {
         guard isDue else { return }
         Task {
             var problem: String?
-            do throws(LogError) { try await asker.commit(offsets, of: topic, toGroup: name) } catch {
+            do throws(LogError) { try await metadataClient.commit(offsets, of: topic, toGroup: name) } catch {
                 problem = error.message
             }
             state.withLock { $0 = State(reported: problem == nil ? offsets : nil, began: $0.began, problem: problem) }

@@ -14,7 +14,7 @@ struct KafkaLag {
     }
 
     /// nil if no look is due. It asks the brokers only about partitions that are behind.
-    mutating func look(at cursors: [KafkaCursor], _ asker: KafkaConsumer) async -> SourceLag? {
+    mutating func look(at cursors: [KafkaCursor], _ metadataClient: KafkaConsumer) async -> SourceLag? {
         guard looked.map({ .now - $0 >= Self.interval }) ?? true else { return nil }
         defer { looked = .now }
         let behind: [KafkaCursor] = cursors.filter { !$0.isCaughtUp }
@@ -22,7 +22,7 @@ struct KafkaLag {
         guard !behind.isEmpty else { return SourceLag(records: held, microseconds: held == 0 ? 0 : nil) }
         do throws(LogError) {
             let partitions: [TopicPartition] = behind.map { TopicPartition($0.topic, $0.partition) }
-            let ends: [TopicPartition: Int64] = try await asker.offsets(partitions, at: .end)
+            let ends: [TopicPartition: Int64] = try await metadataClient.offsets(partitions, at: .end)
             let counts: [Int64] = zip(behind, partitions).map { max(0, (ends[$1] ?? 0) - $0.position) }
             let oldest: Int64? = zip(behind, counts).compactMap { $1 > 0 ? times[$0.partition] : nil }.min()
             let records: Int64 = counts.reduce(held, +)

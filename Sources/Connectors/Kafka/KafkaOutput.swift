@@ -55,7 +55,7 @@ actor KafkaTopicOutput: KafkaOutput {
         "cleanup.policy": "compact", "delete.retention.ms": "31536000000",
     ]
     /// How long reading the marks may stand still, because a transaction is open. Brokers end it after ten seconds.
-    private static let patience = Duration.seconds(30)
+    private static let timeout = Duration.seconds(30)
     /// How late the end of the marks is told.
     private static let wait = Duration.milliseconds(5)
 
@@ -174,14 +174,14 @@ actor KafkaTopicOutput: KafkaOutput {
             var found: [UInt8]?
             do throws(LogError) {
                 // There may be the marks of months to read.
-                var (position, deadline) = (cursor.position, ContinuousClock.now + Self.patience)
+                var (position, deadline) = (cursor.position, ContinuousClock.now + Self.timeout)
                 while cursor.position < end {
                     guard !Task.isCancelled else { throw LogError(.closed, "the sink has stopped") }
-                    if cursor.position > position { (position, deadline) = (cursor.position, .now + Self.patience) }
+                    if cursor.position > position { (position, deadline) = (cursor.position, .now + Self.timeout) }
                     guard .now < deadline else {
                         throw LogError(
                             .busy,
-                            "\(Self.marks.topic) could not be read from offset \(position) on for \(Self.patience): a transaction is open there"
+                            "\(Self.marks.topic) could not be read from offset \(position) on for \(Self.timeout): a transaction is open there"
                         )
                     }
                     let next = try await cursor.next(bytesMax: 1 << 20)

@@ -6,23 +6,23 @@ package struct KafkaPosition: Equatable, Sendable {
     /// The topic's id. nil if it is not known.
     package var id: String?
     /// By partition.
-    package var places: [KafkaPlace]
+    package var places: [KafkaReadPosition]
     /// For a compacted topic: when it was last read to its end, in microseconds since 1970.
     var caughtUp: Int64?
     /// The format that the first keys have decided, for a source whose definition has none.
     var keyFormat: String?
 
-    package init(id: String? = nil, places: [KafkaPlace]) { (self.id, self.places) = (id, places) }
+    package init(id: String? = nil, places: [KafkaReadPosition]) { (self.id, self.places) = (id, places) }
 
     /// `1` and the next offsets, separated by spaces.
     package var bytes: [UInt8] { Array(("1 " + places.map { "\($0.next)" }.joined(separator: " ")).utf8) }
 
-    /// The id and each landmark, separated by spaces. `-` stands for none. `=` and ``keyFormat`` may follow,
+    /// The id and each sentinel, separated by spaces. `-` stands for none. `=` and ``keyFormat`` may follow,
     /// and then `@` and ``caughtUp``.
     package var identity: [UInt8] {
-        let landmarks = places.map { place in place.landmark.map { "\($0.offset),\($0.epoch),\($0.hash)" } ?? "-" }
+        let sentinels = places.map { place in place.sentinel.map { "\($0.offset),\($0.epoch),\($0.hash)" } ?? "-" }
         let others: [String?] = [keyFormat.map { "=\($0)" }, caughtUp.map { "@\($0)" }]
-        return Array(([id ?? "-"] + landmarks + others.compactMap(\.self)).joined(separator: " ").utf8)
+        return Array(([id ?? "-"] + sentinels + others.compactMap(\.self)).joined(separator: " ").utf8)
     }
 
     /// Without bytes, it stands for a table that has read nothing.
@@ -31,7 +31,7 @@ package struct KafkaPosition: Equatable, Sendable {
         guard fields.first == 1, fields.allSatisfy({ $0 != nil }) else {
             throw ConnectorError("the recorded position is not that of a Kafka topic", isFinal: true)
         }
-        places = fields.dropFirst().map { KafkaPlace(next: $0 ?? 0) }
+        places = fields.dropFirst().map { KafkaReadPosition(next: $0 ?? 0) }
         let words = String(decoding: identity ?? [], as: UTF8.self).split(separator: " ")
         caughtUp = words.last.flatMap { $0.hasPrefix("@") ? Int64($0.dropFirst()) : nil }
         keyFormat = words.dropFirst().first { $0.hasPrefix("=") }.map { String($0.dropFirst()) }
@@ -41,32 +41,33 @@ package struct KafkaPosition: Equatable, Sendable {
             guard parts.count == 3, let offset = Int64(parts[0]), let epoch = Int32(parts[1]),
                 let hash = UInt64(parts[2])
             else { continue }
-            places[partition].landmark = KafkaLandmark(offset: offset, epoch: epoch, hash: hash)
+            places[partition].sentinel = KafkaSentinel(offset: offset, epoch: epoch, hash: hash)
         }
     }
 
     /// Notes how far the first partitions were read. Right after a topic got more partitions, a broker may not know the
     /// last ones yet: they stay where they were.
-    package mutating func move(to read: [KafkaPlace]) {
+    package mutating func move(to read: [KafkaReadPosition]) {
         for (partition, place) in read.enumerated() {
             if partition == places.count { places.append(place) }
-            places[partition] = KafkaPlace(next: place.next, landmark: place.landmark ?? places[partition].landmark)
+            places[partition] = KafkaReadPosition(
+                next: place.next, sentinel: place.sentinel ?? places[partition].sentinel)
         }
     }
 
     /// The same for some partitions, all of which it has.
     mutating func move(to cursors: [KafkaCursor], before merge: KafkaMerge?) {
-        var read: [KafkaPlace] = places
+        var read: [KafkaReadPosition] = places
         for cursor in cursors {
             read[cursor.partition] =
-                merge?.firstOffset(in: cursor.partition).map { KafkaPlace(next: $0) } ?? cursor.place
+                merge?.firstOffset(in: cursor.partition).map { KafkaReadPosition(next: $0) } ?? cursor.place
         }
         move(to: read)
     }
 
     /// Goes on in a topic with the same records, but other leaders.
     mutating func follow(_ state: KafkaTopicState) {
-        if state.isOther(than: id) { for partition in places.indices { places[partition].landmark?.epoch = -1 } }
+        if state.isOther(than: id) { for partition in places.indices { places[partition].sentinel?.epoch = -1 } }
         id = state.id ?? id
     }
 

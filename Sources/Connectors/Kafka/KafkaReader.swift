@@ -23,7 +23,7 @@ final class KafkaReader: TopicReader {
     init(_ topic: KafkaTopic) { self.topic = topic }
 
     func read(
-        partition: Int, from offset: Int64, bytesMax: Int, lane: LaneID
+        partition: Int, from offset: Int64, bytesMax: Int, dataflow: DataflowID
     ) async throws(ConnectorError) -> [RecordBatch] {
         guard topic.starts.indices.contains(partition) else {
             throw ConnectorError(

@@ -23,7 +23,7 @@ package actor KafkaSink: SinkTarget {
     private var marksEnd: Int64 = 0
     private var progress = Progress(epoch: .min, slices: 0, arrived: 0)
     /// Of the batch that `progress` is of.
-    private var kept: KeptText?
+    private var kept: CachedText?
     /// Whether a row that can change has become a record without a key.
     private var hadNullKey: Bool = false
 
@@ -110,14 +110,14 @@ package actor KafkaSink: SinkTarget {
             marksEnd = try await output.marksEnd()
             let mark = try await output.mark(of: note.producer, from: note.marksFrom, to: marksEnd)
             // Others can write to the topic of marks, too.
-            let arrived = mark.flatMap { KafkaSinkMark($0) }.flatMap {
+            let arrived = mark.flatMap { KafkaSinkMarker($0) }.flatMap {
                 $0.epoch == last.to.epoch && (0...note.slices).contains($0.arrived) ? $0 : nil
             }
             progress = Progress(
                 epoch: last.to.epoch, slices: note.slices, arrived: arrived?.arrived ?? note.arrived,
                 rows: arrived?.rows ?? note.rows)
             // Only after a restore: the producer, or the one behind it, has gone on beyond this batch.
-            if let mark, mark.isEmpty || KafkaSinkMark(mark)?.epoch ?? .min > last.to.epoch {
+            if let mark, mark.isEmpty || KafkaSinkMarker(mark)?.epoch ?? .min > last.to.epoch {
                 progress.arrived = progress.slices
             }
             progress.reach(last.part)
@@ -161,9 +161,9 @@ package actor KafkaSink: SinkTarget {
         guard let producer else { throw ConnectorError("Kafka: a batch was not prepared") }
         // Nobody could end the transaction of a producer that the log does not know.
         if !hasMarks, await batch.isRecorded?.value == false { throw ConnectorError("Kafka: the log lacks the batch") }
-        let kept: KeptText =
+        let kept: CachedText =
             kept?.ifValid(for: batch)
-            ?? KeptText(
+            ?? CachedText(
                 SinkText(
                     batch, of: sink, format, slices: progress.slices, isMessages: true, hasTombstones: !sink.key.isEmpty
                 ), of: batch)
@@ -187,7 +187,7 @@ package actor KafkaSink: SinkTarget {
                 next += 1
             } while part == nil && next < progress.slices && rows.bytes.count < transactionBytes
             if hasKey, rows.lengths.contains(where: { $0.key < 0 }) { hadNullKey = true }
-            let mark = KafkaSinkMark(
+            let mark = KafkaSinkMarker(
                 epoch: progress.epoch, arrived: part == nil ? next : progress.arrived, rows: part?.upperBound ?? 0)
             var marks = RecordSet()
             if isExact {
@@ -250,7 +250,7 @@ package struct KafkaSinkNote: Equatable {
 
 /// What a transaction says in the topic of marks: of the batch that ends with an epoch, so many slices have arrived, and
 /// so many rows of the next.
-package struct KafkaSinkMark: Equatable {
+package struct KafkaSinkMarker: Equatable {
     package var epoch: Epoch
     package var arrived: Int
     package var rows: Int

@@ -12,11 +12,11 @@ struct KafkaSource: DividedSource {
     /// How many bytes all partitions together read ahead.
     private static let aheadBytes: Int = 32 << 20
 
-    init(_ schema: TableSchema, _ format: any RecordFormat, _ reach: Reach) throws(OptionError) {
+    init(_ schema: TableSchema, _ format: any RecordFormat, _ outbound: OutboundAccess) throws(OptionError) {
         let options = OptionValues(schema, KafkaConnector.tables)
         self.schema = schema
         self.format = format
-        access = try KafkaAccess(options, reach, of: schema)
+        access = try KafkaAccess(options, outbound, of: schema)
     }
 
     /// Each partition is where its own task has it.
@@ -47,11 +47,11 @@ struct KafkaSource: DividedSource {
         }
         let keyFormat: String? = try KafkaPosition(old?.bytes, identity: old?.identity).keyFormat
         do throws(LogError) {
-            let asker: KafkaConsumer = try .asker(try await access.settings())
-            let state: KafkaTopicState = try await asker.losses(of: schema.kafkaTopic, id: nil, at: []).state
+            let metadataClient: KafkaConsumer = try .metadataClient(try await access.settings())
+            let state: KafkaTopicState = try await metadataClient.losses(of: schema.kafkaTopic, id: nil, at: []).state
             let starts: [Int64] = try await KafkaStart(of: schema).find(
-                in: schema.kafkaTopic, partitions: state.partitions.count, present: present, asker)
-            var new = KafkaPosition(id: state.id, places: starts.map { KafkaPlace(next: $0) })
+                in: schema.kafkaTopic, partitions: state.partitions.count, present: present, metadataClient)
+            var new = KafkaPosition(id: state.id, places: starts.map { KafkaReadPosition(next: $0) })
             new.keyFormat = keyFormat
             return WholePosition(new.bytes, identity: new.identity)
         } catch {
@@ -62,11 +62,11 @@ struct KafkaSource: DividedSource {
     func run(_ writer: ConnectorWriter) async throws(ConnectorError) {
         let consumer: KafkaConsumer
         // Its questions do not wait behind those for records.
-        let asker: KafkaConsumer
+        let metadataClient: KafkaConsumer
         do throws(LogError) {
             let settings = try await access.settings()
-            asker = try KafkaConsumer.asker(settings)
-            let partitions = try await asker.partitionCounts(of: schema.kafkaTopic)[schema.kafkaTopic] ?? 1
+            metadataClient = try KafkaConsumer.metadataClient(settings)
+            let partitions = try await metadataClient.partitionCounts(of: schema.kafkaTopic)[schema.kafkaTopic] ?? 1
             consumer = try KafkaConsumer(
                 settings, aheadBytes: KafkaCopy.share(of: Self.aheadBytes, among: partitions / writer.share.count))
         } catch {
@@ -78,12 +78,13 @@ struct KafkaSource: DividedSource {
         }
         var failure: ConnectorError?
         let copy = KafkaCopy(
-            schema, KafkaConverter(schema, format, access), consumer: consumer, asker: asker, to: writer)
+            schema, KafkaConverter(schema, format, access), consumer: consumer, metadataClient: metadataClient,
+            to: writer)
         do throws(ConnectorError) { try await copy.run() } catch { failure = error }
         // Left to themselves, they would end on this thread, and wait for librdkafka's.
         for cursor in copy.cursors { await consumer.end(cursor) }
         await consumer.close()
-        await asker.close()
+        await metadataClient.close()
         if let failure { throw failure }
     }
 }

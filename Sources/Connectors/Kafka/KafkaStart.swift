@@ -38,19 +38,20 @@ enum KafkaStart {
     }
 
     /// The offset in each partition. One that a list or a group leaves out stays at its `present` offset, if it has one.
-    func find(in topic: String, partitions count: Int, present: [Int64] = [], _ asker: KafkaConsumer)
+    func find(in topic: String, partitions count: Int, present: [Int64] = [], _ metadataClient: KafkaConsumer)
         async throws(LogError) -> [Int64]
     {
         func ask(_ position: KafkaConsumer.Position) async throws(LogError) -> [Int64] {
-            try await asker.offsets((0..<count).map { TopicPartition(topic, $0) }, at: position).sorted(by: <).map(
-                \.value)
+            try await metadataClient.offsets((0..<count).map { TopicPartition(topic, $0) }, at: position).sorted(by: <)
+                .map(
+                    \.value)
         }
         var named: [Int: Int64]
         switch self {
         case .position(let position): return try await ask(position)
         case .offsets(let offsets): named = offsets
         case .group(let name):
-            named = try await asker.offsets(ofGroup: name, in: topic, partitions: count)
+            named = try await metadataClient.offsets(ofGroup: name, in: topic, partitions: count)
             if named.isEmpty { throw Self.refusal("group \"\(name)\" has no offsets in topic \"\(topic)\"") }
         }
         named.merge(zip(0..<count, present)) { given, _ in given }

@@ -5,16 +5,17 @@ internal import Log
 /// A compacted topic keeps its deletions only for a time. This tells when a source was behind for longer.
 struct KafkaTombstones {
     /// In microseconds.
-    private let life: Int64
+    private let lifetime: Int64
     /// Whether the table goes on although deletions may be missing.
     private let continues: Bool
     private var hasTold: Bool = false
 
     /// nil unless the table has a key, and its topic is known to be compacted.
-    init?(of table: TableSchema, _ asker: KafkaConsumer) async throws(ConnectorError) {
+    init?(of table: TableSchema, _ metadataClient: KafkaConsumer) async throws(ConnectorError) {
         guard !table.primaryKey.isEmpty else { return nil }
         let settings: [String: String]
-        do { settings = try await asker.configurations(of: [table.kafkaTopic])[table.kafkaTopic] ?? [:] } catch {
+        do { settings = try await metadataClient.configurations(of: [table.kafkaTopic])[table.kafkaTopic] ?? [:] } catch
+        {
             // Not every service describes its topics.
             guard error.code == .busy else { return nil }
             throw ConnectorError(kafka: error)
@@ -22,27 +23,27 @@ struct KafkaTombstones {
         guard settings["cleanup.policy"]?.contains("compact") == true,
             let time: Int64 = settings["delete.retention.ms"].flatMap({ Int64($0) }).flatMap(KafkaTime.microseconds)
         else { return nil }
-        life = time
+        lifetime = time
         continues = table.options["on_gap"] == "continue"
     }
 
     /// Notes the time in the position, and returns what may be missing.
     ///
     /// - Throws: if deletions may be missing, unless the table has `on_gap = 'continue'`.
-    mutating func look(at cursors: [KafkaCursor], _ position: inout KafkaPosition, _ asker: KafkaConsumer)
+    mutating func look(at cursors: [KafkaCursor], _ position: inout KafkaPosition, _ metadataClient: KafkaConsumer)
         async throws(ConnectorError) -> [(partition: Int, text: String)]
     {
         let now: Int64 = WallClock.microseconds
         guard let last: Int64 = position.caughtUp, !cursors.allSatisfy(\.isCaughtUp) else {
-            if now - (position.caughtUp ?? 0) > life / 8 { position.caughtUp = now }
+            if now - (position.caughtUp ?? 0) > lifetime / 8 { position.caughtUp = now }
             hasTold = false
             return []
         }
-        guard now - last > life, !hasTold else { return [] }
+        guard now - last > lifetime, !hasTold else { return [] }
         let young: [TopicPartition: Int64]
         do {
-            young = try await asker.offsets(
-                cursors.map { TopicPartition($0.topic, $0.partition) }, at: .time(now - life))
+            young = try await metadataClient.offsets(
+                cursors.map { TopicPartition($0.topic, $0.partition) }, at: .time(now - lifetime))
         } catch { throw ConnectorError(kafka: error) }
         guard
             let behind: KafkaCursor = cursors.first(where: {
@@ -50,7 +51,7 @@ struct KafkaTombstones {
             })
         else { return [] }
         let text: String =
-            "deletions may be missing: the source was behind for longer than the topic's delete.retention.ms of \(life / 1000). "
+            "deletions may be missing: the source was behind for longer than the topic's delete.retention.ms of \(lifetime / 1000). "
             + "To be sure of its rows, drop the source and its topic in the log, and create it again"
         guard continues else {
             throw ConnectorError(

@@ -14,8 +14,10 @@ struct KafkaTopic: ExpiringTopic {
     let format: any RecordFormat
     let access: KafkaAccess
 
-    init(_ table: TableSchema, format: any RecordFormat, starts: [String], _ reach: Reach) throws(OptionError) {
-        access = try KafkaAccess(OptionValues(table, KafkaConnector.tables), reach, of: table)
+    init(_ table: TableSchema, format: any RecordFormat, starts: [String], _ outbound: OutboundAccess)
+        throws(OptionError)
+    {
+        access = try KafkaAccess(OptionValues(table, KafkaConnector.tables), outbound, of: table)
         var shared = table
         (shared.name, shared.id, shared.eventTime) = ("", "", nil)
         shared.timeRules = nil
@@ -50,7 +52,7 @@ struct KafkaTopic: ExpiringTopic {
 /// Asks a Kafka cluster how many records a topic has: again and again while they come, and else when the next one arrives.
 private actor KafkaWatcher: TopicWatcher {
     private let ends: KafkaTopicEnds
-    private var last: TopicLook
+    private var last: TopicPoll
     /// How many records of each partition epochs have covered.
     private var covered: [Int64] = []
     /// Whether it must be read again, and nobody knows yet that it is still the same.
@@ -58,11 +60,11 @@ private actor KafkaWatcher: TopicWatcher {
     private var isClosed = false
 
     /// How long a start waits for a topic that is missing, and for brokers that do not answer.
-    private static let (patience, outagePatience) = (Duration.seconds(60), Duration.seconds(10))
+    private static let (timeout, outageTimeout) = (Duration.seconds(60), Duration.seconds(10))
 
     init(_ ends: KafkaTopicEnds, partitions: Int) {
         self.ends = ends
-        last = TopicLook(ends: Array(repeating: 0, count: partitions))
+        last = TopicPoll(ends: Array(repeating: 0, count: partitions))
     }
 
     nonisolated var keepsMemo: Bool { true }
@@ -78,18 +80,18 @@ private actor KafkaWatcher: TopicWatcher {
                 last.ends = try await ends.counts(covered: [])
                 return nil
             } catch {
-                if !error.isFinal, !error.isMissing, .now - began > Self.outagePatience {
+                if !error.isFinal, !error.isMissing, .now - began > Self.outageTimeout {
                     (last.outage, last.hadOutage, isUnknown) = (error.message, true, wasRead)
                     return nil
                 }
-                guard !error.isFinal, .now - began < Self.patience, await pause(backoff.next()) else {
+                guard !error.isFinal, .now - began < Self.timeout, await pause(backoff.next()) else {
                     throw TopicStop(error.message, isLost: wasRead)
                 }
             }
         }
     }
 
-    func look(covered: [Int64]) -> TopicLook {
+    func look(covered: [Int64]) -> TopicPoll {
         self.covered = covered
         var look = last
         if isUnknown, look.stop == nil {

@@ -20,17 +20,17 @@ package actor KafkaTopicEnds {
     private(set) var isReplaced = false
     private var hasGrown: Bool = false
     private var lastMemo: [UInt8]?
-    /// The ends below which landmarks were last looked for.
+    /// The ends below which sentinels were last looked for.
     private var marked: [Int: (end: Int64, time: ContinuousClock.Instant)] = [:]
 
     private static let checkInterval = Duration.seconds(10)
-    /// How often a partition that grows gets a new landmark. Each costs a read.
-    private static let landmarkInterval = Duration.seconds(1)
+    /// How often a partition that grows gets a new sentinel. Each costs a read.
+    private static let sentinelInterval = Duration.seconds(1)
 
     init(_ source: KafkaTopic) {
         self.source = source
         group = KafkaGroup(of: source.table)
-        position = KafkaPosition(places: source.starts.map { KafkaPlace(next: $0) })
+        position = KafkaPosition(places: source.starts.map { KafkaReadPosition(next: $0) })
     }
 
     /// What the log shall keep to know the topic again. nil for nothing new.
@@ -44,7 +44,7 @@ package actor KafkaTopicEnds {
         position = try KafkaPosition(position.bytes, identity: memo)
         lastMemo = memo
         for (partition, place) in position.places.enumerated() {
-            position.places[partition].next = max(place.next, (place.landmark?.offset ?? -1) + 1)
+            position.places[partition].next = max(place.next, (place.sentinel?.offset ?? -1) + 1)
         }
     }
 
@@ -79,17 +79,17 @@ package actor KafkaTopicEnds {
                 return zip(offsets, source.starts).map { $0 - $1 }
             }
             let settings: [String: String] = try await consumer.configurations(of: [topic])[topic] ?? [:]
-            let life: Int64? = settings["retention.ms"].flatMap { Int64($0) }.flatMap(KafkaTime.microseconds)
+            let lifetime: Int64? = settings["retention.ms"].flatMap { Int64($0) }.flatMap(KafkaTime.microseconds)
             let gone: [Int64] = try await count(.earliest)
             var aging: [Int64] = gone
-            if let life { aging = try await count(.time(WallClock.microseconds - life / 2)) }
+            if let lifetime { aging = try await count(.time(WallClock.microseconds - lifetime / 2)) }
             // Nobody can tell when so many bytes will have come. So the older half counts.
             if settings["retention.bytes"] ?? "-1" != "-1" {
                 aging = zip(aging, zip(gone, try await count(.end))).map { max($0, ($1.0 + $1.1) / 2) }
             }
             return TopicExpiry(
                 gone: gone, aging: aging,
-                pause: min(max(.microseconds((life ?? .max) / 10), .seconds(1)), Self.checkInterval))
+                pause: min(max(.microseconds((lifetime ?? .max) / 10), .seconds(1)), Self.checkInterval))
         }
     }
 
@@ -109,7 +109,7 @@ package actor KafkaTopicEnds {
             }
             while .now < deadline, !Task.isCancelled {
                 for cursor in cursors {
-                    while cursor.hasNews, cursor.position <= position.places[cursor.partition].next {
+                    while cursor.hasUpdates, cursor.position <= position.places[cursor.partition].next {
                         _ = try await cursor.next(bytesMax: 1 << 20, atMost: .zero)
                     }
                 }
@@ -119,7 +119,7 @@ package actor KafkaTopicEnds {
         } catch {
             // The next count finds out what is wrong.
             await stopListening()
-            await Doorbell().wait(atMost: .milliseconds(100))
+            await AsyncSignal().wait(atMost: .milliseconds(100))
         }
     }
 
@@ -152,8 +152,8 @@ package actor KafkaTopicEnds {
                 isDoubted = try await consumer.state(of: topic)?.id != position.id
             }
             if isDoubted { try await compare(consumer) }
-            position.move(to: zip(ends, before).map { KafkaPlace(next: max($0, $1)) })
-            try await findLandmarks(consumer)
+            position.move(to: zip(ends, before).map { KafkaReadPosition(next: max($0, $1)) })
+            try await findSentinels(consumer)
             if isDue { checked = .now }
             // The listener would fetch a stream of records a second time.
             if exchange(&hasGrown, with: ends != before), hasGrown { await stopListening() }
@@ -177,11 +177,11 @@ package actor KafkaTopicEnds {
     }
 
     /// Notes a recent record of the partitions that have grown.
-    private func findLandmarks(_ consumer: KafkaConsumer) async throws(LogError) {
+    private func findSentinels(_ consumer: KafkaConsumer) async throws(LogError) {
         var offsets: [TopicPartition: Int64] = [:]
         for (partition, (place, start)) in zip(position.places, source.starts).enumerated() {
             let last = marked[partition]
-            guard place.next > last?.end ?? start, last.map({ .now - $0.time > Self.landmarkInterval }) ?? true else {
+            guard place.next > last?.end ?? start, last.map({ .now - $0.time > Self.sentinelInterval }) ?? true else {
                 continue
             }
             // The last offset may be the end of a transaction.
@@ -190,13 +190,13 @@ package actor KafkaTopicEnds {
         }
         let earliest: [TopicPartition: Int64] = try await consumer.offsets(Array(offsets.keys), at: .earliest)
         offsets.merge(earliest, uniquingKeysWith: max)
-        let found = try await consumer.landmarks(from: offsets)
-        // Only a new leader can have lost records, and then the old landmark is the evidence.
+        let found = try await consumer.sentinels(from: offsets)
+        // Only a new leader can have lost records, and then the old sentinel is the evidence.
         let isLeaderNew = found.contains { partition, new in
-            position.places[partition.partition].landmark.map { $0.epoch != new.epoch || new.epoch < 0 } ?? false
+            position.places[partition.partition].sentinel.map { $0.epoch != new.epoch || new.epoch < 0 } ?? false
         }
         if isLeaderNew { try await compare(consumer) }
-        for (partition, landmark) in found { position.places[partition.partition].landmark = landmark }
+        for (partition, sentinel) in found { position.places[partition.partition].sentinel = sentinel }
     }
 
     private func check(_ partitions: [TopicPartition], _ consumer: KafkaConsumer) async throws(LogError) {
@@ -221,7 +221,7 @@ package actor KafkaTopicEnds {
             if let consumer {
                 open = consumer
             } else {
-                open = try KafkaConsumer.asker(try await source.access.settings())
+                open = try KafkaConsumer.metadataClient(try await source.access.settings())
                 consumer = open
             }
             return try await body(open)

@@ -81,7 +81,7 @@ final class BinlogEvents {
         checksumBytes = event.byte() == 1 ? 4 : 0
     }
 
-    /// Returns whether it is only a sign of life.
+    /// Returns whether it is only a heartbeat.
     ///
     /// - Parameter outer: where the compressed transaction ends that has the event.
     func read(_ start: WireCursor, into tables: CapturedTables, outer: UInt64? = nil) throws(ConnectorError) -> Bool {

@@ -10,7 +10,7 @@ final class BinlogStream: ChangeStream {
     private let replicaID: UInt32 = .random(in: 1 << 30 ... .max)
     private var sender: MySQLSession?
     private let events: BinlogEvents
-    /// Whether the last event was a sign of life, so that the library has no more in its buffer.
+    /// Whether the last event was a heartbeat, so that the library has no more in its buffer.
     private var isQuiet: Bool = false
     private var heard: ContinuousClock.Instant = .now
 
@@ -97,11 +97,11 @@ final class BinlogStream: ChangeStream {
         return false
     }
 
-    func read(into tables: CapturedTables, patience: Duration) async throws(ConnectorError) -> Int64? {
+    func read(into tables: CapturedTables, timeout: Duration) async throws(ConnectorError) -> Int64? {
         guard let sender else { return nil }
         try await events.probePartitions(of: tables)
-        let (socket, end): (Int32, ContinuousClock.Instant) = (mysql_get_socket(sender.handle), .now + patience)
-        if isQuiet, try !OwnThread.wait(for: socket, atMost: patience) {
+        let (socket, end): (Int32, ContinuousClock.Instant) = (mysql_get_socket(sender.handle), .now + timeout)
+        if isQuiet, try !DedicatedThread.wait(for: socket, atMost: timeout) {
             guard .now < heard + DatabaseAccess.streamSilenceMax else {
                 throw session.access.failure("the stream has been silent for \(DatabaseAccess.streamSilenceMax)")
             }
@@ -115,7 +115,7 @@ final class BinlogStream: ChangeStream {
             }
             isQuiet = try events.read(event, into: tables)
             guard !events.isInTransaction else { continue }
-            guard !isQuiet, try OwnThread.wait(for: socket, atMost: .zero) else { return nil }
+            guard !isQuiet, try DedicatedThread.wait(for: socket, atMost: .zero) else { return nil }
             if tables.isFull || .now >= end { return events.time }
         }
     }

@@ -202,7 +202,7 @@ final class BinlogValues {
                     span.cell.pointee = RowEncoder.Cell(
                         start: text.baseAddress.map { $0 + span.start }, count: span.end - span.start)
                 }
-                rows.fillTwins()
+                rows.fillDuplicates()
                 if !deletes { partitions?.noteRow(in: rows) }
                 if deletes {
                     rows.addDeletion()

@@ -21,7 +21,9 @@ final class MySQLSession: DatabaseSession {
     private static let wait: @convention(c) (Int32, CChar, Int32) -> Int32 = { socket, reads, milliseconds in
         let timeout: Duration = milliseconds > 0 ? .milliseconds(milliseconds) : DatabaseAccess.silenceMax
         do throws(ConnectorError) {
-            if try OwnThread.wait(for: socket, toRead: reads != 0, toWrite: reads == 0, atMost: timeout) { return 1 }
+            if try DedicatedThread.wait(for: socket, toRead: reads != 0, toWrite: reads == 0, atMost: timeout) {
+                return 1
+            }
             errno = ETIMEDOUT
         } catch { errno = ECANCELED }
         return 0

@@ -252,7 +252,7 @@ final class PgOutput {
             if kind != "D" { converters.new.convert(rows.cells, of: rows.fields) }
         }
         for (field, text) in route.later { rows.cells[field] = text?.cell ?? .null }
-        rows.fillTwins()
+        rows.fillDuplicates()
         if kind == "D" { return rows.addDeletion() }
         if rows.isNumbered, kind == "U", !hasFormer {
             return tables.copyAgain(route.table, because: "its replica identity has not always been FULL")

@@ -65,7 +65,7 @@ final class PostgresSession: DatabaseSession {
             guard state != PGRES_POLLING_FAILED, PQstatus(handle) != CONNECTION_BAD else { throw failure }
             let reads: Bool = state == PGRES_POLLING_READING
             guard
-                try OwnThread.wait(
+                try DedicatedThread.wait(
                     for: PQsocket(handle), toRead: reads, toWrite: !reads, atMost: DatabaseAccess.connectTimeout)
             else { throw access.failure("no answer in \(DatabaseAccess.connectTimeout)") }
             state = PQconnectPoll(handle)
@@ -119,7 +119,7 @@ final class PostgresSession: DatabaseSession {
 
     /// Waits for more bytes of the server. Returns false if none have come in this time.
     func receive(atMost timeout: Duration) throws(ConnectorError) -> Bool {
-        guard try OwnThread.wait(for: PQsocket(handle), atMost: timeout) else { return false }
+        guard try DedicatedThread.wait(for: PQsocket(handle), atMost: timeout) else { return false }
         guard PQconsumeInput(handle) == 1 else { throw failure }
         return true
     }
@@ -133,7 +133,7 @@ final class PostgresSession: DatabaseSession {
     func flush() throws(ConnectorError) {
         while case let state = PQflush(handle), state != 0 {
             guard state == 1,
-                try OwnThread.wait(for: PQsocket(handle), toWrite: true, atMost: DatabaseAccess.silenceMax),
+                try DedicatedThread.wait(for: PQsocket(handle), toWrite: true, atMost: DatabaseAccess.silenceMax),
                 PQconsumeInput(handle) == 1
             else { throw failure }
         }

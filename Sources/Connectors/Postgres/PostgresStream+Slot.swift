@@ -5,7 +5,7 @@ internal import Dataflow
 /// The life of a stream's replication slot.
 extension PostgresStream {
     /// A living reader confirms a new offset well within this time.
-    private static let ownerPatience: Duration = .seconds(3)
+    private static let ownerTimeout: Duration = .seconds(3)
     /// A standby that is further behind the slot than this would hold the stream up for long.
     private static let standbyLagMax: Int = 16 << 20
 
@@ -23,7 +23,7 @@ extension PostgresStream {
     func hasOtherOwner(beyond offset: UInt64?) async throws(ConnectorError) -> Bool {
         guard let first: UInt64 = try slotOffset(where: "active") else { return false }
         _ = try session.wakeStreams()
-        let end: ContinuousClock.Instant = .now + Self.ownerPatience
+        let end: ContinuousClock.Instant = .now + Self.ownerTimeout
         while .now < end {
             try await ConnectorError.sleep(for: .milliseconds(20))
             guard let later: UInt64 = try slotOffset(where: "active") else { return false }

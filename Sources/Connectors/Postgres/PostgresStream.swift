@@ -263,12 +263,12 @@ final class PostgresStream: ChangeStream {
 
     // MARK: Reading
 
-    func read(into tables: CapturedTables, patience: Duration) async throws(ConnectorError) -> Int64? {
+    func read(into tables: CapturedTables, timeout: Duration) async throws(ConnectorError) -> Int64? {
         if needsNewSender { try start(await takeSlot()) }
         if let note: String = pendingNote.take() { tables.task.note(note) }
         guard let sender else { return nil }
-        // Without any patience, it still reads for a while what is waiting.
-        let end: ContinuousClock.Instant = .now + (patience == .zero ? .milliseconds(20) : patience)
+        // Without any timeout, it still reads for a while what is waiting.
+        let end: ContinuousClock.Instant = .now + (timeout == .zero ? .milliseconds(20) : timeout)
         var hasMoved: Bool = false
         while true {
             var buffer: UnsafeMutablePointer<CChar>?
@@ -287,7 +287,7 @@ final class PostgresStream: ChangeStream {
                     try confirm(confirmed)
                     continue
                 }
-                let isWaiting: Bool = try sender.receive(atMost: hasMoved ? .zero : patience)
+                let isWaiting: Bool = try sender.receive(atMost: hasMoved ? .zero : timeout)
                 if isWaiting { heard = .now }
                 guard isWaiting else { return nil }
                 continue
@@ -327,17 +327,17 @@ final class PostgresStream: ChangeStream {
         }
         guard now >= told + (offset > confirmed ? .milliseconds(100) : .seconds(5)) else { return }
         confirmed = max(confirmed, offset)
-        try tell(asksForSign: now >= heard + .seconds(5))
+        try tell(asksForHeartbeat: now >= heard + .seconds(5))
     }
 
-    private func tell(asksForSign: Bool = false) throws(ConnectorError) {
+    private func tell(asksForHeartbeat: Bool = false) throws(ConnectorError) {
         guard let sender else { return }
         var message: [UInt8] = [UInt8(ascii: "r")]
         let time: UInt64 = UInt64(truncatingIfNeeded: WallClock.microseconds - PgOutput.epoch)
         for number in [position.offset, confirmed, confirmed, time] {
             withUnsafeBytes(of: number.bigEndian) { message += $0 }
         }
-        message.append(asksForSign ? 1 : 0)
+        message.append(asksForHeartbeat ? 1 : 0)
         guard PQputCopyData(sender.handle, message.map { CChar(bitPattern: $0) }, Int32(message.count)) >= 0 else {
             throw sender.failure
         }

@@ -4,7 +4,7 @@ internal import Reading
 
 /// Keeps each row under a key of Redis.
 struct RedisConnector: ConnectorKind {
-    let reach: Reach
+    let outbound: OutboundAccess
 
     let description: ConnectorDescription = ConnectorDescription(
         name: "redis",
@@ -39,7 +39,7 @@ struct RedisConnector: ConnectorKind {
         ])
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
-        let access: BrokerAccess = try BrokerAccess(context.options, reach, port: 6379, tlsPort: 6379)
+        let access: BrokerAccess = try BrokerAccess(context.options, outbound, port: 6379, tlsPort: 6379)
         do throws(OptionProblem) {
             return RedisSink(
                 sink, try RedisCommands(sink.options, columns: sink.columns, key: sink.key, format: context.format),
@@ -52,7 +52,7 @@ struct RedisConnector: ConnectorKind {
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
         let access: BrokerAccess
         do throws(OptionError) {
-            access = try BrokerAccess(probe.options, reach, port: 6379, tlsPort: 6379)
+            access = try BrokerAccess(probe.options, outbound, port: 6379, tlsPort: 6379)
         } catch {
             throw ConnectorError("\(error)")
         }

@@ -13,7 +13,7 @@ final class RedisLink: Sendable {
     private let address: String
 
     /// How long Redis may take for a transaction.
-    private static let patience: TimeAmount = .seconds(60)
+    private static let timeout: TimeAmount = .seconds(60)
 
     init(_ access: BrokerAccess) async throws(ConnectorError) {
         address = access.address
@@ -97,7 +97,7 @@ final class RedisLink: Sendable {
                     } catch {
                         promise.fail(error)
                     }
-                    let timer: Scheduled<Void> = channel.eventLoop.scheduleTask(in: Self.patience) {
+                    let timer: Scheduled<Void> = channel.eventLoop.scheduleTask(in: Self.timeout) {
                         channel.pipeline.fireErrorCaught(ConnectorError("no answer has come within a minute"))
                     }
                     channel.writeAndFlush(ByteBuffer(bytes: commands), promise: nil)

@@ -7,7 +7,7 @@ internal import Dataflow
 /// lost what it had confirmed is noticed.
 actor RedisSink: SinkTarget {
     /// What the log notes of a batch, and what the marker says.
-    private struct Mark {
+    private struct Marker {
         /// The same for all batches since the sink first wrote all rows.
         var series: Substring
         var number: Int
@@ -27,7 +27,7 @@ actor RedisSink: SinkTarget {
     private let rowsMax: Int
     private var link: RedisLink?
     /// Of the last batch that has arrived. nil if the log does not say.
-    private var last: Mark?
+    private var last: Marker?
 
     private static let bytesMax: Int = 32 << 20
 
@@ -41,11 +41,11 @@ actor RedisSink: SinkTarget {
         rowsMax = access.options.text("batch_rows").flatMap { Int($0) } ?? 1
     }
 
-    private static func mark(_ text: String?) -> Mark? {
+    private static func mark(_ text: String?) -> Marker? {
         let parts: [Substring] = text?.split(separator: ",") ?? []
         let numbers: [Int] = parts.dropFirst().compactMap { Int($0) }
         guard parts.count == 4, numbers.count == 3, numbers.allSatisfy((0..<Int.max).contains) else { return nil }
-        return Mark(series: parts[0], number: numbers[0], slices: numbers[1], arrived: numbers[2])
+        return Marker(series: parts[0], number: numbers[0], slices: numbers[1], arrived: numbers[2])
     }
 
     private func connected() async throws(ConnectorError) -> RedisLink {
@@ -57,7 +57,7 @@ actor RedisSink: SinkTarget {
         return new
     }
 
-    private func watched(_ link: RedisLink) async throws(ConnectorError) -> Mark? {
+    private func watched(_ link: RedisLink) async throws(ConnectorError) -> Marker? {
         var bytes: [UInt8] = []
         RedisCommands.append(["WATCH", marker], to: &bytes)
         RedisCommands.append(["GET", marker], to: &bytes)
@@ -65,8 +65,8 @@ actor RedisSink: SinkTarget {
     }
 
     /// How many slices of a batch Redis has.
-    private func arrived(of batch: Mark, _ link: RedisLink) async throws(ConnectorError) -> Int {
-        let found: Mark? = try await watched(link).flatMap { $0.series == batch.series ? $0 : nil }
+    private func arrived(of batch: Marker, _ link: RedisLink) async throws(ConnectorError) -> Int {
+        let found: Marker? = try await watched(link).flatMap { $0.series == batch.series ? $0 : nil }
         if let found, found.number == batch.number { return found.arrived }
         if let found, found.number > batch.number {
             throw ConnectorError("Redis \(access.address) has later rows: another node writes this sink")
@@ -81,8 +81,8 @@ actor RedisSink: SinkTarget {
 
     /// Only keys count that a row could get. A database is often shared.
     func foreignData() async throws(ConnectorError) -> String? {
-        let pattern: [UInt8] = commands.key.pieces.flatMap { piece -> [UInt8] in
-            switch piece {
+        let pattern: [UInt8] = commands.key.chunks.flatMap { chunk -> [UInt8] in
+            switch chunk {
             case .text(let text): text.flatMap { [UInt8(ascii: "\\"), $0] }
             case .column(let slot):
                 Array(([.smallint, .integer, .bigint].contains(slot.type) ? "[0-9\\-]*" : "*").utf8)
@@ -129,24 +129,24 @@ actor RedisSink: SinkTarget {
         // An earlier watch must not end the next transaction.
         (link, last) = (nil, nil)
         let link: RedisLink = try await connected()
-        guard let batch: Mark = Self.mark(record?.note) else { return record == nil }
+        guard let batch: Marker = Self.mark(record?.note) else { return record == nil }
         last = batch
         return try await arrived(of: batch, link) >= batch.slices
     }
 
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
         if let note: String = batch.record.note { return note }
-        var before: Mark? = batch.record.from == nil ? nil : last
+        var before: Marker? = batch.record.from == nil ? nil : last
         if before == nil, batch.record.from != nil {
             before = try await watched(try await connected()).flatMap { $0.arrived == $0.slices ? $0 : nil }
         }
         let slices: Int = max(SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax), batch.byteCount / Self.bytesMax)
         let new: Substring = String(UInt64.random(in: 0...UInt64.max), radix: 36)[...]
-        return Mark(series: before?.series ?? new, number: (before?.number ?? 0) + 1, slices: slices).text
+        return Marker(series: before?.series ?? new, number: (before?.number ?? 0) + 1, slices: slices).text
     }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
-        guard var mark: Mark = Self.mark(batch.record.note) else { throw ConnectorError("a batch was not prepared") }
+        guard var mark: Marker = Self.mark(batch.record.note) else { throw ConnectorError("a batch was not prepared") }
         let link: RedisLink = try await connected()
         let text: SinkText = SinkText(batch, of: sink, commands, slices: mark.slices, isMessages: true)
         while mark.arrived < mark.slices {

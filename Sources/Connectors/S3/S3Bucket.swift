@@ -22,7 +22,7 @@ package struct S3Bucket: SnapshotBucket {
 
     /// It reaches only a checked address. nil for the route's.
     private let client: HTTPClient?
-    /// The addresses of folders whose objects it neither lists nor uses. See ``OwnPlaces``.
+    /// The addresses of folders whose objects it neither lists nor uses. See ``ProtectedLocations``.
     var hidden: [String] = []
 
     package init(_ location: S3Location) { self.init(location, client: nil) }

@@ -33,7 +33,7 @@ struct ClickHouseTable: VersionedStore {
 
     private var table: String { "\(Self.quoted(database)).\(Self.quoted(name))" }
     private var marks: String { "\(Self.quoted(database)).\(SinkTable.marksName)" }
-    private var markName: String { Self.literal(StoreMark.name(of: sink, in: name)) }
+    private var markName: String { Self.literal(StoreMarker.name(of: sink, in: name)) }
     private var keyNames: [String] { sink.key.map { sink.columns[$0].name } }
     private var ownColumns: [(name: String, type: String)] {
         sink.key.isEmpty ? [] : [("_version", "UInt64"), ("_deleted", "UInt8")]
@@ -251,29 +251,29 @@ struct ClickHouseTable: VersionedStore {
         return server.failure(answer).message
     }
 
-    func has(_ witness: StoreMark.Witness) async throws(ConnectorError) -> Bool {
+    func has(_ witness: StoreMarker.KeySample) async throws(ConnectorError) -> Bool {
         try await !query("SELECT 1 FROM \(table) WHERE _version >= \(witness.version) LIMIT 1").isEmpty
     }
 
-    func mark() async throws(ConnectorError) -> StoreMark? {
+    func mark() async throws(ConnectorError) -> StoreMarker? {
         try StoredJSON.value(
             await query("SELECT mark FROM \(marks) FINAL WHERE sink = \(markName)").first.map { Array($0[0].utf8) })
     }
 
-    func store(_ mark: StoreMark) async throws(ConnectorError) {
+    func store(_ mark: StoreMarker) async throws(ConnectorError) {
         let text: String = String(decoding: try StoredJSON.bytes(mark), as: UTF8.self)
         try await query("INSERT INTO \(marks) VALUES (\(markName), \(mark.step), \(Self.literal(text)))")
     }
 
     // MARK: Comparing
 
-    func counterpart() async throws(ConnectorError) -> ScannedSide {
+    func remoteSide() async throws(ConnectorError) -> ScannedSide {
         var described: ClickHouseTable = self
         if let problem: String = try await described.describe() { throw server.failure(problem) }
         var side: ScannedSide = ScannedSide(key: sink.key) { [described] visit async throws(ConnectorError) in
             try await described.scan(visit)
         }
-        side.mend = { [described] differences, epoch async throws(ConnectorError) in
+        side.applyRepair = { [described] differences, epoch async throws(ConnectorError) in
             let record: SinkRecord = SinkRecord(
                 writer: 0, from: nil, to: SinkPoint(epoch: Epoch(epoch), frontier: "-", clock: nil))
             let rows: SinkRows = SinkText(

@@ -22,7 +22,7 @@ struct OpenSearchIndex: VersionedStore {
     }
 
     private var index: String { APIClient.escaped(name) }
-    private var markPath: String { "\(Self.marks)/_doc/\(StoreMark.name(of: sink, in: name))" }
+    private var markPath: String { "\(Self.marks)/_doc/\(StoreMarker.name(of: sink, in: name))" }
 
     private static func string(_ text: some Sequence<UInt8>) -> String {
         var quoted: [UInt8] = []
@@ -228,7 +228,7 @@ struct OpenSearchIndex: VersionedStore {
         return try await send(bulk)
     }
 
-    func has(_ witness: StoreMark.Witness) async throws(ConnectorError) -> Bool {
+    func has(_ witness: StoreMarker.KeySample) async throws(ConnectorError) -> Bool {
         let ids: String = witness.keys.map { Self.string($0.utf8) }.joined(separator: ",")
         for document in Self.list(
             "docs", in: try await ask("POST", "\(index)/_mget?_source=false", "{\"ids\":[\(ids)]}"))
@@ -239,14 +239,14 @@ struct OpenSearchIndex: VersionedStore {
         return false
     }
 
-    func mark() async throws(ConnectorError) -> StoreMark? {
+    func mark() async throws(ConnectorError) -> StoreMarker? {
         try StoredJSON.value(
             await ask("GET", markPath, mayLack: true).flatMap { JSONPath.text("_source", in: $0) }.map {
                 Array($0.utf8)
             })
     }
 
-    func store(_ mark: StoreMark) async throws(ConnectorError) {
+    func store(_ mark: StoreMarker) async throws(ConnectorError) {
         try await ask(
             "PUT", "\(markPath)?version=\(mark.step)&version_type=external_gte",
             String(decoding: StoredJSON.bytes(mark), as: UTF8.self))
@@ -255,7 +255,7 @@ struct OpenSearchIndex: VersionedStore {
     // MARK: Comparing
 
     /// The server keeps a document as it was sent, so the texts are compared.
-    func counterpart() async throws(ConnectorError) -> ScannedSide {
+    func remoteSide() async throws(ConnectorError) -> ScannedSide {
         if let problem: String = try await problem() { throw server.failure(problem) }
         var side: ScannedSide = ScannedSide(key: [0]) { visit async throws(ConnectorError) in try await scan(visit) }
         side.columns = TextPairs.columns("_id", "_source")
@@ -273,11 +273,13 @@ struct OpenSearchIndex: VersionedStore {
                 return pairs.finish()
             }
         }
-        side.mend = { differences, _ async throws(ConnectorError) in try await mend(TextPairs.wanted(by: differences)) }
+        side.applyRepair = { differences, _ async throws(ConnectorError) in
+            try await applyRepair(TextPairs.wanted(by: differences))
+        }
         return side
     }
 
-    private func mend(_ documents: [(key: [UInt8], value: [UInt8]?)]) async throws(ConnectorError) {
+    private func applyRepair(_ documents: [(key: [UInt8], value: [UInt8]?)]) async throws(ConnectorError) {
         let last: Int64 = try await mark()?.version ?? 0
         for start in stride(from: 0, to: documents.count, by: Self.pageRows) {
             var refusal: String?

@@ -16,7 +16,7 @@ struct StoreServer: Sendable {
     let options: OptionValues
     private let product: String
     private let url: String
-    private let reach: Reach
+    private let outbound: OutboundAccess
 
     static let options: [ConnectorOption] = [
         ConnectorOption("url", .address, "The server's HTTP or HTTPS address.", example: "url = 'https://server:8443'"),
@@ -25,13 +25,13 @@ struct StoreServer: Sendable {
     ]
 
     /// How long an answer may take, how long one may take that has all rows, and how much of one is in memory.
-    private static let (patience, scanPatience): (Duration, Duration) = (.seconds(120), .seconds(3_600))
+    private static let (timeout, scanTimeout): (Duration, Duration) = (.seconds(120), .seconds(3_600))
     private static let bytesMax: Int = 256 << 20
 
-    init(_ product: String, _ options: OptionValues, _ reach: Reach) {
+    init(_ product: String, _ options: OptionValues, _ outbound: OutboundAccess) {
         let url: String = options.text("url") ?? ""
-        (self.product, self.options, self.reach, self.url) = (
-            product, options, reach, url.hasSuffix("/") ? url : url + "/"
+        (self.product, self.options, self.outbound, self.url) = (
+            product, options, outbound, url.hasSuffix("/") ? url : url + "/"
         )
     }
 
@@ -57,13 +57,13 @@ struct StoreServer: Sendable {
         var request: HTTPClientRequest = HTTPClientRequest(url: url + path)
         (request.method, request.headers) = (HTTPMethod(rawValue: method), ["Content-Type": type])
         if !body.isEmpty { request.body = .bytes(ByteBuffer(bytes: body)) }
-        let password: String? = try options.text("password").map(reach.secrets.value)
+        let password: String? = try options.text("password").map(outbound.secrets.value)
         if let user: String = options.text("user") ?? password.map({ _ in "default" }) {
             request.headers.add(name: "Authorization", value: APIClient.basic(user, password ?? ""))
         }
         var (response, reason): (HTTPClientResponse?, String) = (nil, "")
-        for client in try await reach.clients(for: url) where response == nil {
-            do { response = try await client.execute(request, timeout: TimeAmount(Self.patience)) } catch {
+        for client in try await outbound.clients(for: url) where response == nil {
+            do { response = try await client.execute(request, timeout: TimeAmount(Self.timeout)) } catch {
                 reason = RequestFailure.reason(error)
             }
         }
@@ -88,7 +88,7 @@ struct StoreServer: Sendable {
                 return answer
             }
             group.addTask {
-                try await Task.sleep(for: take == nil ? patience : scanPatience)
+                try await Task.sleep(for: take == nil ? timeout : scanTimeout)
                 throw HTTPClientError.deadlineExceeded
             }
             defer { group.cancelAll() }

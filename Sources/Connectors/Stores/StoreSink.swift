@@ -22,7 +22,7 @@ actor StoreSink: SinkTarget {
     private let title: String
     /// Of the last batch. nil if the log does not say.
     private var last: Int64?
-    private var kept: (version: Int64, text: KeptText)?
+    private var kept: (version: Int64, text: CachedText)?
 
     /// About how much one request has.
     private static let (rowsMax, bytesMax): (Int, Int) = (50_000, 4 << 20)
@@ -58,10 +58,10 @@ actor StoreSink: SinkTarget {
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
         guard let note: Note = Note(batch.record) else { throw ConnectorError("a batch was not prepared") }
-        var mark: StoreMark = try Self.mark(for: note, after: await store.mark())
-        let text: KeptText =
+        var mark: StoreMarker = try Self.mark(for: note, after: await store.mark())
+        let text: CachedText =
             (kept?.version == note.version ? kept?.text.ifValid(for: batch) : nil)
-            ?? KeptText(SinkText(batch, of: sink, store.format, slices: note.slices, isMessages: true), of: batch)
+            ?? CachedText(SinkText(batch, of: sink, store.format, slices: note.slices, isMessages: true), of: batch)
         (kept, last) = ((note.version, text), note.version)
         let (part, first): (Range<Int>?, Int) = (
             batch.record.part?.rows, max(mark.arrived, batch.record.part?.slice ?? 0)
@@ -77,7 +77,7 @@ actor StoreSink: SinkTarget {
     }
 
     /// Where the batch goes on.
-    private static func mark(for note: Note, after found: StoreMark?) throws(ConnectorError) -> StoreMark {
+    private static func mark(for note: Note, after found: StoreMarker?) throws(ConnectorError) -> StoreMarker {
         if let found, found.version == note.version { return found }
         guard found?.version ?? 0 < note.version else {
             throw ConnectorError(
@@ -88,7 +88,8 @@ actor StoreSink: SinkTarget {
                 "the server's last batch is not the sink's: it was restored or replaced, or another installation writes there"
             )
         }
-        return StoreMark(version: note.version, slices: note.slices, witness: note.previous == 0 ? nil : found?.witness)
+        return StoreMarker(
+            version: note.version, slices: note.slices, witness: note.previous == 0 ? nil : found?.witness)
     }
 
     private static func loss(_ what: String) -> ConnectorError {
@@ -96,7 +97,8 @@ actor StoreSink: SinkTarget {
     }
 
     /// Writes the mark's next slice, or a part of it.
-    private func write(_ text: KeptText, _ part: Range<Int>?, _ mark: inout StoreMark) async throws(ConnectorError) {
+    private func write(_ text: CachedText, _ part: Range<Int>?, _ mark: inout StoreMarker) async throws(ConnectorError)
+    {
         let rows: SinkRows = text.rows(ofSlice: mark.arrived)
         let range: Range<Int> = part ?? 0..<rows.count
         var (staying, added): ([String], [String]) = (mark.witness?.keys ?? [], [])
@@ -106,13 +108,13 @@ actor StoreSink: SinkTarget {
                 added.append(String(decoding: key, as: UTF8.self))
             }
         }
-        if let witness: StoreMark.Witness = mark.witness {
+        if let witness: StoreMarker.KeySample = mark.witness {
             guard try await store.has(witness) else {
                 throw Self.loss(
                     "the target lacks the rows that were last written: it was emptied, restored or made anew")
             }
             // The next try must not miss what this one removes.
-            mark.witness = staying.isEmpty ? nil : StoreMark.Witness(version: witness.version, keys: staying)
+            mark.witness = staying.isEmpty ? nil : StoreMarker.KeySample(version: witness.version, keys: staying)
             if staying != witness.keys { try await store.store(mark) }
         }
         if !range.isEmpty,
@@ -122,7 +124,7 @@ actor StoreSink: SinkTarget {
             error.refusal = text.text.refusal(of: range, in: rows, slice: mark.arrived, isTooLarge: false)
             throw error
         }
-        if !added.isEmpty { mark.witness = StoreMark.Witness(version: mark.version, keys: added) }
+        if !added.isEmpty { mark.witness = StoreMarker.KeySample(version: mark.version, keys: added) }
         if part == nil { mark.arrived += 1 }
     }
 }

@@ -26,19 +26,19 @@ protocol VersionedStore: Sendable {
     func write(_ rows: SinkRows, in range: Range<Int>, version: Int64, slice: Int) async throws(ConnectorError)
         -> String?
     /// Whether the table still has one of these rows, or a later version of it.
-    func has(_ witness: StoreMark.Witness) async throws(ConnectorError) -> Bool
+    func has(_ witness: StoreMarker.KeySample) async throws(ConnectorError) -> Bool
 
-    func mark() async throws(ConnectorError) -> StoreMark?
-    /// A mark never replaces one with a higher ``StoreMark/step``.
-    func store(_ mark: StoreMark) async throws(ConnectorError)
+    func mark() async throws(ConnectorError) -> StoreMarker?
+    /// A mark never replaces one with a higher ``StoreMarker/step``.
+    func store(_ mark: StoreMarker) async throws(ConnectorError)
 
-    func counterpart() async throws(ConnectorError) -> ScannedSide
+    func remoteSide() async throws(ConnectorError) -> ScannedSide
 }
 
 /// What the server keeps of a sink's last batch. This is a stored format.
-struct StoreMark: Sendable, Codable {
+struct StoreMarker: Sendable, Codable {
     /// Some of the rows that were last added.
-    struct Witness: Sendable, Codable {
+    struct KeySample: Sendable, Codable {
         var version: Int64
         var keys: [String]
     }
@@ -46,7 +46,7 @@ struct StoreMark: Sendable, Codable {
     var version: Int64
     var slices: Int
     var arrived: Int = 0
-    var witness: Witness?
+    var witness: KeySample?
 
     var step: Int64 { version + Int64(arrived) }
 
@@ -58,7 +58,7 @@ struct StoreMark: Sendable, Codable {
 
 /// Keeps a table of such a server equal to a sink's input.
 struct StoreConnector<Store: VersionedStore>: ComparingConnector {
-    let reach: Reach
+    let outbound: OutboundAccess
 
     let description: ConnectorDescription = ConnectorDescription(
         name: Store.product.connector,
@@ -70,7 +70,7 @@ struct StoreConnector<Store: VersionedStore>: ComparingConnector {
         connection: StoreServer.options + Store.ownOptions + [.verify])
 
     private func store(_ sink: SinkDefinition, _ options: OptionValues) -> Store {
-        Store(sink, options.text(Store.product.target.name) ?? "", StoreServer(Store.product.name, options, reach))
+        Store(sink, options.text(Store.product.target.name) ?? "", StoreServer(Store.product.name, options, outbound))
     }
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) -> any SinkTarget {
@@ -82,20 +82,20 @@ struct StoreConnector<Store: VersionedStore>: ComparingConnector {
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
         var findings: Findings = Findings()
         findings.notes = [
-            "\(Store.product.name) \(try await Store.version(of: StoreServer(Store.product.name, probe.options, reach)))"
+            "\(Store.product.name) \(try await Store.version(of: StoreServer(Store.product.name, probe.options, outbound)))"
         ]
         guard case .sink(let sink) = probe.subject else { return findings }
         findings.missing = [sink.lackOfKey, try await store(sink, probe.options).problem()].compactMap(\.self)
         // It adds columns itself when it gets another input.
         let follows: Bool = sink.input != nil && probe.options.text(ConnectorOption.followColumns.name) != "false"
-        findings.misfits = findings.missing.filter { !follows || !$0.contains("has no column") }
+        findings.schemaMismatches = findings.missing.filter { !follows || !$0.contains("has no column") }
         return findings
     }
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
-        async throws(ConnectorError) -> any Counterpart
+    func remoteSide(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any RemoteSide
     {
-        try await store(sink, options).counterpart()
+        try await store(sink, options).remoteSide()
     }
 }
 

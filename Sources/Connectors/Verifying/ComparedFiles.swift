@@ -4,8 +4,8 @@ internal import Log
 internal import Reading
 
 extension FileConnector: ComparingConnector {
-    func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
-        -> any Counterpart
+    func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+        -> any RemoteSide
     {
         let files: TableFiles = TableFiles(table.schema, format: table.context.format, in: folders)
         let options: OptionValues = table.context.options
@@ -26,8 +26,7 @@ extension FileConnector: ComparingConnector {
         return side
     }
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry) -> any Counterpart
-    {
+    func remoteSide(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry) -> any RemoteSide {
         let (table, format) = sink.reader(registry)
         let (files, name): (TableFiles, String) = (
             TableFiles(table, format: format, in: folders), FileSink.escaped(sink.name)
@@ -44,7 +43,7 @@ extension FileConnector: ComparingConnector {
         var mender: SinkDefinition = sink
         // Unlike a whole sink, a task never takes a new folder for its own.
         mender.task = 0
-        side.mend(through: mender, registry)
+        side.applyRepair(through: mender, registry)
         return side
     }
 }
@@ -53,8 +52,8 @@ extension BucketConnector: ComparingConnector {
     /// A source that looks less often cannot be waited for.
     private static let intervalMax: Duration = .seconds(60)
 
-    func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
-        -> any Counterpart
+    func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+        -> any RemoteSide
     {
         let interval: Duration = .microseconds(
             table.context.options.text("interval").flatMap(OptionType.microseconds) ?? 0)
@@ -68,15 +67,15 @@ extension BucketConnector: ComparingConnector {
         return side
     }
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
-        throws(ConnectorError) -> any Counterpart
+    func remoteSide(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        throws(ConnectorError) -> any RemoteSide
     {
         let (table, format) = sink.reader(registry)
         var side: ScannedSide = try objects(table, format, options, columns: table.columns.count) {
             TableFiles.rank(of: $0.name, by: sink.plainName)
         }
         side.projection = sink.projection
-        side.mend(through: sink, registry)
+        side.applyRepair(through: sink, registry)
         return side
     }
 
@@ -85,7 +84,8 @@ extension BucketConnector: ComparingConnector {
         _ table: TableSchema, _ format: any RecordFormat, _ options: OptionValues, columns: Int,
         rank: @escaping @Sendable (BucketObject) -> Int?
     ) throws(ConnectorError) -> ScannedSide {
-        let access: BucketAccess = try OptionError.final { () throws(OptionError) in try BucketAccess(options, reach) }
+        let access: BucketAccess = try OptionError.final { () throws(OptionError) in try BucketAccess(options, outbound)
+        }
         return ScannedSide(key: table.primaryKey) { visit async throws(ConnectorError) in
             let bucket: S3Bucket = try await access.open()
             var objects: [BucketObject] = []

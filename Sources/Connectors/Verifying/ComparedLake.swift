@@ -3,17 +3,16 @@ internal import Dataflow
 internal import Lake
 
 extension IcebergConnector: ComparingConnector {
-    func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) throws(ConnectorError)
-        -> any Counterpart
+    func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) throws(ConnectorError)
+        -> any RemoteSide
     {
-        let access = IcebergAccess(options: table.context.options, reach: reach, folders: folders)
-        return try OptionError.final { () throws(OptionError) in try IcebergSource(table, access) }.counterpart(
+        let access = IcebergAccess(options: table.context.options, outbound: outbound, folders: folders)
+        return try OptionError.final { () throws(OptionError) in try IcebergSource(table, access) }.remoteSide(
             columns: columns, positions: positions)
     }
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry) -> any Counterpart
-    {
-        let access = IcebergAccess(options: options, reach: reach, folders: folders)
+    func remoteSide(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry) -> any RemoteSide {
+        let access = IcebergAccess(options: options, outbound: outbound, folders: folders)
         let remedy: String = "ALTER SINK … RESYNC writes the table anew"
         var side = ScannedSide(key: sink.key) { visit async throws(ConnectorError) in
             do {
@@ -34,7 +33,7 @@ extension IcebergConnector: ComparingConnector {
                 }
             } catch { throw ConnectorError(ofLake: error) }
         }
-        side.mend = { _, _ throws(ConnectorError) in
+        side.applyRepair = { _, _ throws(ConnectorError) in
             throw ConnectorError("single rows of an Iceberg table are not repaired; \(remedy)")
         }
         return side

@@ -7,8 +7,8 @@ extension RedisConnector: ComparingConnector {
     /// About how many keys one request has.
     private static let pageKeys: Int = 1_000
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
-        async throws(ConnectorError) -> any Counterpart
+    func remoteSide(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any RemoteSide
     {
         let format: any RecordFormat = sink.format(in: registry)
         guard ["json", "csv", "raw"].contains(format.description.name) else {
@@ -18,7 +18,7 @@ extension RedisConnector: ComparingConnector {
         let (commands, access): (RedisCommands, BrokerAccess)
         do {
             commands = try RedisCommands(sink.options, columns: sink.columns, key: sink.key, format: format)
-            access = try BrokerAccess(options, reach, port: 6379, tlsPort: 6379)
+            access = try BrokerAccess(options, outbound, port: 6379, tlsPort: 6379)
         } catch { throw ConnectorError("\(error)", isFinal: true) }
         if let collision: String = commands.collision { throw ConnectorError(collision, isFinal: true) }
         let link: RedisLink = try await access.connect { (access) async throws(ConnectorError) in
@@ -31,7 +31,9 @@ extension RedisConnector: ComparingConnector {
         side.projection = { Self.pairs(of: $0, sink, commands) }
         if commands.expiry != nil { side.mayLack = "keys expire, so missing ones do not count" }
         if sink.options["prefix"] == nil { side.mayHaveMore = "the sink has no prefix, so only its own keys count" }
-        side.mend = { differences, _ async throws(ConnectorError) in try await Self.mend(differences, link, commands) }
+        side.applyRepair = { differences, _ async throws(ConnectorError) in
+            try await Self.applyRepair(differences, link, commands)
+        }
         return side
     }
 
@@ -83,8 +85,8 @@ extension RedisConnector: ComparingConnector {
     private static func scan(_ link: RedisLink, _ commands: RedisCommands, marker: String?, _ visit: ScannedSide.Visit)
         async throws(ConnectorError)
     {
-        let pattern: [UInt8] = commands.key.pieces.flatMap { piece -> [UInt8] in
-            guard case .text(let text) = piece else { return [UInt8(ascii: "*")] }
+        let pattern: [UInt8] = commands.key.chunks.flatMap { chunk -> [UInt8] in
+            guard case .text(let text) = chunk else { return [UInt8(ascii: "*")] }
             return text.flatMap { [UInt8(ascii: "\\"), $0] }
         }
         let rest: [[UInt8]] =
@@ -108,7 +110,7 @@ extension RedisConnector: ComparingConnector {
         } while cursor != [0x30]
     }
 
-    private static func mend(_ differences: [Delta], _ link: RedisLink, _ commands: RedisCommands)
+    private static func applyRepair(_ differences: [Delta], _ link: RedisLink, _ commands: RedisCommands)
         async throws(ConnectorError)
     {
         var all: [[[UInt8]]] = []

@@ -8,8 +8,8 @@ extension KafkaConnector: ComparingConnector {
     /// How long reading may stand still, as at an open transaction.
     private static let stallMax: Duration = .seconds(30)
 
-    func counterpart(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
-        -> any Counterpart
+    func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+        -> any RemoteSide
     {
         guard table.context.options.text("start") == "earliest" else {
             throw ConnectorError("it has not read its topic from the beginning", isFinal: true)
@@ -21,8 +21,8 @@ extension KafkaConnector: ComparingConnector {
         return side
     }
 
-    func counterpart(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
-        async throws(ConnectorError) -> any Counterpart
+    func remoteSide(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any RemoteSide
     {
         guard Set(sink.messageKey + sink.messageValue).count == sink.columns.count else {
             throw ConnectorError("its records lack some columns", isFinal: true)
@@ -34,7 +34,7 @@ extension KafkaConnector: ComparingConnector {
         side.projection = sink.projection
         var mender: SinkDefinition = sink
         mender.options["delivery"] = "at_least_once"
-        side.mend(through: mender, registry)
+        side.applyRepair(through: mender, registry)
         return side
     }
 
@@ -42,7 +42,7 @@ extension KafkaConnector: ComparingConnector {
         async throws(ConnectorError) -> ScannedSide
     {
         let access: KafkaAccess = try OptionError.final { () throws(OptionError) in
-            try KafkaAccess(options, reach, of: table)
+            try KafkaAccess(options, outbound, of: table)
         }
         var side: ScannedSide = ScannedSide(key: table.primaryKey) { visit async throws(ConnectorError) in
             try await Self.using(access) {

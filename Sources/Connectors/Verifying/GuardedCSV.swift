@@ -78,7 +78,7 @@ struct GuardedCSV: RecordFormat {
             inner.read(onlyKey: key, into: &builder)
         }
 
-        func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+        func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk? {
             inner.next(in: text, from: start, isLast: isLast)
         }
     }

@@ -5,15 +5,15 @@ internal import Reading
 internal import Synchronization
 
 /// Another side that computes no checksums, so that all of it is read. A hash of each key's last row stays in memory.
-struct ScannedSide: Counterpart {
+struct ScannedSide: RemoteSide {
     /// Where rows are from. Those of one split come in order, and a higher rank is later.
-    struct Place: Sendable {
+    struct Location: Sendable {
         var split: Int = 0
         var rank: Int = 0
     }
 
     /// Takes rows. Those with the weight −1 remove their keys.
-    typealias Visit = @Sendable ([Delta], Place) -> Void
+    typealias Visit = @Sendable ([Delta], Location) -> Void
     typealias Scan = @Sendable (_ visit: @escaping Visit) async throws(ConnectorError) -> Void
 
     private let comparison: RowComparison
@@ -25,17 +25,17 @@ struct ScannedSide: Counterpart {
     var projection: @Sendable ([Delta]) -> [Delta] = { $0 }
     var wait: @Sendable () async throws(ConnectorError) -> Barrier? = { nil }
     /// nil for a source.
-    var mend: (@Sendable (_ differences: [Delta], _ epoch: Int64) async throws(ConnectorError) -> Void)?
+    var applyRepair: (@Sendable (_ differences: [Delta], _ epoch: Int64) async throws(ConnectorError) -> Void)?
 
     private struct Entry {
         /// Of its values, which is odd, or else one of the two below.
         var hash: UInt64
-        var place: Place
+        var place: Location
 
         static let (removed, unknown): (UInt64, UInt64) = (0, 2)
     }
 
-    private final class Fold: Sendable {
+    private final class Accumulated: Sendable {
         let state: Mutex<(entries: [UInt64: Entry], rows: [UInt64: Delta], count: Int)> = Mutex(([:], [:], 0))
     }
 
@@ -47,7 +47,7 @@ struct ScannedSide: Counterpart {
     func project(_ own: [Delta]) -> [Delta] { projection(own) }
     func barrier() async throws(ConnectorError) -> Barrier? { try await wait() }
     func repair(_ differences: [Delta], at epoch: Int64) async throws(ConnectorError) {
-        try await mend?(differences, epoch)
+        try await applyRepair?(differences, epoch)
     }
 
     func differences(from own: SlicedRows, limit: Int) async throws(ConnectorError) -> Differences {
@@ -98,7 +98,7 @@ struct ScannedSide: Counterpart {
     private func fold(keepsRows: Bool, _ wants: @escaping @Sendable (UInt64) -> Bool) async throws(ConnectorError)
         -> (entries: [UInt64: Entry], rows: [UInt64: Delta], count: Int)
     {
-        let fold: Fold = Fold()
+        let fold: Accumulated = Accumulated()
         let visit: Visit = { deltas, place in
             fold.state.withLock { state in
                 for delta in deltas where state.entries.count < Self.keysMax {
@@ -120,7 +120,7 @@ struct ScannedSide: Counterpart {
                 }
             }
         }
-        try await OwnThread().run { () async throws(ConnectorError) in try await scan(visit) }
+        try await DedicatedThread().run { () async throws(ConnectorError) in try await scan(visit) }
         return fold.state.withLock { exchange(&$0, with: ([:], [:], 0)) }
     }
 
@@ -129,15 +129,15 @@ struct ScannedSide: Counterpart {
         guard let old, new.place.rank <= old.place.rank, new.place.split != old.place.split else { return new }
         guard new.place.rank == old.place.rank else { return nil }
         // One batch of a sink may remove a key in one folder, and add it in another.
-        if mend != nil { return new.hash == Entry.removed ? nil : new }
+        if applyRepair != nil { return new.hash == Entry.removed ? nil : new }
         return Entry(hash: new.hash == old.hash ? old.hash : Entry.unknown, place: old.place)
     }
 }
 
 extension ScannedSide {
     /// Has a target of this sink write the differences, as a batch that no log records. Its writer is negative.
-    mutating func mend(through sink: SinkDefinition, _ registry: ConnectorRegistry) {
-        mend = { differences, epoch async throws(ConnectorError) in
+    mutating func applyRepair(through sink: SinkDefinition, _ registry: ConnectorRegistry) {
+        applyRepair = { differences, epoch async throws(ConnectorError) in
             var sink: SinkDefinition = sink
             sink.isAppendOnly = false
             let target: any SinkTarget = try OptionError.final { () throws(OptionError) in try registry.target(sink) }

@@ -292,10 +292,10 @@ package struct Access: Hashable, Sendable, Codable {
         let given: [RoleDefaults.Given] = defaults?.grants(onNewObjectsOf: operations, catalog) ?? []
         give(given.filter { Right.ofRelations.contains($0.grant.right) })
         let created: [Deployment] = operations.deployments
-        let heirs: [(from: RelationID, to: RelationID)] = created.compactMap { new in
+        let successors: [(from: RelationID, to: RelationID)] = created.compactMap { new in
             new.succeeds.map { ($0, new.relation.id) }
         }
-        for (old, new) in heirs + operations.handovers {
+        for (old, new) in successors + operations.handovers {
             let versions: [Relation] = [old, new].compactMap { id in
                 catalog[id] ?? created.first { $0.relation.id == id }?.relation
             }
@@ -307,8 +307,8 @@ package struct Access: Hashable, Sendable, Codable {
                 for var grant in role.grants
                 where grant.object == old.rawValue && Right.ofRelations.contains(grant.right) {
                     if let column: String = grant.column {
-                        guard let heir: String = names[column] else { continue }
-                        grant.column = heir
+                        guard let successor: String = names[column] else { continue }
+                        grant.column = successor
                     }
                     grant.object = new.rawValue
                     grants.insert(grant)

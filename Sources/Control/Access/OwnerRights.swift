@@ -2,7 +2,7 @@ package import Actors
 package import Dataflow
 
 /// Whether a sink may write, by the rights that its owner has now.
-package enum SinkStanding: Hashable, Sendable {
+package enum SinkAuthorization: Hashable, Sendable {
     case allowed
     /// Its owner lacks a right. The text says which one.
     case refused(String)
@@ -19,7 +19,7 @@ extension Policy {
         return rights.mayDoAll ? nil : rights
     }
 
-    package func standing(ofSink sink: Relation) -> SinkStanding {
+    package func authorization(ofSink sink: Relation) -> SinkAuthorization {
         guard case .sink(let target)? = catalog.node(sink.node)?.kind, let input: Relation = catalog.input(ofSink: sink)
         else { return .allowed }
         let planned: String? = target.options[Restriction.sinkOption]
@@ -148,7 +148,7 @@ extension ConnectorRegistry {
             return [.right(.admin)]
         }
         // The address may be that of the Kafka which has the log.
-        if description.connects, options.values.contains(where: { $0.contains(PlatformTopic.prefix) }) {
+        if description.connects, options.values.contains(where: { $0.contains(SystemTopic.prefix) }) {
             return [.right(.admin)]
         }
         return description.uses(options).map { use in

@@ -9,7 +9,7 @@ package enum Identity: Hashable, Sendable {
     /// Any client of a node that asks for no log-in.
     case anyone
     /// Whoever has the token in the node's file.
-    case keeper
+    case admin
     /// By a password or a certificate.
     case user(String)
     /// By the token with this id.
@@ -152,7 +152,7 @@ package final class Policy: Sendable {
         switch identity {
         case .user(let name): access[role: name]?.created
         case .guest(_, let provider, _, _): access.providers.first { $0.name == provider }?.key?.created
-        case .node, .anyone, .keeper, .token, .owner: nil
+        case .node, .anyone, .admin, .token, .owner: nil
         }
     }
 
@@ -160,7 +160,7 @@ package final class Policy: Sendable {
     package func rights(of identity: Identity, now: Int64) -> Rights? {
         let rights: Rights
         switch identity {
-        case .node, .anyone, .keeper: return Rights(self, user: Access.admin, roles: [Access.admin])
+        case .node, .anyone, .admin: return Rights(self, user: Access.admin, roles: [Access.admin])
         case .user(let name):
             guard access[role: name]?.canLogIn == true else { return nil }
             return Rights(self, user: name, roles: [name])

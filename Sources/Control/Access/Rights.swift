@@ -214,7 +214,7 @@ package struct Rights: Sendable {
 
     /// A frontier names topics and counts their records. This is the part of it that these relations are made of.
     package func part(of frontier: Frontier, below relations: [RelationID]) -> Frontier {
-        var (open, seen, topics): ([RelationID], [RelationID], [String]) = (relations, [], [PlatformTopic.clock.topic])
+        var (open, seen, topics): ([RelationID], [RelationID], [String]) = (relations, [], [SystemTopic.clock.topic])
         while let id: RelationID = open.popLast() {
             guard !seen.contains(id) else { continue }
             seen.append(id)
@@ -288,10 +288,11 @@ package struct Rights: Sendable {
             }
             let serving: RelationID = catalog.serving(for: id)
             // A transaction may go on with a version that no longer serves. A REVOKE must hold for it too.
-            let heir: RelationID = policy.catalog.serving(for: serving)
+            let successor: RelationID = policy.catalog.serving(for: serving)
             let isAllowed: Bool =
                 (owns(serving, holder, catalog) || isGranted(right, column, on: serving))
-                && (heir == serving || owns(heir, holder, policy.catalog) || isGranted(right, column, on: heir))
+                && (successor == serving || owns(successor, holder, policy.catalog)
+                    || isGranted(right, column, on: successor))
             return isAllowed ? nil : Grant(right, on: serving.rawValue, column: column).text(view)
         }
         func hasAny(_ rights: [Right], on id: RelationID) -> Bool {

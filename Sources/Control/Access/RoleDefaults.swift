@@ -216,7 +216,7 @@ package struct RoleDefaults: Hashable, Sendable, Codable {
         }
         for operation in operations {
             switch operation {
-            case .create(let new) where new.succeeds == nil && new.relation.standby == nil:
+            case .create(let new) where new.succeeds == nil && new.relation.inactive == nil:
                 add(new.relation, in: new.relation.schemaName)
             case .job(.release(let release))
             where release.state == .switched && catalog.releases[release.number]?.isOpen == true:
@@ -228,7 +228,7 @@ package struct RoleDefaults: Hashable, Sendable, Codable {
                 }
             case .setSchema(let namespace):
                 schemas[namespace.name] = namespace.id
-                // Only the schemas in which the versions of releases stand by are created with a comment.
+                // Only the schemas for the inactive versions of releases are created with a comment.
                 guard knownIDs.insert(namespace.id).inserted, namespace.comment == nil else { continue }
                 given += grants(on: namespace.id, .schemas, of: namespace.owner, in: nil)
             case .connection(_, let connection?):

@@ -2,7 +2,7 @@ package import Cluster
 internal import Dataflow
 package import Log
 
-/// A worker of a node, in one life of that node.
+/// A worker of a node, in one incarnation of that node.
 package struct WorkerID: Hashable, Comparable, Sendable, Codable, CustomStringConvertible {
     package var node: NodeID
     package var worker: Int

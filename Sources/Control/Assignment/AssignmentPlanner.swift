@@ -16,15 +16,16 @@ package enum AssignmentPlanner {
             self.zone = zone
         }
 
-        package init(_ life: ClusterState.Life) {
-            self.init(node: life.node, workers: life.description.workers, zone: life.description.zone)
+        package init(_ registration: ClusterState.Registration) {
+            self.init(
+                node: registration.node, workers: registration.description.workers, zone: registration.description.zone)
         }
     }
 
     /// The assignment of generation `previous + 1`. `candidates` must not be empty.
     ///
     /// Under a `load`, see ``Balance``. Without one, or under a light one,
-    /// every worker gets ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. While a node's life goes on, its workers keep their
+    /// every worker gets ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. While a node's incarnation goes on, its workers keep their
     /// vnodes, up to their share. So only vnodes without an owner or above a share move. If some workers get one vnode
     /// more than others, it is those that own more now. Tasks stay where they are, unless their node is gone or runs
     /// two more tasks than another. Only the first assignment needs to be told the number of `vnodes`.

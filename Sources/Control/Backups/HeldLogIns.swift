@@ -37,7 +37,7 @@ package struct HeldLogIns: Sendable, Equatable, Codable {
         case .user(let name): users[name] == access[role: name]?.created ?? 0
         case .token(let id): tokens[id] != nil
         case .guest(_, let provider, _, _): providers.contains(provider)
-        case .node, .anyone, .keeper, .owner: false
+        case .node, .anyone, .admin, .owner: false
         }
     }
 

@@ -3,7 +3,7 @@ package import Log
 
 /// A decision about nodes, leadership or placement.
 ///
-/// `author` is the life that appended the record. If that life has ended when the record is folded, the record is
+/// `author` is the incarnation that appended the record. If that incarnation has ended when the record is folded, the record is
 /// refused. So nothing counts that a removed node still appends.
 package indirect enum ClusterRecord: Hashable, Sendable {
     case found(Found)
@@ -36,15 +36,15 @@ package indirect enum ClusterRecord: Hashable, Sendable {
         }
     }
 
-    /// A process wants to become a node. The record's offset is the incarnation of its new life.
+    /// A process wants to become a node. The record's offset is the incarnation of the node.
     package struct Join: Hashable, Sendable, Codable {
         package var name: NodeName
-        /// Identifies the data directory. A node with another directory can take over the name only after the old life
+        /// Identifies the data directory. A node with another directory can take over the name only after the old incarnation
         /// was removed.
         package var directory: String
-        /// A random text for each attempt to begin a life. It makes duplicates visible.
+        /// A random text for each attempt to begin an incarnation. It makes duplicates visible.
         package var nonce: String
-        /// The newest life with that name. nil if there was none.
+        /// The newest incarnation with that name. nil if there was none.
         package var after: Incarnation?
         package var description: NodeDescription
 
@@ -61,18 +61,23 @@ package indirect enum ClusterRecord: Hashable, Sendable {
 
     /// The coordinator and the new node have reached each other. From now on, the new node may own vnodes.
     package struct Admit: Hashable, Sendable, Codable {
-        package var life: Incarnation
+        package var incarnation: Incarnation
         package var author: Incarnation
         package var term: Term
 
-        package init(life: Incarnation, author: Incarnation, term: Term) {
-            self.life = life
+        private enum CodingKeys: String, CodingKey {
+            case incarnation = "life"
+            case author, term
+        }
+
+        package init(incarnation: Incarnation, author: Incarnation, term: Term) {
+            self.incarnation = incarnation
             self.author = author
             self.term = term
         }
     }
 
-    /// The author ends its own life.
+    /// The author ends its own incarnation.
     package struct Leave: Hashable, Sendable, Codable {
         package var author: Incarnation
         package var reason: String
@@ -83,16 +88,21 @@ package indirect enum ClusterRecord: Hashable, Sendable {
         }
     }
 
-    /// Ends a life, whether or not its process still runs.
+    /// Ends an incarnation, whether or not its process still runs.
     package struct Remove: Hashable, Sendable, Codable {
-        package var life: Incarnation
+        package var incarnation: Incarnation
         package var reason: String
         package var author: Incarnation
         /// The coordinator's term. nil if an operator asked for it.
         package var term: Term?
 
-        package init(life: Incarnation, reason: String, author: Incarnation, term: Term?) {
-            self.life = life
+        private enum CodingKeys: String, CodingKey {
+            case incarnation = "life"
+            case reason, author, term
+        }
+
+        package init(incarnation: Incarnation, reason: String, author: Incarnation, term: Term?) {
+            self.incarnation = incarnation
             self.reason = reason
             self.author = author
             self.term = term
@@ -155,13 +165,18 @@ package indirect enum ClusterRecord: Hashable, Sendable {
 
     /// A node may no longer own anything, or may again. It can leave once a generation without it has begun.
     package struct Drain: Hashable, Sendable, Codable {
-        package var life: Incarnation
+        package var incarnation: Incarnation
         package var isDraining: Bool
         package var author: Incarnation
         package var reason: String
 
-        package init(life: Incarnation, isDraining: Bool, author: Incarnation, reason: String) {
-            self.life = life
+        private enum CodingKeys: String, CodingKey {
+            case incarnation = "life"
+            case isDraining, author, reason
+        }
+
+        package init(incarnation: Incarnation, isDraining: Bool, author: Incarnation, reason: String) {
+            self.incarnation = incarnation
             self.isDraining = isDraining
             self.author = author
             self.reason = reason
@@ -192,7 +207,7 @@ package indirect enum ClusterRecord: Hashable, Sendable {
         }
     }
 
-    /// The life that appended the record. nil for records from before the first life.
+    /// The incarnation that appended the record. nil for records from before the first incarnation.
     package var author: Incarnation? {
         switch self {
         case .found, .join: nil

@@ -4,8 +4,8 @@ package import Log
 
 /// The part of the control state about nodes, leadership and placement.
 package struct ClusterState: Hashable, Sendable, Codable {
-    /// A node's current life.
-    package struct Life: Hashable, Sendable, Codable {
+    /// A node's current incarnation.
+    package struct Registration: Hashable, Sendable, Codable {
         package var node: NodeID
         package var description: NodeDescription
         package var directory: String
@@ -28,13 +28,13 @@ package struct ClusterState: Hashable, Sendable, Codable {
     package private(set) var tzdata: String?
     /// The number of vnodes, if it is not the standard one. It never changes, because snapshots depend on it.
     package private(set) var vnodes: Int?
-    /// Current lives, in order of name.
-    package private(set) var lives: [Life] = []
-    /// The last life of each name that has no current one, in order of name.
+    /// Current registrations, in order of name.
+    package private(set) var registrations: [Registration] = []
+    /// The last incarnation of each name that has no current one, in order of name.
     package private(set) var past: [NodeID] = []
     /// 0 before the first coordinator.
     package private(set) var term: Term = 0
-    /// The node that became coordinator in this term. Its life may have ended since.
+    /// The node that became coordinator in this term. Its incarnation may have ended since.
     package private(set) var lead: NodeID?
     /// The node that is to lead next, if an operator asked for that.
     package private(set) var leadTarget: NodeID?
@@ -47,9 +47,15 @@ package struct ClusterState: Hashable, Sendable, Codable {
     /// Set once the workers have paused: the assignment that can go on with their state.
     package private(set) var successor: Assignment?
 
+    private enum CodingKeys: String, CodingKey {
+        case id, tzdata, vnodes
+        case registrations = "lives"
+        case past, term, lead, leadTarget, assignment, driver, wantsRebalance, move, successor
+    }
+
     /// The most names that the log keeps apart, current and past.
     package static let namesMax = 1_024
-    /// How many past lives stay when a node joins. They keep late copies of their `Join` records from counting.
+    /// How many past incarnations stay when a node joins. They keep late copies of their `Join` records from counting.
     package static let pastMax: Int = 64
 
     package init() {}
@@ -65,27 +71,29 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     package var generation: Generation { assignment?.generation ?? 0 }
 
-    package func life(_ incarnation: Incarnation) -> Life? { index(of: incarnation).map { lives[$0] } }
+    package func registration(_ incarnation: Incarnation) -> Registration? {
+        index(of: incarnation).map { registrations[$0] }
+    }
 
-    /// The index of a life. It copies no lives, because it is needed for every message.
+    /// The index of a registration. It copies no registrations, because it is needed for every message.
     private func index(of incarnation: Incarnation) -> Int? {
-        for index in lives.indices where lives[index].node.incarnation == incarnation { return index }
+        for index in registrations.indices where registrations[index].node.incarnation == incarnation { return index }
         return nil
     }
 
-    package func life(named name: NodeName) -> Life? { lives.first { $0.node.name == name } }
+    package func registration(named name: NodeName) -> Registration? { registrations.first { $0.node.name == name } }
 
     package func isCurrent(_ node: NodeID) -> Bool {
         guard let index = index(of: node.incarnation) else { return false }
-        return lives[index].node == node
+        return registrations[index].node == node
     }
 
     /// The coordinator, if it is still alive.
-    package var currentLead: Life? { lead.flatMap { life($0.incarnation) } }
+    package var currentLead: Registration? { lead.flatMap { registration($0.incarnation) } }
 
-    /// The newest life of a name, current or past.
+    /// The newest incarnation of a name, current or past.
     package func newest(_ name: NodeName) -> Incarnation? {
-        (life(named: name)?.node ?? past.first { $0.name == name })?.incarnation
+        (registration(named: name)?.node ?? past.first { $0.name == name })?.incarnation
     }
 
     /// Applies the record at `offset`. If the record does not fit, nothing changes and the verdict says why.
@@ -108,7 +116,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
         case .moved(let moved): return self.moved(moved)
         case .drain(let drain): return self.drain(drain)
         case .moveLead(let move):
-            guard let target = life(move.to) else { return .rejected("incarnation \(move.to) is not current") }
+            guard let target = registration(move.to) else { return .rejected("incarnation \(move.to) is not current") }
             leadTarget = target.node
             return .accepted
         case .rebalance:
@@ -117,7 +125,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
         }
     }
 
-    // MARK: Lives
+    // MARK: Incarnations
 
     private mutating func found(_ found: ClusterRecord.Found) -> ControlState.Verdict {
         guard id == nil else { return .rejected("the cluster has an id already: \(id ?? "")") }
@@ -139,7 +147,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     private mutating func join(_ join: ClusterRecord.Join, offset: Int64) -> ControlState.Verdict {
         let newest = newest(join.name)
-        if let current = life(named: join.name) {
+        if let current = registration(named: join.name) {
             guard current.nonce != join.nonce else {
                 return .rejected("this is a duplicate: \(current.node) joined with the same nonce")
             }
@@ -154,54 +162,60 @@ package struct ClusterState: Hashable, Sendable, Codable {
         guard vnodes == nil || join.description.wire.highest >= WireVersions.nodeStreams else {
             return .rejected("the build of node \(join.name) cannot use \(vnodeCount) vnodes; start a newer one there")
         }
-        guard newest != nil || lives.count + past.count < Self.namesMax else {
+        guard newest != nil || registrations.count + past.count < Self.namesMax else {
             return .rejected("the cluster has \(Self.namesMax) names already")
         }
         if let newest { end(newest) }
         past.removeAll { $0.name == join.name }
-        let life = Life(
+        let registration = Registration(
             node: NodeID(join.name, Incarnation(offset)), description: join.description, directory: join.directory,
             nonce: join.nonce)
-        lives.insert(life, at: lives.firstIndex { $0.node.name > join.name } ?? lives.count)
+        registrations.insert(
+            registration, at: registrations.firstIndex { $0.node.name > join.name } ?? registrations.count)
         return .accepted
     }
 
     private mutating func admit(_ admit: ClusterRecord.Admit) -> ControlState.Verdict {
         if let refusal = refusal(term: admit.term, author: admit.author) { return refusal }
-        guard let index = index(of: admit.life) else {
-            return .rejected("incarnation \(admit.life) is not current")
+        guard let index = index(of: admit.incarnation) else {
+            return .rejected("incarnation \(admit.incarnation) is not current")
         }
-        guard !lives[index].isAdmitted else { return .rejected("\(lives[index].node) is admitted already") }
-        lives[index].isAdmitted = true
+        guard !registrations[index].isAdmitted else {
+            return .rejected("\(registrations[index].node) is admitted already")
+        }
+        registrations[index].isAdmitted = true
         return .accepted
     }
 
     private mutating func remove(_ remove: ClusterRecord.Remove) -> ControlState.Verdict {
         if let term = remove.term, let refusal = refusal(term: term, author: remove.author) { return refusal }
-        guard life(remove.life) != nil else { return .rejected("incarnation \(remove.life) is not current") }
-        end(remove.life)
+        guard registration(remove.incarnation) != nil else {
+            return .rejected("incarnation \(remove.incarnation) is not current")
+        }
+        end(remove.incarnation)
         return .accepted
     }
 
     private mutating func drain(_ drain: ClusterRecord.Drain) -> ControlState.Verdict {
-        guard let index = index(of: drain.life) else {
-            return .rejected("incarnation \(drain.life) is not current")
+        guard let index = index(of: drain.incarnation) else {
+            return .rejected("incarnation \(drain.incarnation) is not current")
         }
-        guard lives[index].isDraining != drain.isDraining else {
-            return .rejected("\(lives[index].node) is already \(drain.isDraining ? "draining" : "not draining")")
+        guard registrations[index].isDraining != drain.isDraining else {
+            return .rejected(
+                "\(registrations[index].node) is already \(drain.isDraining ? "draining" : "not draining")")
         }
-        lives[index].isDraining = drain.isDraining
+        registrations[index].isDraining = drain.isDraining
         return .accepted
     }
 
     private mutating func end(_ incarnation: Incarnation) {
         guard let index = index(of: incarnation) else { return }
-        let node = lives.remove(at: index).node
+        let node = registrations.remove(at: index).node
         past.insert(node, at: past.firstIndex { $0.name > node.name } ?? past.count)
         if leadTarget == node { leadTarget = nil }
     }
 
-    /// Forgets the past lives that began first. Their names are free for new nodes.
+    /// Forgets the past incarnations that began first. Their names are free for new nodes.
     mutating func forgetOldNames() {
         guard past.count > Self.pastMax else { return }
         let kept: Set<Incarnation> = Set(past.map(\.incarnation).sorted().suffix(Self.pastMax))
@@ -225,10 +239,10 @@ package struct ClusterState: Hashable, Sendable, Codable {
             return .rejected("incarnation \(record.author) is not current")
         }
         term = record.term
-        lead = lives[index].node
+        lead = registrations[index].node
         leadTarget = nil
         // The coordinator must be a member, and nobody else could admit the first one.
-        lives[index].isAdmitted = true
+        registrations[index].isAdmitted = true
         return .accepted
     }
 
@@ -241,13 +255,13 @@ package struct ClusterState: Hashable, Sendable, Codable {
         guard assign.assignment.owners.count == vnodeCount else {
             return .rejected("\(assign.assignment.owners.count) vnodes have an owner, not \(vnodeCount)")
         }
-        var last: Life?
+        var last: Registration?
         for worker in assign.assignment.workers {
-            if last?.node != worker.node { last = life(worker.node.incarnation) }
-            guard let life = last, life.node == worker.node, life.isAdmitted else {
+            if last?.node != worker.node { last = registration(worker.node.incarnation) }
+            guard let registration = last, registration.node == worker.node, registration.isAdmitted else {
                 return .rejected("\(worker.node) is not a current member")
             }
-            guard (0..<life.description.workers).contains(worker.worker) else {
+            guard (0..<registration.description.workers).contains(worker.worker) else {
                 return .rejected("\(worker.node) has no worker \(worker.worker)")
             }
         }
@@ -313,9 +327,11 @@ package struct ClusterState: Hashable, Sendable, Codable {
         hash.mix(leadTarget?.incarnation.rawValue ?? -1)
         hash.mix(generation)
         hash.mix(wantsRebalance ? 1 : 0)
-        for life in lives {
-            hash.mix(life.node.name.text)
-            hash.mix(life.node.incarnation.rawValue << 2 | (life.isAdmitted ? 2 : 0) | (life.isDraining ? 1 : 0))
+        for registration in registrations {
+            hash.mix(registration.node.name.text)
+            hash.mix(
+                registration.node.incarnation.rawValue << 2 | (registration.isAdmitted ? 2 : 0)
+                    | (registration.isDraining ? 1 : 0))
         }
         for node in past { hash.mix(node.incarnation.rawValue) }
     }

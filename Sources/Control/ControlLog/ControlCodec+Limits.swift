@@ -3,7 +3,7 @@
 extension ControlCodec {
     /// A change goes to other nodes as one argument of a call, which may have 64 MB.
     package static let bytesMax: Int = 48 << 20
-    /// JSON and calls may have 512 levels. The rest is for the folded states and calls that will hold the same plan.
+    /// JSON and calls may have 512 levels. The rest is for the compacted states and calls that will hold the same plan.
     package static let depthMax: Int = 504
 
     static let tooDeep: CoordinationError = CoordinationError(

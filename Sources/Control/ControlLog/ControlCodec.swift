@@ -11,7 +11,9 @@ package enum ControlCodec {
 
     /// The kinds of records in the control topic. The last one belongs to the epochs' topic.
     package enum Kind: String, Codable, CaseIterable {
-        case deploy, drop, suspend, resume, snapshot, trim, trap, access, phases, state
+        case deploy, drop, suspend, resume, snapshot, trim
+        case crash = "trap"
+        case access, phases, state
         case found, join, admit, leave, remove, lead, assign, place, drain, moveLead, rebalance, plan, moved
         case epoch
     }
@@ -36,7 +38,7 @@ package enum ControlCodec {
         case .resume(let body): try encode(Envelope(version: version, kind: Kind.resume.rawValue, body: body))
         case .snapshot(let body): try encode(Envelope(version: version, kind: Kind.snapshot.rawValue, body: body))
         case .trim(let body): try encode(Envelope(version: version, kind: Kind.trim.rawValue, body: body))
-        case .trap(let body): try encode(Envelope(version: version, kind: Kind.trap.rawValue, body: body))
+        case .crash(let body): try encode(Envelope(version: version, kind: Kind.crash.rawValue, body: body))
         case .access(let body):
             try encode(Envelope(version: body.wire, kind: Kind.access.rawValue, body: body))
         case .phases(let body):
@@ -82,7 +84,7 @@ package enum ControlCodec {
     /// A later release may add only fields to a ``ClusterRecord`` that decide nothing. So the record is folded without
     /// them. In a change of the catalog, every field affects the rows of views.
     package static func decode(_ bytes: [UInt8]) -> ControlEntry {
-        if let entry: ControlEntry = StatePieces.entry(bytes) { return entry }
+        if let entry: ControlEntry = StateChunks.entry(bytes) { return entry }
         let data = Data(bytes)
         let header: Header
         do {
@@ -133,7 +135,7 @@ package enum ControlCodec {
         case .resume: return .resume(try body(data))
         case .snapshot: return .snapshot(try body(data))
         case .trim: return .trim(try body(data))
-        case .trap: return .trap(try body(data))
+        case .crash: return .crash(try body(data))
         case .access: return .access(try body(data))
         case .phases: return .phases(try body(data))
         case .found: return .cluster(.found(try body(data)))
@@ -191,14 +193,14 @@ package enum ControlCodec {
         (gap.contains("connector") ? "give it the connector's plug-in with --plugins, or " : "") + laterRelease
     }
 
-    /// A sign of the coordinator of a term, in a topic of its own.
-    package static func encodeSign(term: Term) -> [UInt8] { Array("{\"term\":\(term)}".utf8) }
+    /// A heartbeat of the coordinator of a term, in a topic of its own.
+    package static func encodeHeartbeat(term: Term) -> [UInt8] { Array("{\"term\":\(term)}".utf8) }
 
-    /// nil if the record is no sign.
-    package static func decodeSign(_ bytes: [UInt8]) -> Term? {
-        struct Sign: Codable { var term: Term }
+    /// nil if the record is no heartbeat.
+    package static func decodeHeartbeat(_ bytes: [UInt8]) -> Term? {
+        struct Heartbeat: Codable { var term: Term }
         do {
-            return try decoder.decode(Sign.self, from: Data(bytes)).term
+            return try decoder.decode(Heartbeat.self, from: Data(bytes)).term
         } catch {
             return nil
         }

@@ -27,7 +27,7 @@ package struct ControlHistory: Sendable {
     package init(_ connectors: ConnectorRegistry) { state = ControlState(connectors) }
 
     /// Starts from a state that was put together, and describes its mark.
-    package mutating func begin(with found: StatePieces.Found) -> Entry {
+    package mutating func begin(with found: StateChunks.Found) -> Entry {
         let verdict: ControlState.Verdict = state.begin(with: found)
         return Entry(
             offset: found.offset, time: found.time, kind: "state", who: "",
@@ -51,9 +51,9 @@ package struct ControlHistory: Sendable {
         case .mark(let mark):
             line.kind = "state"
             line.what = "the fold at version \(mark.version)"
-        case .piece(let piece):
-            line.kind = StatePieces.pieceKind
-            line.what = "\(piece.header.number + 1) of \(piece.header.count)"
+        case .chunk(let chunk):
+            line.kind = StateChunks.chunkKind
+            line.what = "\(chunk.header.number + 1) of \(chunk.header.count)"
         case .record(let record):
             describe(record, before: before, catalog, offset: offset, into: &line)
         case .extended(let record):
@@ -101,9 +101,9 @@ package struct ControlHistory: Sendable {
             line.what =
                 Frontier(token: trim.below)?.offsets.sorted { $0.key < $1.key }
                 .map { "\($0.key) below \($0.value)" }.joined(separator: ", ") ?? trim.below
-        case .trap(let trap):
+        case .crash(let crash):
             line.kind = "trap"
-            line.what = "\(catalog.names(of: trap.relations).joined(separator: ", ")) at \(trap.place)"
+            line.what = "\(catalog.names(of: crash.relations).joined(separator: ", ")) at \(crash.place)"
         case .phases(let phases):
             line.kind = "phases"
             line.who = name(phases.author, before)
@@ -135,7 +135,7 @@ package struct ControlHistory: Sendable {
             line.why = join.after == nil ? "new" : "it was a member before"
         case .admit(let admit):
             line.kind = "admit"
-            line.what = name(admit.life, before)
+            line.what = name(admit.incarnation, before)
             line.why = "it and the coordinator can reach each other"
         case .leave(let leave):
             line.kind = "leave"
@@ -143,7 +143,7 @@ package struct ControlHistory: Sendable {
             line.why = leave.reason
         case .remove(let remove):
             line.kind = "remove"
-            line.what = name(remove.life, before)
+            line.what = name(remove.incarnation, before)
             line.why = remove.reason
         case .lead(let lead):
             line.kind = "lead"
@@ -155,7 +155,7 @@ package struct ControlHistory: Sendable {
             line.why = assign.reason
         case .drain(let drain):
             line.kind = drain.isDraining ? "drain" : "undrain"
-            line.what = name(drain.life, before)
+            line.what = name(drain.incarnation, before)
             line.why = drain.reason
         case .moveLead(let move):
             line.kind = "move-lead"
@@ -200,7 +200,7 @@ package struct ControlHistory: Sendable {
 
     private func name(_ incarnation: Incarnation?, _ cluster: ClusterState) -> String {
         guard let incarnation else { return "" }
-        let node = cluster.life(incarnation)?.node ?? cluster.past.first { $0.incarnation == incarnation }
+        let node = cluster.registration(incarnation)?.node ?? cluster.past.first { $0.incarnation == incarnation }
         return node.map { "\($0)" } ?? "incarnation \(incarnation)"
     }
 }
@@ -237,7 +237,7 @@ extension CatalogOperation {
         case .alter(let id, _): "alter \(catalog.name(of: id)) in place"
         case .setOptions(let id, _, _): "set options of \(catalog.name(of: id))"
         case .job(let job): "release \(job.head.number) (\(job.head.source)) is \(job.state)"
-        case .standBy(let id, let standby): "\(catalog.name(of: id)) \(standby == nil ? "serves" : "stands by")"
+        case .setInactive(let id, let inactive): "\(catalog.name(of: id)) \(inactive == nil ? "serves" : "stands by")"
         case .dismiss(let id, let amendment): "dismiss \(amendment.void.count) dead letters of \(catalog.name(of: id))"
         case .dropConstraint(let id, let name): "drop constraint \(name) of \(catalog.name(of: id))"
         case .index(let id, let name, let index):

@@ -5,7 +5,7 @@ package import Log
 
 /// A decision of the control log, `_dataprism.control`.
 ///
-/// Anyone may append. A record names what it expects: a catalog version, a term, a generation or a life. The fold
+/// Anyone may append. A record names what it expects: a catalog version, a term, a generation or an incarnation. The fold
 /// (``ControlState``) accepts it only if that is still true. So of two records with the same expectation, the first one
 /// wins on every node. The encoding is a stored format: kinds and keys are never renamed, and unknown kinds are skipped
 /// and reported.
@@ -16,20 +16,20 @@ package indirect enum ControlRecord: Hashable, Sendable {
     case snapshot(Snapshot)
     case trim(Trim)
     /// A node reports what ended its last process.
-    case trap(Trap)
+    case crash(CrashRecord)
     case access(AccessChange)
     case phases(Phases)
     case cluster(ClusterRecord)
     /// The whole state before this record. Earlier records may then be trimmed.
-    case state(FoldedState)
+    case state(CompactedState)
 
     /// A change of the catalog. It is accepted whole or not at all, and takes effect at one epoch.
     package struct Change: Hashable, Sendable, Codable {
         /// The catalog version at which this was decided.
         package var after: Int64
-        /// The life that appended the record. nil only in logs that no node has joined.
+        /// The incarnation that appended the record. nil only in logs that no node has joined.
         package var author: Incarnation?
-        /// The node that the client asked, as its life. nil if that is the author.
+        /// The node that the client asked, as its incarnation. nil if that is the author.
         package var askedOf: Incarnation?
         package var operations: [CatalogOperation]
         /// Where reading of the new tables' topics begins, as a frontier's token. Partitions that it does not name
@@ -170,9 +170,9 @@ package enum ControlEntry: Hashable, Sendable {
     case record(ControlRecord)
     /// A later release has added fields that decide nothing. The record counts, but this build's fold lacks them.
     case extended(ClusterRecord)
-    /// The state before this record follows in pieces.
-    case mark(StatePieces.Mark)
-    case piece(StatePieces.Piece)
+    /// The state before this record follows in chunks.
+    case mark(StateChunks.Marker)
+    case chunk(StateChunks.Chunk)
     /// A kind or version that this build does not know.
     case unknown(kind: String, version: Int)
     case malformed(String)
@@ -182,13 +182,13 @@ package enum ControlEntry: Hashable, Sendable {
         switch self {
         case .record(let record): record
         case .extended(let record): .cluster(record)
-        case .mark, .piece, .unknown, .malformed: nil
+        case .mark, .chunk, .unknown, .malformed: nil
         }
     }
 }
 
 extension WireVersions {
-    /// Roles have shares of memory, disk and processor time.
+    /// Roles have shares of memory, disk and CPU time.
     static let roleShares: Int = 11
     /// Features keep the records of their own jobs.
     static let storedJobs: Int = 12

@@ -53,14 +53,14 @@ extension ControlState {
 
     /// A member that would skip a change of this version. While there is one, the change does not count.
     package func member(below version: Int) -> NodeID? {
-        cluster.lives.first { $0.description.wire.highest < version }?.node
+        cluster.registrations.first { $0.description.wire.highest < version }?.node
     }
 }
 
 extension TableSchema {
     /// The expressions of its generated columns, and those that convert the records of its former versions.
     fileprivate var computedValues: [Expression] {
-        columns.compactMap(\.generated) + (lineage?.eras.flatMap(\.values) ?? [])
+        columns.compactMap(\.generated) + (lineage?.schemaVersions.flatMap(\.values) ?? [])
     }
 
     /// Whether those call a function that came with ``WireVersions/safeDefaults``. A node of an earlier version does not

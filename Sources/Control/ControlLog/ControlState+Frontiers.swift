@@ -17,7 +17,7 @@ extension ControlState {
     package func part(of frontier: Frontier, since version: Int64) -> Frontier {
         frontier.part(
             of: frontier.topics.filter { name in
-                name == PlatformTopic.clock.topic || topic(inFrontiers: name)?.createdVersion ?? .max <= version
+                name == SystemTopic.clock.topic || topic(inFrontiers: name)?.createdVersion ?? .max <= version
             })
     }
 

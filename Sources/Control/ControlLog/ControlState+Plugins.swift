@@ -12,8 +12,8 @@ extension ControlState {
     }
 
     /// What a node would need in order to get work.
-    package func pluginsLacked(by life: ClusterState.Life) -> Set<String> {
-        neededPlugins.isEmpty ? [] : neededPlugins.subtracting(life.description.plugins ?? [])
+    package func pluginsLacked(by registration: ClusterState.Registration) -> Set<String> {
+        neededPlugins.isEmpty ? [] : neededPlugins.subtracting(registration.description.plugins ?? [])
     }
 
     /// The materialized views that call one of these items themselves, and are not suspended.
@@ -40,32 +40,34 @@ extension ControlState {
     /// Why these new operators cannot run on the nodes that have work. nil if they can.
     func lackOfPlugins(for new: [GraphNode]) -> String? {
         let keys: Set<String> = Set(new.flatMap(\.pluginKeys))
-        for life in cluster.lives where !keys.isEmpty && cluster.assignment?.contains(life.node) == true {
-            let lacking: Set<String> = keys.subtracting(life.description.plugins ?? [])
+        for registration in cluster.registrations
+        where !keys.isEmpty && cluster.assignment?.contains(registration.node) == true {
+            let lacking: Set<String> = keys.subtracting(registration.description.plugins ?? [])
             guard !lacking.isEmpty else { continue }
             return
-                "node \(life.node.name) lacks \(PluginSignature.titles(lacking)): start it with the plug-in, or drain it"
+                "node \(registration.node.name) lacks \(PluginSignature.titles(lacking)): start it with the plug-in, or drain it"
         }
         return nil
     }
 
     /// What keeps nodes from getting work.
     package var pluginWarnings: [String] {
-        cluster.lives.compactMap { life in
-            let lacking: Set<String> = pluginsLacked(by: life)
-            return lacking.isEmpty ? nil : "node \(life.node.name) gets no work, because it lacks \(need(of: lacking))"
+        cluster.registrations.compactMap { registration in
+            let lacking: Set<String> = pluginsLacked(by: registration)
+            return lacking.isEmpty
+                ? nil : "node \(registration.node.name) gets no work, because it lacks \(need(of: lacking))"
         }
     }
 
     /// Of these nodes, those that should work: with all plug-ins and not draining, as far as there are such.
-    package func preferred(of lives: [ClusterState.Life]) -> [ClusterState.Life] {
-        let able: [ClusterState.Life] = lives.filter { pluginsLacked(by: $0).isEmpty }
-        let staying: [ClusterState.Life] = (able.isEmpty ? lives : able).filter { !$0.isDraining }
-        return !staying.isEmpty ? staying : able.isEmpty ? lives : able
+    package func preferred(of registrations: [ClusterState.Registration]) -> [ClusterState.Registration] {
+        let able: [ClusterState.Registration] = registrations.filter { pluginsLacked(by: $0).isEmpty }
+        let staying: [ClusterState.Registration] = (able.isEmpty ? registrations : able).filter { !$0.isDraining }
+        return !staying.isEmpty ? staying : able.isEmpty ? registrations : able
     }
 
-    /// What to say of a trap in these relations.
-    package func blame(forTrapIn ids: some Sequence<RelationID>) -> String? {
+    /// What to say of a crash in these relations.
+    package func blame(forCrashIn ids: some Sequence<RelationID>) -> String? {
         let outputs: Set<OperatorID?> = Set(ids.map { catalog[$0]?.node })
         let keys: Set<String> = Set(feeders { outputs.contains($0.id) }.flatMap(\.pluginKeys))
         return keys.isEmpty

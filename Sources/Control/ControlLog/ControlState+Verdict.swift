@@ -28,10 +28,11 @@ extension ControlState {
             return .rejected("an earlier change is of a later release than this node's build: upgrade this node")
         }
         guard let author else {
-            if cluster.lives.isEmpty && cluster.past.isEmpty { return nil }
+            if cluster.registrations.isEmpty && cluster.past.isEmpty { return nil }
             return .rejected("a cluster has used this log, so only its nodes change it: run `dataprism node --listen`")
         }
-        return cluster.life(author) == nil ? .rejected("its author, incarnation \(author), is not current") : nil
+        return cluster.registration(author) == nil
+            ? .rejected("its author, incarnation \(author), is not current") : nil
     }
 
     /// Why a change does not count whose record in the history was made before another change got one, if so.

@@ -9,18 +9,18 @@ extension ControlState {
 
     /// What the relation takes from this snapshot instead of its own state. nil if it has that, or neither.
     func inheritance(of id: RelationID, from snapshot: SnapshotManifest) -> Inheritance? {
-        if let loan: Inheritance = snapshot.loans?[id] { return loan }
+        if let lease: Inheritance = snapshot.loans?[id] { return lease }
         guard let relation: Relation = catalog[id], !snapshot.has(relation),
-            let heir: Inheritance = relation.inheritance
+            let successor: Inheritance = relation.inheritance
         else { return nil }
-        if let loan: Inheritance = snapshot.loans?[heir.from], loan.rows != nil {
-            return heir.takingRows(through: loan)
+        if let lease: Inheritance = snapshot.loans?[successor.from], lease.rows != nil {
+            return successor.takingRows(through: lease)
         }
         // A sink's former version goes with the switch.
-        guard catalog[heir.from].map(snapshot.has) ?? (snapshot.input(of: relation) == heir.sequence),
-            relation.schema?.primaryKey.isEmpty != false || heir.rows != nil, lies(snapshot, at: heir.limits)
+        guard catalog[successor.from].map(snapshot.has) ?? (snapshot.input(of: relation) == successor.sequence),
+            relation.schema?.primaryKey.isEmpty != false || successor.rows != nil, lies(snapshot, at: successor.limits)
         else { return nil }
-        return heir
+        return successor
     }
 
     /// Whether the snapshot covers just the records before a start. See ``Inheritance/limits``.
@@ -37,25 +37,25 @@ extension ControlState {
         snapshot.has(relation) || inheritance(of: relation.id, from: snapshot) != nil
     }
 
-    /// See ``SnapshotSource/heirs``.
-    func heirs(among ids: Set<RelationID>, of snapshot: SnapshotManifest) -> [RelationID: Inheritance]? {
-        var heirs: [RelationID: Inheritance] = [:]
-        for id in ids { heirs[id] = inheritance(of: id, from: snapshot) }
-        return heirs.isEmpty ? nil : heirs
+    /// See ``SnapshotSource/successors``.
+    func successors(among ids: Set<RelationID>, of snapshot: SnapshotManifest) -> [RelationID: Inheritance]? {
+        var successors: [RelationID: Inheritance] = [:]
+        for id in ids { successors[id] = inheritance(of: id, from: snapshot) }
+        return successors.isEmpty ? nil : successors
     }
 
     /// Whether a table that no snapshot has can be built as it was the first time.
     func canBuildAgain(table id: RelationID) -> Bool {
         guard let table: Relation = catalog[id] else { return false }
-        // A version that stands by may have given its rows away.
+        // A version that is inactive may have given its rows away.
         let hasBorrowed: Bool =
-            !table.key.isEmpty && (table.standby != nil || snapshots.contains { $0.loans?[id] != nil })
+            !table.key.isEmpty && (table.inactive != nil || snapshots.contains { $0.loans?[id] != nil })
         guard hasBorrowed || table.inheritance.flatMap({ catalog[$0.from] }) != nil else { return false }
         return table.key.isEmpty || !snapshots(withRowsOf: [id]).isEmpty
     }
 
     /// A new version that has history from these relations, which neither the log nor the newest snapshot has.
-    package func heirWithoutSnapshot(of gone: Set<RelationID>) -> Relation? {
+    package func successorWithoutSnapshot(of gone: Set<RelationID>) -> Relation? {
         guard !gone.isEmpty else { return nil }
         return catalog.ordered.first { relation in
             guard relation.sharesState == true || relation.inheritance != nil, !gone.contains(relation.id),
@@ -68,18 +68,18 @@ extension ControlState {
 }
 
 extension Inheritance {
-    /// The same for a table whose former version has borrowed its rows by this `loan`. nil if it cannot take that version's rows.
-    fileprivate func takingRows(through loan: Inheritance) -> Inheritance? {
-        guard var own: Rows = rows, let lent: Rows = loan.rows, let origins: ColumnOrigins = loan.columnOrigins else {
+    /// The same for a table whose former version has borrowed its rows by this `lease`. nil if it cannot take that version's rows.
+    fileprivate func takingRows(through lease: Inheritance) -> Inheritance? {
+        guard var own: Rows = rows, let lent: Rows = lease.rows, let origins: ColumnOrigins = lease.columnOrigins else {
             return nil
         }
         own.types = lent.types
         own.key = lent.key
         own.values = own.values.map(origins.substituted(in:))
-        var heir: Inheritance = self
-        heir.rows = own
-        heir.operators = operators.compactMapValues { loan.operators[$0] }
-        return heir
+        var successor: Inheritance = self
+        successor.rows = own
+        successor.operators = operators.compactMapValues { lease.operators[$0] }
+        return successor
     }
 }
 
@@ -96,20 +96,23 @@ extension ControlState.Topic {
 }
 
 extension ControlRecord.Change {
-    /// The eras of new versions of tables end where their topics do now. Those without records are left out.
-    package mutating func endEras(_ bounds: (_ topic: String) -> [Int: Range<Int64>]) {
+    /// The schema versions of new versions of tables end where their topics do now. Those without records are left out.
+    package mutating func endSchemaVersions(_ bounds: (_ topic: String) -> [Int: Range<Int64>]) {
         for case (let place, .create(var deployment)) in operations.enumerated() {
-            guard var schema: TableSchema = deployment.relation.schema, var eras = schema.lineage?.eras, !eras.isEmpty
+            guard var schema: TableSchema = deployment.relation.schema,
+                var schemaVersions = schema.lineage?.schemaVersions, !schemaVersions.isEmpty
             else { continue }
             var left: [Int: Range<Int64>] = bounds(schema.topic)
             let ends: [Int: Int64] = left.mapValues(\.upperBound)
-            for index in eras.indices where eras[index].ends == nil { eras[index].ends = ends }
-            schema.lineage?.eras = eras.filter { era in
+            for index in schemaVersions.indices where schemaVersions[index].ends == nil {
+                schemaVersions[index].ends = ends
+            }
+            schema.lineage?.schemaVersions = schemaVersions.filter { schemaVersion in
                 let before: [Int: Range<Int64>] = left
-                for (partition, end) in era.ends ?? [:] {
+                for (partition, end) in schemaVersion.ends ?? [:] {
                     left[partition] = left[partition]?.clamped(to: end..<Int64.max)
                 }
-                return era.isOpen || before.contains { $0.value.count != left[$0.key]?.count }
+                return schemaVersion.isOpen || before.contains { $0.value.count != left[$0.key]?.count }
             }
             deployment.relation.set(schema: schema)
             operations[place] = .create(deployment)

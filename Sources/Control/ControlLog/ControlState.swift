@@ -7,7 +7,7 @@ internal import Reading
 /// The cluster's state according to the control log. It is a pure fold of the log's records, so it is the same on every
 /// node.
 ///
-/// A record is accepted only if its expectation is true and its author is a current life. Other records change nothing.
+/// A record is accepted only if its expectation is true and its author is a current incarnation. Other records change nothing.
 /// The version is the offset of the last accepted record. Two states of the same ``version`` have the same ``hash``.
 package struct ControlState: Sendable {
     /// −1 before the first accepted record.
@@ -38,19 +38,19 @@ package struct ControlState: Sendable {
     package private(set) var suspended: [RelationID: Suspension] = [:]
     /// The value of ``calledPlugins``.
     package private(set) var neededPlugins: Set<String> = []
-    /// For each view, the last trap in its operators, or two at the same records. After two, the next driver suspends it.
-    package private(set) var traps: [RelationID: [Trap]] = [:]
-    /// The last changes that gave a name to a relation that had to be built first. A folded state lacks them.
+    /// For each view, the last crash in its operators, or two at the same records. After two, the next driver suspends it.
+    package private(set) var crashes: [RelationID: [CrashRecord]] = [:]
+    /// The last changes that gave a name to a relation that had to be built first. A compacted state lacks them.
     package private(set) var switches: [NameSwitch] = []
     /// The snapshots that are kept, the newest last.
     package private(set) var snapshots: [SnapshotManifest] = []
-    /// The offset of the last accepted folded state, if there is one.
+    /// The offset of the last accepted compacted state, if there is one.
     package private(set) var foldedAt: Int64?
-    /// Records below this offset are no longer needed: an accepted folded state replaces them, and a second one follows
+    /// Records below this offset are no longer needed: an accepted compacted state replaces them, and a second one follows
     /// it. So a reader that is between the two can go on.
     package private(set) var trimmable: Int64?
-    /// The folded states in pieces, and what has followed them.
-    package private(set) var pieces: StatePieces.Tally = StatePieces.Tally()
+    /// The compacted states in chunks, and what has followed them.
+    package private(set) var chunks: StateChunks.Tally = StateChunks.Tally()
     /// The version that a node must speak to read all relations (``ControlRecord/Change/wire``).
     package private(set) var wire = 1
     /// Whether this build has understood every record in full. If not, this fold may lack decisions of a later release.
@@ -74,7 +74,7 @@ package struct ControlState: Sendable {
     package mutating func apply(_ entry: ControlEntry, offset: Int64, appendTime: Int64, size: Int = 0) -> Verdict {
         precondition(offset >= nextOffset, "control record \(offset) is folded twice")
         nextOffset = offset + 1
-        pieces.count(entry, size: size)
+        chunks.count(entry, size: size)
         if case .extended = entry { isComplete = false }
         let verdict: Verdict =
             switch entry {
@@ -83,14 +83,14 @@ package struct ControlState: Sendable {
             case .record(.resume(let resume)): self.resume(resume)
             case .record(.snapshot(let snapshot)): self.snapshot(snapshot)
             case .record(.trim(let trim)): self.trim(trim)
-            case .record(.trap(let trap)): self.trap(trap)
+            case .record(.crash(let crash)): self.crash(crash)
             case .record(.phases(let phases)): self.take(phases)
             case .record(.access(let change)): self.change(access: change, time: appendTime)
             case .record(.cluster(let record)), .extended(let record):
                 tooOld(record) ?? cluster.apply(record, offset: offset)
             case .record(.state(let state)): self.adopt(state, offset: offset)
             case .mark(let mark): self.mark(mark, offset: offset, time: appendTime)
-            case .piece: .accepted
+            case .chunk: .accepted
             case .unknown(let kind, let version): skip(kind, version)
             case .malformed(let message): .rejected("malformed: \(message)")
             }
@@ -130,8 +130,8 @@ package struct ControlState: Sendable {
     }
 
     private mutating func accept(_ entry: ControlEntry, offset: Int64) {
-        // A piece decides nothing.
-        if case .piece = entry { return }
+        // A chunk decides nothing.
+        if case .chunk = entry { return }
         version = offset
         var hash = StateHash(self.hash)
         hash.mix(offset)
@@ -141,14 +141,14 @@ package struct ControlState: Sendable {
                 catalogVersion = offset
                 hash.mix(Int64(catalog.nextOperator))
                 // Earlier builds hash the whole catalog.
-                let isShort: Bool = change.wire >= WireVersions.statePieces
+                let isShort: Bool = change.wire >= WireVersions.stateChunks
                 for relation in isShort ? change.operations.named(in: catalog) : catalog.ordered {
                     hash.mix(relation.name)
                     hash.mix(relation.sequence)
                 }
                 if isShort { hash.mix(Int64(catalog.relations.count)) }
             case .suspend, .resume: for id in suspended.keys.sorted() { hash.mix(id.rawValue) }
-            case .trap(let trap): hash.mix(trap.time)
+            case .crash(let crash): hash.mix(crash.time)
             case .access: break
             case .phases:
                 // A node of an earlier build would skip the record, so that its fold would differ.
@@ -160,7 +160,7 @@ package struct ControlState: Sendable {
                 hash.mix(trim.below)
             case .cluster(let record):
                 // Earlier builds remember all names, so they must be shut out by now.
-                if case .join = record, wire >= WireVersions.statePieces { cluster.forgetOldNames() }
+                if case .join = record, wire >= WireVersions.stateChunks { cluster.forgetOldNames() }
                 if case .plan = record { wire = max(wire, WireVersions.moves) }
                 cluster.mix(into: &hash)
                 switch record {
@@ -179,10 +179,10 @@ package struct ControlState: Sendable {
         }
     }
 
-    // MARK: Folded states
+    // MARK: Compacted states
 
-    /// Starts from a folded state if nothing was folded yet. Otherwise, checks that it equals this state.
-    private mutating func adopt(_ state: FoldedState, offset: Int64) -> Verdict {
+    /// Starts from a compacted state if nothing was folded yet. Otherwise, checks that it equals this state.
+    private mutating func adopt(_ state: CompactedState, offset: Int64) -> Verdict {
         guard version == -1, rejections.isEmpty else { return compare(version: state.version, hash: state.hash) }
         // Whatever is wrong with it, there is nothing else to begin from.
         guard state.version < offset else { return miss("it holds a later version than its offset") }
@@ -204,7 +204,7 @@ package struct ControlState: Sendable {
         suspended = state.suspended ?? [:]
         wire = state.wire ?? 1
         snapshots = state.snapshots ?? []
-        traps = state.traps ?? [:]
+        crashes = state.traps ?? [:]
         access = state.access ?? Access()
         history = state.history
         return .accepted
@@ -215,22 +215,22 @@ package struct ControlState: Sendable {
         return hash == self.hash ? .accepted : .rejected("its hash differs from this node's at that version")
     }
 
-    /// A mark counts like a folded state, which follows it in pieces.
-    private mutating func mark(_ mark: StatePieces.Mark, offset: Int64, time: Int64) -> Verdict {
-        if let member: NodeID = member(below: WireVersions.statePieces) {
+    /// A mark counts like a compacted state, which follows it in chunks.
+    private mutating func mark(_ mark: StateChunks.Marker, offset: Int64, time: Int64) -> Verdict {
+        if let member: NodeID = member(below: WireVersions.stateChunks) {
             return .rejected("\(member) runs a build that cannot read a folded state in pieces")
         }
         let verdict: Verdict = compare(version: mark.version, hash: mark.hash)
         guard verdict == .accepted else { return verdict }
-        wire = max(wire, WireVersions.statePieces)
-        pieces.begin(at: offset, time: time, relations: catalog.relations.count)
+        wire = max(wire, WireVersions.stateChunks)
+        chunks.begin(at: offset, time: time, relations: catalog.relations.count)
         return .accepted
     }
 
     /// Starts from a state that was put together. The next record to fold is the one behind its mark.
-    package mutating func begin(with found: StatePieces.Found) -> Verdict {
+    package mutating func begin(with found: StateChunks.Found) -> Verdict {
         let verdict: Verdict = apply(.record(.state(found.state)), offset: found.offset, appendTime: found.time)
-        pieces.begin(at: found.offset, time: found.time, relations: catalog.relations.count)
+        chunks.begin(at: found.offset, time: found.time, relations: catalog.relations.count)
         return verdict
     }
 
@@ -308,7 +308,7 @@ package struct ControlState: Sendable {
                 case .bind(let id, let name, _): next.update(id, operation, naming: name)
                 case .setDeadLetters(let id, _), .limit(let id, _), .order(let id, _): next.update(id, operation)
                 case .review(let id, _): next.update(id, operation)
-                case .index(let id, _, _), .promise(let id, _), .standBy(let id, _): next.update(id, operation)
+                case .index(let id, _, _), .promise(let id, _), .setInactive(let id, _): next.update(id, operation)
                 case .setOptions(let id, _, _): next.update(id, operation) ?? next.followOptions(of: id)
                 case .alter(let id, let alteration): next.alter(id, alteration)
                 case .job(.release(let release)):
@@ -445,7 +445,7 @@ package struct ControlState: Sendable {
                 topics[schema.topic].map({ $0.createdVersion <= former.relation.sequence >> 16 }) == true,
                 let source: GraphNode = former.graph.nodes.first(where: { $0.kind == .source(table: schema.id) })
             else { continue }
-            former.relation.standBy(Standby(.previous, serving: nil), in: schema.id.rawValue)
+            former.relation.setInactive(InactiveVersion(.previous, serving: nil), in: schema.id.rawValue)
             former.relation.inheritance = nil
             state.catalog.apply(former)
             state.topics[schema.topic]?.tables.append(Topic.Table(schema: schema, node: source.id, start: table.start))
@@ -465,7 +465,7 @@ package struct ControlState: Sendable {
         let gone: [Relation] = dropped.compactMap { catalog[$0] }
         access.forget(gone.filter { !kept.contains($0.id) })
         catalog.remove(ids)
-        for id in ids { (traps[id], suspended[id]) = (nil, nil) }
+        for id in ids { (crashes[id], suspended[id]) = (nil, nil) }
         for name in gone.compactMap(\.schema?.topic) {
             guard var topic: Topic = topics[name] else { continue }
             topic.tables.removeAll { ids.contains($0.schema.id) }
@@ -510,7 +510,7 @@ package struct ControlState: Sendable {
             guard suspended[id] == nil else { return .rejected("view \"\(name)\" is suspended already") }
         }
         for name in suspend.views.keys { suspended[name] = Suspension(epoch: suspend.epoch, reason: suspend.reason) }
-        for name in suspend.views.keys { traps[name] = nil }
+        for name in suspend.views.keys { crashes[name] = nil }
         return .accepted
     }
 
@@ -524,15 +524,15 @@ package struct ControlState: Sendable {
         return .accepted
     }
 
-    private mutating func trap(_ trap: Trap) -> Verdict {
+    private mutating func crash(_ crash: CrashRecord) -> Verdict {
         guard readsSnapshots else { return .rejected("a node runs a build that does not count traps") }
-        let names = trap.relations.filter { name in
+        let names = crash.relations.filter { name in
             catalog[name]?.isMaintained == true && suspended[name] == nil
         }
         guard !names.isEmpty else { return .rejected("it was not in a view that is still running") }
         for name in names {
-            let earlier = traps[name] ?? []
-            if earlier.count < 2, !earlier.contains(trap) { traps[name] = earlier.filter(trap.repeats) + [trap] }
+            let earlier = crashes[name] ?? []
+            if earlier.count < 2, !earlier.contains(crash) { crashes[name] = earlier.filter(crash.repeats) + [crash] }
         }
         return .accepted
     }

@@ -6,7 +6,7 @@ package struct NameSwitch: Sendable {
     /// Of the change.
     package let version: Int64
     /// As they were before the change, in order of creation, and what the change has given their names to.
-    let former: [(relation: Relation, heir: RelationID?)]
+    let former: [(relation: Relation, successor: RelationID?)]
     /// For the switch or the rollback of a release: the version that takes the place of each.
     let versions: [RelationID: RelationID]
 
@@ -42,7 +42,7 @@ extension [CatalogOperation] {
 
     /// See ``NameSwitch/versions``. nil unless it is a switch or a rollback.
     var versions: [RelationID: RelationID]? {
-        guard contains(where: { if case .standBy = $0 { true } else { false } }) else { return nil }
+        guard contains(where: { if case .setInactive = $0 { true } else { false } }) else { return nil }
         return Dictionary(handovers.map { ($0.from, $0.to) }) { $1 }
     }
 }
@@ -56,9 +56,9 @@ extension ControlState {
     package func catalogForQueries(isPending: (Int64) -> Bool, hasRows: (RelationID) -> Bool) -> CatalogState {
         var shown: CatalogState = catalog
         // If two changes wait, the names of before the first one count.
-        for (relation, heir) in switches.reversed().filter({ isPending($0.version) }).flatMap(\.former) {
+        for (relation, successor) in switches.reversed().filter({ isPending($0.version) }).flatMap(\.former) {
             // A later change that has taken effect counts.
-            guard shown[named: relation.name]?.id == heir else { continue }
+            guard shown[named: relation.name]?.id == successor else { continue }
             let isReadable: Bool =
                 relation.isInlined
                 ? relation.dependencies.allSatisfy { shown[$0] != nil }

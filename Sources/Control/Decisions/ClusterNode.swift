@@ -1,11 +1,11 @@
 package import Cluster
 package import Log
 
-/// Everything that one process decides about its place in a cluster: life, membership, the fence around generations,
+/// Everything that one process decides about its place in a cluster: lifecycle, membership, the fence around generations,
 /// and coordination. It is one value without I/O. The shell reads logs and sockets, passes on what it finds, and
 /// carries out the effects in order.
 ///
-/// Control records and signs arrive in the order of their topics, each once. Every event comes with the control state
+/// Control records and heartbeats arrive in the order of their topics, each once. Every event comes with the control state
 /// up to it. A restarted process begins with a new value. Nothing here needs to be durable, because only what is read
 /// back from the log counts.
 package struct ClusterNode: Sendable {
@@ -16,7 +16,7 @@ package struct ClusterNode: Sendable {
         /// The control log was read up to the end that it had at `began`. `committed` is the newest epoch that queries
         /// see on this node.
         case read(began: Instant, committed: Epoch)
-        /// A sign of life from the coordinator of this term was read.
+        /// A heartbeat from the coordinator of this term was read.
         case signed(term: Term)
         /// A question was read: is the coordinator of this term still there?
         case asked(term: Term)
@@ -37,7 +37,7 @@ package struct ClusterNode: Sendable {
         case prepared
         /// The answer to ``Effect/measure``.
         case measured(ClusterLoad)
-        /// What this node's own checks have found. It has no opinion on the control log, and no entries of a bench.
+        /// What this node's own checks have found. It has no opinion on the control log, and no entries of a blocklist.
         case checked(SelfReport)
         case leave(reason: String)
         /// The time ``ClusterNode/deadline`` has come.
@@ -51,10 +51,10 @@ package struct ClusterNode: Sendable {
         /// Append the present control state as a record that other nodes can start from. It counts once it is read back
         /// as accepted.
         case appendFold
-        /// Delete the control log's records below this offset. A folded state that was read back replaces them.
+        /// Delete the control log's records below this offset. A compacted state that was read back replaces them.
         case trim(below: Int64)
-        /// Append the coordinator's sign of life for this term.
-        case appendSign(term: Term)
+        /// Append the coordinator's heartbeat for this term.
+        case appendHeartbeat(term: Term)
         /// Append the question whether the coordinator of this term is still there.
         case appendQuestion(term: Term)
         /// Read the control log now, because a peer knows more.
@@ -72,7 +72,7 @@ package struct ClusterNode: Sendable {
     }
 
     package struct Settings: Sendable {
-        package var life = NodeLife.Settings()
+        package var lifecycle = NodeLifecycle.Settings()
         package var membership = MembershipSettings()
         package var decisions = CoordinatorDecisions.Settings()
 
@@ -80,12 +80,12 @@ package struct ClusterNode: Sendable {
     }
 
     package let settings: Settings
-    package private(set) var life: NodeLife
+    package private(set) var lifecycle: NodeLifecycle
     /// nil while this process is no node.
     package private(set) var membership: Membership?
     package private(set) var gate = GenerationGate()
     package private(set) var decisions: CoordinatorDecisions
-    /// The newest generation read back in this life.
+    /// The newest generation read back in this incarnation.
     package private(set) var adopted: Assignment?
     private var tasks: [String] = []
     private var vitals = Vitals()
@@ -100,120 +100,122 @@ package struct ClusterNode: Sendable {
         name: NodeName, directory: String, description: NodeDescription, settings: Settings = Settings(), now: Instant
     ) {
         self.settings = settings
-        life = NodeLife(name: name, directory: directory, description: description, settings: settings.life, now: now)
+        lifecycle = NodeLifecycle(
+            name: name, directory: directory, description: description, settings: settings.lifecycle, now: now)
         decisions = CoordinatorDecisions(settings: settings.decisions, now: now)
     }
 
-    package var own: NodeID? { life.own }
+    package var own: NodeID? { lifecycle.own }
 
     /// What this node tells the others about itself.
     package var report: SelfReport { vitals.report }
 
     /// The nodes that the coordinator gives no work, as far as this node has heard.
-    package func benched(in cluster: ClusterState) -> [SelfReport.Benched] {
+    package func blockedNodes(in cluster: ClusterState) -> [SelfReport.BlockedNode] {
         guard let lead: NodeID = cluster.currentLead?.node else { return [] }
-        return lead == own ? report.benched : membership?[lead.name]?.vitals.report.benched ?? []
+        return lead == own ? report.blockedNodes : membership?[lead.name]?.vitals.report.blockedNodes ?? []
     }
 
     /// When ``Event/tick`` is due.
     package var deadline: Instant {
-        guard let membership else { return life.deadline }
-        return min(life.deadline, membership.deadline, decisions.deadline)
+        guard let membership else { return lifecycle.deadline }
+        return min(lifecycle.deadline, membership.deadline, decisions.deadline)
     }
 
-    /// Whether an answer may be sent now. See ``NodeLife/holdsLease(now:)``.
-    package func holdsLease(now: Instant) -> Bool { life.holdsLease(now: now) }
+    /// Whether an answer may be sent now. See ``NodeLifecycle/holdsLease(now:)``.
+    package func holdsLease(now: Instant) -> Bool { lifecycle.holdsLease(now: now) }
 
-    /// - Parameter fold: the control state after all records so far.
+    /// - Parameter controlState: the control state after all records so far.
     package mutating func handle(
-        _ event: Event, fold: ControlState, now: Instant, using rng: inout some RandomNumberGenerator
+        _ event: Event, controlState: ControlState, now: Instant, using rng: inout some RandomNumberGenerator
     ) -> [Effect] {
-        var turn = Turn(fold: fold, now: now)
+        var context = EventContext(controlState: controlState, now: now)
         switch event {
-        case .accepted(let record): accepted(record, fold)
-        case .read(let began, let committed): read(began: began, committed: committed, &turn, using: &rng)
-        case .signed(let term): decide(.signed(term: term), &turn, using: &rng)
-        case .asked(let term): decide(.asked(term: term), &turn, using: &rng)
+        case .accepted(let record): accepted(record, controlState)
+        case .read(let began, let committed): read(began: began, committed: committed, &context, using: &rng)
+        case .signed(let term): decide(.signed(term: term), &context, using: &rng)
+        case .asked(let term): decide(.asked(term: term), &context, using: &rng)
         case .membership(let message):
             let known: SelfReport? = membership?[message.sender.name]?.vitals.report
-            suggest(.received(message), &turn, using: &rng)
-            if known != nil, known != message.vitals.report { decide(.look, &turn, using: &rng) }
-        case .undeliverable(let sequence): suggest(.undeliverable(sequence: sequence), &turn, using: &rng)
-        case .refused(let sequence): suggest(.refused(sequence: sequence), &turn, using: &rng)
-        case .closed(let name): suggest(.closed(name), &turn, using: &rng)
+            suggest(.received(message), &context, using: &rng)
+            if known != nil, known != message.vitals.report { decide(.look, &context, using: &rng) }
+        case .undeliverable(let sequence): suggest(.undeliverable(sequence: sequence), &context, using: &rng)
+        case .refused(let sequence): suggest(.refused(sequence: sequence), &context, using: &rng)
+        case .closed(let name): suggest(.closed(name), &context, using: &rng)
         case .tasks(let tasks):
             self.tasks = tasks
-            decide(.look, &turn, using: &rng)
+            decide(.look, &context, using: &rng)
         case .broke(let generation, let reason):
-            decide(.restart(generation: generation, reason: reason), &turn, using: &rng)
-        case .unreported(let node): decide(.unreported(node), &turn, using: &rng)
-        case .prepared: decide(.prepared, &turn, using: &rng)
-        case .measured(let load): decide(.measured(load), &turn, using: &rng)
+            decide(.restart(generation: generation, reason: reason), &context, using: &rng)
+        case .unreported(let node): decide(.unreported(node), &context, using: &rng)
+        case .prepared: decide(.prepared, &context, using: &rng)
+        case .measured(let load): decide(.measured(load), &context, using: &rng)
         case .checked(let report):
             checked = report
-            renewReport(&turn, using: &rng)
-        case .leave(let reason): live(.leave(reason: reason), &turn, using: &rng)
-        case .tick: tick(&turn, using: &rng)
+            renewReport(&context, using: &rng)
+        case .leave(let reason): live(.leave(reason: reason), &context, using: &rng)
+        case .tick: tick(&context, using: &rng)
         }
-        return turn.effects
+        return context.effects
     }
 
     /// The inputs of one event's handling, and its effects.
-    private struct Turn {
-        let fold: ControlState
+    private struct EventContext {
+        let controlState: ControlState
         let now: Instant
         var effects: [Effect] = []
 
-        var cluster: ClusterState { fold.cluster }
+        var cluster: ClusterState { controlState.cluster }
     }
 
-    private mutating func tick(_ turn: inout Turn, using rng: inout some RandomNumberGenerator) {
-        if life.deadline <= turn.now { live(.tick, &turn, using: &rng) }
-        if let deadline = membership?.deadline, deadline <= turn.now { suggest(.tick, &turn, using: &rng) }
-        if membership != nil, decisions.deadline <= turn.now { decide(.look, &turn, using: &rng) }
-        renewReport(&turn, using: &rng)
+    private mutating func tick(_ context: inout EventContext, using rng: inout some RandomNumberGenerator) {
+        if lifecycle.deadline <= context.now { live(.tick, &context, using: &rng) }
+        if let deadline = membership?.deadline, deadline <= context.now { suggest(.tick, &context, using: &rng) }
+        if membership != nil, decisions.deadline <= context.now { decide(.look, &context, using: &rng) }
+        renewReport(&context, using: &rng)
     }
 
     // MARK: This node's report
 
     /// A node that has not read the control log for so many microseconds cannot reach it. It reads each second.
-    private static let logPatience: Int64 = 3_000_000
+    private static let logTimeout: Int64 = 3_000_000
     /// After an outage of the log itself, other nodes may need so many microseconds longer than this one to find it again.
     package static let outageTail: Int64 = 12_000_000
     /// While a node has trouble, it tells the coordinator after so many microseconds again.
     private static let reportInterval: Int64 = 1_000_000
 
-    private mutating func renewReport(_ turn: inout Turn, using rng: inout some RandomNumberGenerator) {
-        guard membership != nil, let lastRead: Instant = life.lastRead else { return }
+    private mutating func renewReport(_ context: inout EventContext, using rng: inout some RandomNumberGenerator) {
+        guard membership != nil, let lastRead: Instant = lifecycle.lastRead else { return }
         var next: SelfReport = checked
-        if turn.now - lastRead >= Self.logPatience {
+        if context.now - lastRead >= Self.logTimeout {
             next.failing.insert(.controlLog)
-            lackedLogAt = turn.now
-        } else if lackedLogAt.map({ turn.now - $0 >= Self.outageTail }) != false,
-            turn.now - lastRead < Self.logPatience / 2, hasMember(failingAt: .controlLog)
+            lackedLogAt = context.now
+        } else if lackedLogAt.map({ context.now - $0 >= Self.outageTail }) != false,
+            context.now - lastRead < Self.logTimeout / 2, hasMember(failingAt: .controlLog)
         {
             next.passing.insert(.controlLog)
         }
-        next.unreachable = Set(next.unreachable + (membership?.unreachable(now: turn.now) ?? [])).sorted()
+        next.unreachable = Set(next.unreachable + (membership?.unreachable(now: context.now) ?? [])).sorted()
         next.distant = membership?.distant ?? []
-        next.benched = decisions.bench.entries
-        let isNews: Bool = exchange(&vitals.report, with: next) != next
-        if isNews {
-            suggest(.vitals(vitals), &turn, using: &rng)
-            decide(.look, &turn, using: &rng)
+        next.blockedNodes = decisions.blocklist.entries
+        let isChange: Bool = exchange(&vitals.report, with: next) != next
+        if isChange {
+            suggest(.vitals(vitals), &context, using: &rng)
+            decide(.look, &context, using: &rng)
         }
-        guard isNews || next.hasTrouble && reportedAt.map({ turn.now - $0 >= Self.reportInterval }) != false else {
+        guard isChange || next.hasTrouble && reportedAt.map({ context.now - $0 >= Self.reportInterval }) != false else {
             return
         }
-        reportedAt = turn.now
+        reportedAt = context.now
         // A probe carries the report. The oldest members are the first to take over from a sick coordinator.
-        let lead: NodeID? = turn.cluster.currentLead?.node
-        let heirs: [NodeID] = turn.cluster.lives.map(\.node).filter { $0 != own }.sorted {
+        let lead: NodeID? = context.cluster.currentLead?.node
+        let successors: [NodeID] = context.cluster.registrations.map(\.node).filter { $0 != own }.sorted {
             $0.incarnation < $1.incarnation
         }
         let told: [NodeName] =
-            lead == own ? heirs.prefix(3).map(\.name) + next.benched.map(\.name) : lead.map { [$0.name] } ?? []
-        for name in told { suggest(.probe(name), &turn, using: &rng) }
+            lead == own
+            ? successors.prefix(3).map(\.name) + next.blockedNodes.map(\.name) : lead.map { [$0.name] } ?? []
+        for name in told { suggest(.probe(name), &context, using: &rng) }
     }
 
     private func hasMember(failingAt duty: SelfReport.Duties) -> Bool {
@@ -222,64 +224,64 @@ package struct ClusterNode: Sendable {
 
     // MARK: The log
 
-    private mutating func accepted(_ record: ClusterRecord, _ fold: ControlState) {
+    private mutating func accepted(_ record: ClusterRecord, _ controlState: ControlState) {
         if let author = record.author { authors.insert(author) }
         if case .assign(let assign) = record, own != nil {
-            gate.raise(to: assign.assignment, driver: fold.cluster.driver)
+            gate.raise(to: assign.assignment, driver: controlState.cluster.driver)
         }
     }
 
     private mutating func read(
-        began: Instant, committed: Epoch, _ turn: inout Turn, using rng: inout some RandomNumberGenerator
+        began: Instant, committed: Epoch, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {
-        live(.folded(began: began), &turn, using: &rng)
-        list(&turn, using: &rng)
+        live(.folded(began: began), &context, using: &rng)
+        list(&context, using: &rng)
         vitals.committedEpoch = committed.rawValue
-        vitals.controlVersion = turn.fold.version
-        suggest(.vitals(vitals), &turn, using: &rng)
-        if let lead = turn.cluster.lead?.incarnation, authors.contains(lead) {
-            decide(.accepted(author: lead), &turn, using: &rng)
+        vitals.controlVersion = context.controlState.version
+        suggest(.vitals(vitals), &context, using: &rng)
+        if let lead = context.cluster.lead?.incarnation, authors.contains(lead) {
+            decide(.accepted(author: lead), &context, using: &rng)
         }
         authors.removeAll(keepingCapacity: true)
-        decide(.look, &turn, using: &rng)
-        renewReport(&turn, using: &rng)
+        decide(.look, &context, using: &rng)
+        renewReport(&context, using: &rng)
     }
 
-    private mutating func list(_ turn: inout Turn, using rng: inout some RandomNumberGenerator) {
-        guard let version = membership?.version, version < turn.fold.version else { return }
-        let listed = turn.cluster.lives.map { Membership.Listed(node: $0.node, description: $0.description) }
-        suggest(.listed(listed, version: turn.fold.version), &turn, using: &rng)
+    private mutating func list(_ context: inout EventContext, using rng: inout some RandomNumberGenerator) {
+        guard let version = membership?.version, version < context.controlState.version else { return }
+        let listed = context.cluster.registrations.map { Membership.Listed(node: $0.node, description: $0.description) }
+        suggest(.listed(listed, version: context.controlState.version), &context, using: &rng)
     }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
     private mutating func live(
-        _ event: NodeLife.Event, _ turn: inout Turn, using rng: inout some RandomNumberGenerator
+        _ event: NodeLifecycle.Event, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {
-        for effect in life.handle(event, cluster: turn.cluster, now: turn.now, using: &rng) {
+        for effect in lifecycle.handle(event, cluster: context.cluster, now: context.now, using: &rng) {
             switch effect {
             case .append(let record):
-                if case .leave = record { suggest(.leave, &turn, using: &rng) }
-                turn.effects.append(.append(record))
+                if case .leave = record { suggest(.leave, &context, using: &rng) }
+                context.effects.append(.append(record))
             case .began(let node):
-                membership = Membership(own: node, settings: settings.membership, now: turn.now)
-                // Signs and questions between two lives were for nobody, and an old question may have been answered
+                membership = Membership(own: node, settings: settings.membership, now: context.now)
+                // Heartbeats and questions between two incarnations were for nobody, and an old question may have been answered
                 // since.
-                decisions = CoordinatorDecisions(settings: settings.decisions, now: turn.now)
-                turn.effects.append(.began(node))
+                decisions = CoordinatorDecisions(settings: settings.decisions, now: context.now)
+                context.effects.append(.began(node))
             case .ended(let node):
                 membership = nil
                 adopted = nil
                 gate.close()
-                turn.effects.append(.ended(node))
+                context.effects.append(.ended(node))
             case .adopt(let assignment):
-                gate.raise(to: assignment, driver: turn.cluster.driver)
+                gate.raise(to: assignment, driver: context.cluster.driver)
                 adopted = assignment
-                turn.effects.append(.adopted(assignment, driver: turn.cluster.driver))
+                context.effects.append(.adopted(assignment, driver: context.cluster.driver))
             case .refused(let reason):
-                turn.effects.append(.refused(reason))
+                context.effects.append(.refused(reason))
             case .left:
-                turn.effects.append(.left)
+                context.effects.append(.left)
             }
         }
     }
@@ -287,41 +289,42 @@ package struct ClusterNode: Sendable {
     // MARK: Membership
 
     private mutating func suggest(
-        _ event: Membership.Event, _ turn: inout Turn, using rng: inout some RandomNumberGenerator
+        _ event: Membership.Event, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {
-        guard let suggested = membership?.handle(event, now: turn.now, using: &rng) else { return }
-        var isNews = false
+        guard let suggested = membership?.handle(event, now: context.now, using: &rng) else { return }
+        var isChange = false
         for effect in suggested {
             switch effect {
-            case .send(let message, let node): turn.effects.append(.gossip(message, to: node))
+            case .send(let message, let node): context.effects.append(.gossip(message, to: node))
             case .changed(let node, let from, let to):
-                turn.effects.append(.memberChanged(node, from: from, to: to))
-                isNews = true
-            case .behind: turn.effects.append(.readLog)
+                context.effects.append(.memberChanged(node, from: from, to: to))
+                isChange = true
+            case .behind: context.effects.append(.readLog)
             case .refuted: break
             }
         }
-        if isNews { decide(.look, &turn, using: &rng) }
+        if isChange { decide(.look, &context, using: &rng) }
     }
 
     // MARK: Decisions
 
     private mutating func decide(
-        _ event: CoordinatorDecisions.Event, _ turn: inout Turn, using rng: inout some RandomNumberGenerator
+        _ event: CoordinatorDecisions.Event, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {
         guard let own, let members = membership?.views(ownReport: vitals.report) else { return }
         let facts = CoordinatorDecisions.Facts(
-            own: own, fold: turn.fold, lastRead: life.lastRead ?? turn.now, members: members, tasks: tasks)
-        for effect in decisions.handle(event, facts: facts, now: turn.now) {
+            own: own, controlState: context.controlState, lastRead: lifecycle.lastRead ?? context.now, members: members,
+            tasks: tasks)
+        for effect in decisions.handle(event, facts: facts, now: context.now) {
             switch effect {
-            case .append(let record): turn.effects.append(.append(record))
-            case .sign(let term): turn.effects.append(.appendSign(term: term))
-            case .ask(let term): turn.effects.append(.appendQuestion(term: term))
-            case .appendFold: turn.effects.append(.appendFold)
-            case .trim(let offset): turn.effects.append(.trim(below: offset))
-            case .readLog: turn.effects.append(.readLog)
-            case .measure: turn.effects.append(.measure)
-            case .probe(let name): suggest(.probe(name), &turn, using: &rng)
+            case .append(let record): context.effects.append(.append(record))
+            case .heartbeat(let term): context.effects.append(.appendHeartbeat(term: term))
+            case .ask(let term): context.effects.append(.appendQuestion(term: term))
+            case .appendFold: context.effects.append(.appendFold)
+            case .trim(let offset): context.effects.append(.trim(below: offset))
+            case .readLog: context.effects.append(.readLog)
+            case .measure: context.effects.append(.measure)
+            case .probe(let name): suggest(.probe(name), &context, using: &rng)
             }
         }
     }

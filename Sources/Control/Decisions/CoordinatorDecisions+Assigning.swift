@@ -9,16 +9,17 @@ extension CoordinatorDecisions {
 
     mutating func assign(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
         let cluster = facts.cluster
-        let members = cluster.lives.filter { life in
+        let members = cluster.registrations.filter { registration in
             // A suspect keeps the work that it has, but gets none if it is new: all would wait for it.
-            let unfit: MemberStatus = cluster.assignment?.contains(life.node) == false ? .suspect : .dead
-            return life.isAdmitted && !unreported.contains(life.node)
-                && (life.node == facts.own
-                    || (facts.status(life.node) ?? .alive) < unfit && bench.admits(life.node, facts))
+            let unfit: MemberStatus = cluster.assignment?.contains(registration.node) == false ? .suspect : .dead
+            return registration.isAdmitted && !unreported.contains(registration.node)
+                && (registration.node == facts.own
+                    || (facts.status(registration.node) ?? .alive) < unfit
+                        && blocklist.admits(registration.node, facts))
         }
-        let chosen = facts.fold.preferred(of: members)
+        let chosen = facts.controlState.preferred(of: members)
         guard !chosen.isEmpty else { return }
-        drained = cluster.lives.filter { $0.isDraining || drained.contains($0.node) }.map(\.node)
+        drained = cluster.registrations.filter { $0.isDraining || drained.contains($0.node) }.map(\.node)
         if let reason: String = failure(facts, members: members, chosen: chosen, now: now) {
             return begin(planRecovery(for: chosen, facts), because: reason, facts, now: now, into: &effects)
         }
@@ -55,11 +56,11 @@ extension CoordinatorDecisions {
 
     /// Plans a move by a load that was measured `since` the change. If no epochs run that could go on, a generation begins at once.
     private mutating func move(
-        to chosen: [ClusterState.Life], because reason: String, since: Instant, _ facts: Facts, now: Instant,
+        to chosen: [ClusterState.Registration], because reason: String, since: Instant, _ facts: Facts, now: Instant,
         into effects: inout [Effect]
     ) {
         let cluster = facts.cluster
-        let canMove = knowsMoves(facts) && StateMove(facts.fold.nodes).bound.isEmpty
+        let canMove = knowsMoves(facts) && StateMove(facts.controlState.nodes).bound.isEmpty
         let isMeasured = reason == watch.reason || watch.load.map { $0.time >= since } == true
         if canMove, !isMeasured, now < since + settings.measureLimit {
             if measuredAt.map({ $0 < since }) != false { measure(now: now, into: &effects) }
@@ -84,13 +85,13 @@ extension CoordinatorDecisions {
 
     /// Whether there is state, and all nodes can move it.
     private func knowsMoves(_ facts: Facts) -> Bool {
-        !facts.fold.catalog.relations.isEmpty && facts.cluster.assignment?.contains(facts.own) == true
-            && facts.cluster.lives.allSatisfy {
+        !facts.controlState.catalog.relations.isEmpty && facts.cluster.assignment?.contains(facts.own) == true
+            && facts.cluster.registrations.allSatisfy {
                 $0.description.wire.highest >= WireVersions.moves && $0.description.isSafe != true
             }
     }
 
-    private func plan(for chosen: [ClusterState.Life], _ facts: Facts) -> Assignment {
+    private func plan(for chosen: [ClusterState.Registration], _ facts: Facts) -> Assignment {
         AssignmentPlanner.plan(
             candidates: chosen.map(AssignmentPlanner.Candidate.init), tasks: facts.tasks,
             previous: facts.cluster.assignment, start: facts.start,
@@ -99,7 +100,7 @@ extension CoordinatorDecisions {
 
     /// Moves only the lost vnodes, because the nodes have fetched the state for that plan. During a move, or if a node has no work yet,
     /// all vnodes are planned anew.
-    private func planRecovery(for chosen: [ClusterState.Life], _ facts: Facts) -> Assignment {
+    private func planRecovery(for chosen: [ClusterState.Registration], _ facts: Facts) -> Assignment {
         guard let previous: Assignment = facts.cluster.assignment, facts.cluster.move == nil,
             chosen.allSatisfy({ !previous.vnodes(of: $0.node).isEmpty })
         else { return plan(for: chosen, facts) }
@@ -130,17 +131,19 @@ extension CoordinatorDecisions {
     }
 
     /// Why the workers cannot go on with the state that they have. nil if they can.
-    private func failure(_ facts: Facts, members: [ClusterState.Life], chosen: [ClusterState.Life], now: Instant)
+    private func failure(
+        _ facts: Facts, members: [ClusterState.Registration], chosen: [ClusterState.Registration], now: Instant
+    )
         -> String?
     {
         let cluster = facts.cluster
         guard let nodes: [NodeID] = cluster.assignment?.nodes else { return nil }
         if let gone = nodes.first(where: { !cluster.isCurrent($0) }) { return "\(gone) has ended" }
         for node in nodes where !chosen.contains(where: { $0.node == node }) {
-            guard let life = members.first(where: { $0.node == node }) else {
-                return bench.sickness(of: node).map { "\(node) is sick: \($0)" } ?? "\(node) is dead"
+            guard let registration = members.first(where: { $0.node == node }) else {
+                return blocklist.sickness(of: node).map { "\(node) is sick: \($0)" } ?? "\(node) is dead"
             }
-            if !facts.fold.pluginsLacked(by: life).isEmpty { return "\(node) lacks a plug-in" }
+            if !facts.controlState.pluginsLacked(by: registration).isEmpty { return "\(node) lacks a plug-in" }
         }
         if restart.generation == cluster.generation { return restart.reason }
         guard let move: Move = cluster.move else { return nil }
@@ -155,7 +158,7 @@ extension CoordinatorDecisions {
         let nodes = goal.nodes
         if let lost = nodes.first(where: { !chosen.contains($0) }) {
             return (
-                "\(lost) \(cluster.life(lost.incarnation)?.isDraining == true ? "is being drained" : "cannot join")",
+                "\(lost) \(cluster.registration(lost.incarnation)?.isDraining == true ? "is being drained" : "cannot join")",
                 true
             )
         }

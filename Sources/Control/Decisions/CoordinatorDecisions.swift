@@ -7,14 +7,14 @@ package import Log
 /// append. A record counts once it is read back as accepted. If that takes too long, it is appended again. This does no
 /// harm, because the fold accepts only one of two equal records.
 ///
-/// A node proposes itself only if the coordinator's life has ended, or if gossip considers the coordinator dead *and*
+/// A node proposes itself only if the coordinator's incarnation has ended, or if gossip considers the coordinator dead *and*
 /// it is silent in the log. The oldest member goes first. A node that doubts the coordinator asks it in the log for a
-/// sign. The coordinator counts as silent if neither a sign nor an accepted record of it appears for
+/// heartbeat. The coordinator counts as silent if neither a heartbeat nor an accepted record of it appears for
 /// ``Settings/leadSilence``. So a quiet cluster writes nothing. Two sides of a partition that both reach the log do not
 /// fight: the side with the coordinator continues, and the nodes of the other side are removed and join again.
 ///
 /// A coordinator that reports that it cannot reach the log is asked and replaced in the same way. With any other sickness, it
-/// hands the lead over. Sick nodes stay members, but lose their work: see ``Bench``.
+/// hands the lead over. Sick nodes stay members, but lose their work: see ``NodeBlocklist``.
 ///
 /// A coordinator that finds most members dead, or gets answers from none, doubts itself first. It stays silent for
 /// ``Settings/yieldTime``, so that members that see each other can take over.
@@ -22,7 +22,7 @@ package struct CoordinatorDecisions: Sendable {
     package enum Event: Sendable, Equatable {
         /// An accepted record changed the control state. `author` appended it.
         case accepted(author: Incarnation?)
-        /// A sign of life from the coordinator of this term was read.
+        /// A heartbeat from the coordinator of this term was read.
         case signed(term: Term)
         /// A question was read: is the coordinator of this term still there?
         case asked(term: Term)
@@ -41,8 +41,8 @@ package struct CoordinatorDecisions: Sendable {
 
     package enum Effect: Sendable, Equatable {
         case append(ClusterRecord)
-        /// Append the coordinator's sign of life for this term.
-        case sign(term: Term)
+        /// Append the coordinator's heartbeat for this term.
+        case heartbeat(term: Term)
         /// Append the question whether the coordinator of this term is still there.
         case ask(term: Term)
         /// Append the control state as a record that other nodes can start from.
@@ -60,7 +60,7 @@ package struct CoordinatorDecisions: Sendable {
     /// What a node knows when it decides.
     package struct Facts: Sendable {
         package var own: NodeID
-        package var fold: ControlState
+        package var controlState: ControlState
         /// When this node last knew the log up to its end.
         package var lastRead: Instant
         /// In order of name, including this node.
@@ -70,7 +70,7 @@ package struct CoordinatorDecisions: Sendable {
         /// Where the next generation's state begins.
         package var start: StartingPoint
 
-        /// The membership's opinion of a life.
+        /// The membership's opinion of an incarnation.
         package struct Member: Sendable, Equatable {
             package var node: NodeID
             package var status: MemberStatus
@@ -93,18 +93,18 @@ package struct CoordinatorDecisions: Sendable {
         }
 
         package init(
-            own: NodeID, fold: ControlState, lastRead: Instant, members: [Member], tasks: [String] = [],
+            own: NodeID, controlState: ControlState, lastRead: Instant, members: [Member], tasks: [String] = [],
             start: StartingPoint = .beginning
         ) {
             self.own = own
-            self.fold = fold
+            self.controlState = controlState
             self.lastRead = lastRead
             self.members = members
             self.tasks = tasks
             self.start = start
         }
 
-        package var cluster: ClusterState { fold.cluster }
+        package var cluster: ClusterState { controlState.cluster }
 
         func isGone(_ node: NodeID) -> Bool { members.contains { $0.isGone && $0.node == node } }
 
@@ -123,7 +123,7 @@ package struct CoordinatorDecisions: Sendable {
         /// If gossip considers the coordinator dead, it may be replaced after it left a question unanswered for this
         /// long. This must be longer than the question and its answer take.
         package var leadSilence: Int64 = 1_000_000
-        /// The time from a sign to the next question. It limits how much doubting nodes write.
+        /// The time from a heartbeat to the next question. It limits how much doubting nodes write.
         package var askInterval: Int64 = 500_000
         /// Both of these times, if the coordinator's process seems to have ended.
         package var goneSilence: Int64 = 200_000
@@ -150,7 +150,7 @@ package struct CoordinatorDecisions: Sendable {
         package var leaveTimeout: Int64 = 3_000_000
         /// A new node that gossip considers dead is removed this much later than a member, because it owns nothing yet.
         package var joinTimeout: Int64 = 15_000_000
-        /// How many control records come between two folded states. The log keeps between one and two times as many.
+        /// How many control records come between two compacted states. The log keeps between one and two times as many.
         package var foldInterval: Int64 = 2_000
 
         /// The time between two measurements of the load, and how long a move waits for one.
@@ -167,7 +167,7 @@ package struct CoordinatorDecisions: Sendable {
 
     package let settings: Settings
     /// When the log last showed that the coordinator acts, by this node's clock.
-    package private(set) var lastSign: Instant
+    package private(set) var lastHeartbeat: Instant
     /// When the first question was read that is still unanswered.
     private var asked: Instant?
     /// When ``Event/look`` is due.
@@ -177,9 +177,9 @@ package struct CoordinatorDecisions: Sendable {
 
     private var waiting: [Waiting] = []
     var unreported: [NodeID] = []
-    /// Lives that are removed unless they end or recover soon.
+    /// Incarnations that are removed unless they end or recover soon.
     private var condemned: [(node: NodeID, since: Instant)] = []
-    /// When this node noticed that the coordinator's life has ended, or that it is dead and silent.
+    /// When this node noticed that the coordinator's incarnation has ended, or that it is dead and silent.
     private var vacantSince: Instant?
     private var yieldUntil: Instant?
     private var hasYielded = false
@@ -188,11 +188,11 @@ package struct CoordinatorDecisions: Sendable {
     var firstChange: Instant?
     var lastChange: Instant?
     var lastCandidates: [NodeID] = []
-    /// The present lives that it has seen being drained.
+    /// The present incarnations that it has seen being drained.
     var drained: [NodeID] = []
     var restart: (generation: Generation, reason: String) = (0, "")
     var watch = LoadWatch()
-    var bench = Bench()
+    var blocklist = NodeBlocklist()
     /// When it last asked for the load.
     var measuredAt: Instant?
     /// The last offset below which it asked to trim the control log.
@@ -215,12 +215,12 @@ package struct CoordinatorDecisions: Sendable {
         case fold(after: Int64?)
         case probe(Incarnation)
         case ask(after: Instant)
-        case sign(Instant)
+        case heartbeat(Instant)
     }
 
     package init(settings: Settings = Settings(), now: Instant) {
         self.settings = settings
-        lastSign = now
+        lastHeartbeat = now
         deadline = now
     }
 
@@ -261,7 +261,7 @@ package struct CoordinatorDecisions: Sendable {
     mutating func wake(at instant: Instant) { deadline = min(deadline, instant) }
 
     private mutating func hasActed(_ now: Instant) {
-        lastSign = now
+        lastHeartbeat = now
         asked = nil
     }
 
@@ -285,7 +285,7 @@ package struct CoordinatorDecisions: Sendable {
         condemned = []
         restart = (0, "")
         watch = LoadWatch()
-        bench = Bench()
+        blocklist = NodeBlocklist()
         measuredAt = nil
     }
 
@@ -348,35 +348,39 @@ package struct CoordinatorDecisions: Sendable {
 
     /// Asks again if a question was lost.
     private mutating func ask(_ term: Term, every interval: Int64, now: Instant, into effects: inout [Effect]) {
-        guard now - lastSign >= interval else { return wake(at: lastSign + interval) }
-        guard !waiting.contains(where: { $0.record == .ask(after: lastSign) }) else { return }
-        waiting.append(Waiting(record: .ask(after: lastSign), retry: now + settings.appendTimeout))
+        guard now - lastHeartbeat >= interval else { return wake(at: lastHeartbeat + interval) }
+        guard !waiting.contains(where: { $0.record == .ask(after: lastHeartbeat) }) else { return }
+        waiting.append(Waiting(record: .ask(after: lastHeartbeat), retry: now + settings.appendTimeout))
         effects.append(.ask(term: term))
     }
 
     /// How many nodes should lead rather than this one. Members come before new nodes, nodes that stay before those
     /// that drain, and older nodes before younger ones.
     private func rank(_ facts: Facts) -> Int {
-        func key(_ life: ClusterState.Life) -> (Int, Int64) {
-            ((life.isAdmitted ? 0 : 2) + (life.isDraining ? 1 : 0), life.node.incarnation.rawValue)
+        func key(_ registration: ClusterState.Registration) -> (Int, Int64) {
+            (
+                (registration.isAdmitted ? 0 : 2) + (registration.isDraining ? 1 : 0),
+                registration.node.incarnation.rawValue
+            )
         }
-        guard let own = facts.cluster.life(facts.own.incarnation) else { return 0 }
-        return facts.cluster.lives.count { life in
-            life.node != facts.own && key(life) < key(own) && (facts.status(life.node) ?? .alive) < .dead
+        guard let own = facts.cluster.registration(facts.own.incarnation) else { return 0 }
+        return facts.cluster.registrations.count { registration in
+            registration.node != facts.own && key(registration) < key(own)
+                && (facts.status(registration.node) ?? .alive) < .dead
         }
     }
 
     /// Whether this node considers most of at least two others dead. Maybe it is the one that is cut off.
     private func isLone(_ facts: Facts) -> Bool {
-        let others = facts.cluster.lives.filter { $0.node != facts.own }
+        let others = facts.cluster.registrations.filter { $0.node != facts.own }
         let dead = others.count { (facts.status($0.node) ?? .alive) >= .dead }
         return others.count >= 2 && dead * 2 > others.count
     }
 
-    /// Whether none of at least two other lives has answered this node for a long time. Its own connection may fail in
-    /// one direction. The lives that it removes come back, so most of them never look dead to it.
+    /// Whether none of at least two other incarnations has answered this node for a long time. Its own connection may fail in
+    /// one direction. The incarnations that it removes come back, so most of them never look dead to it.
     private func isUnanswered(_ facts: Facts, now: Instant) -> Bool {
-        guard let leadingSince, facts.cluster.lives.count > 2 else { return false }
+        guard let leadingSince, facts.cluster.registrations.count > 2 else { return false }
         var newest = leadingSince
         for member in facts.members where member.node != facts.own {
             if let answered = member.answered { newest = max(newest, answered) }
@@ -405,11 +409,11 @@ package struct CoordinatorDecisions: Sendable {
             }
             yieldUntil = nil
         }
-        sign(facts, now: now, into: &effects)
+        heartbeat(facts, now: now, into: &effects)
         remove(facts, now: now, into: &effects)
         admit(facts, now: now, into: &effects)
         shorten(facts, now: now, into: &effects)
-        wake(at: bench.review(facts, probation: settings.probation, now: now))
+        wake(at: blocklist.review(facts, probation: settings.probation, now: now))
         if handOver(facts, now: now, into: &effects) { return }
         assign(facts, now: now, into: &effects)
     }
@@ -417,13 +421,13 @@ package struct CoordinatorDecisions: Sendable {
     /// A coordinator that drains or is sick hands over the lead first, because the coordinator must take part. Returns whether it
     /// does.
     private mutating func handOver(_ facts: Facts, now: Instant, into effects: inout [Effect]) -> Bool {
-        let sickness: String? = bench.sickness(of: facts.own)
-        guard let own = facts.cluster.life(facts.own.incarnation),
-            own.isDraining || sickness != nil || !facts.fold.pluginsLacked(by: own).isEmpty
+        let sickness: String? = blocklist.sickness(of: facts.own)
+        guard let own = facts.cluster.registration(facts.own.incarnation),
+            own.isDraining || sickness != nil || !facts.controlState.pluginsLacked(by: own).isEmpty
         else { return false }
-        let others = facts.fold.preferred(
-            of: facts.cluster.lives.filter {
-                bench.sickness(of: $0.node) == nil
+        let others = facts.controlState.preferred(
+            of: facts.cluster.registrations.filter {
+                blocklist.sickness(of: $0.node) == nil
                     && ($0.node == facts.own || $0.isAdmitted && facts.status($0.node) == .alive)
             })
         guard !others.contains(where: { $0.node == facts.own }) else { return false }
@@ -442,10 +446,10 @@ package struct CoordinatorDecisions: Sendable {
     }
 
     /// Answers questions until the answer is read back.
-    private mutating func sign(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
-        guard let asked, !waiting.contains(where: { $0.record == .sign(asked) }) else { return }
-        waiting.append(Waiting(record: .sign(asked), retry: now + settings.lookInterval))
-        effects.append(.sign(term: facts.cluster.term))
+    private mutating func heartbeat(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
+        guard let asked, !waiting.contains(where: { $0.record == .heartbeat(asked) }) else { return }
+        waiting.append(Waiting(record: .heartbeat(asked), retry: now + settings.lookInterval))
+        effects.append(.heartbeat(term: facts.cluster.term))
     }
 
     private mutating func remove(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
@@ -453,28 +457,29 @@ package struct CoordinatorDecisions: Sendable {
         condemned.removeAll { entry in
             !facts.cluster.isCurrent(entry.node) || (facts.status(entry.node) ?? .alive) < .dead
         }
-        for life in facts.cluster.lives where life.node != facts.own {
+        for registration in facts.cluster.registrations where registration.node != facts.own {
             let reason: String
-            switch facts.status(life.node) ?? .alive {
+            switch facts.status(registration.node) ?? .alive {
             case .dead:
-                guard life.isAdmitted || isCondemned(life.node, for: settings.joinTimeout, now: now) else { continue }
-                reason = "gossip considers it dead" + (facts.isGone(life.node) ? ": its port is closed" : "")
+                guard registration.isAdmitted || isCondemned(registration.node, for: settings.joinTimeout, now: now)
+                else { continue }
+                reason = "gossip considers it dead" + (facts.isGone(registration.node) ? ": its port is closed" : "")
             case .left:
-                guard isCondemned(life.node, for: settings.leaveTimeout, now: now) else { continue }
+                guard isCondemned(registration.node, for: settings.leaveTimeout, now: now) else { continue }
                 reason = "it said goodbye but did not leave"
             case .alive, .suspect:
-                guard unreported.contains(life.node) else { continue }
+                guard unreported.contains(registration.node) else { continue }
                 reason = "its reports do not reach the coordinator"
             }
             let record = ClusterRecord.remove(
                 ClusterRecord.Remove(
-                    life: life.node.incarnation, reason: reason, author: facts.own.incarnation,
+                    incarnation: registration.node.incarnation, reason: reason, author: facts.own.incarnation,
                     term: facts.cluster.term))
-            append(.remove(life.node.incarnation), record, now: now, into: &effects)
+            append(.remove(registration.node.incarnation), record, now: now, into: &effects)
         }
     }
 
-    /// Whether the life has been dead or gone for this long.
+    /// Whether the incarnation has been dead or gone for this long.
     private mutating func isCondemned(_ node: NodeID, for time: Int64, now: Instant) -> Bool {
         guard let entry = condemned.first(where: { $0.node == node }) else {
             condemned.append((node, now))
@@ -487,34 +492,36 @@ package struct CoordinatorDecisions: Sendable {
     }
 
     private mutating func admit(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
-        for life in facts.cluster.lives where !life.isAdmitted {
-            guard let member = facts.members.first(where: { $0.node == life.node }), member.status == .alive else {
+        for registration in facts.cluster.registrations where !registration.isAdmitted {
+            guard let member = facts.members.first(where: { $0.node == registration.node }), member.status == .alive
+            else {
                 continue
             }
-            let incarnation = life.node.incarnation
+            let incarnation = registration.node.incarnation
             if member.answered != nil {
                 let record = ClusterRecord.admit(
                     ClusterRecord.Admit(
-                        life: incarnation, author: facts.own.incarnation, term: facts.cluster.term))
+                        incarnation: incarnation, author: facts.own.incarnation, term: facts.cluster.term))
                 append(.admit(incarnation), record, now: now, into: &effects)
             } else if !waiting.contains(where: { $0.record == .probe(incarnation) }) {
                 waiting.append(Waiting(record: .probe(incarnation), retry: now + settings.lookInterval))
-                effects.append(.probe(life.node.name))
+                effects.append(.probe(registration.node.name))
             }
         }
     }
 
-    /// Keeps the control log short. If another record overtakes a folded state, the state is not accepted and is made
+    /// Keeps the control log short. If another record overtakes a compacted state, the state is not accepted and is made
     /// again.
     private mutating func shorten(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
-        if let offset = facts.fold.trimmable, offset > trimmed {
+        if let offset = facts.controlState.trimmable, offset > trimmed {
             trimmed = offset
             effects.append(.trim(below: offset))
         }
-        // Once all members read states in pieces, their bytes decide: see ``ControlLog/keepShort(while:)``.
-        guard facts.fold.pieces.whole == nil else { return }
-        let key = Key.fold(after: facts.fold.foldedAt)
-        guard facts.fold.isComplete, facts.fold.nextOffset - (facts.fold.foldedAt ?? 0) >= settings.foldInterval,
+        // Once all members read states in chunks, their bytes decide: see ``ControlLog/keepShort(while:)``.
+        guard facts.controlState.chunks.whole == nil else { return }
+        let key = Key.fold(after: facts.controlState.foldedAt)
+        guard facts.controlState.isComplete,
+            facts.controlState.nextOffset - (facts.controlState.foldedAt ?? 0) >= settings.foldInterval,
             !waiting.contains(where: { $0.record == key })
         else { return }
         waiting.append(Waiting(record: key, retry: now + settings.appendTimeout))

@@ -30,7 +30,7 @@ package struct GenerationGate: Sendable, Equatable {
         self.driver = driver
     }
 
-    /// The life is over. Nothing is accepted until the next life has read back a generation.
+    /// The incarnation is over. Nothing is accepted until the next incarnation has read back a generation.
     package mutating func close() {
         members = []
         driver = nil

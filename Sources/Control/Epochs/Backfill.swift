@@ -3,11 +3,11 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// A ``Replay`` in a lane of its own, while the main lane goes on. The replay has the start and the slice. This adds the
+/// A ``Replay`` in a dataflow of its own, while the main dataflow goes on. The replay has the start and the slice. This adds the
 /// end, and what happens with the result.
 struct Backfill: Sendable {
     enum End: Sendable {
-        /// The main lane's frontier, between two epochs.
+        /// The main dataflow's frontier, between two epochs.
         case head
         /// The last stop. One more step then takes the rows of these views back from a sink.
         case lastStop(takingBack: [StepPlan.Seed])
@@ -15,11 +15,11 @@ struct Backfill: Sendable {
 
     /// What the ``Pipeline`` does with the result.
     enum Use: Sendable {
-        /// The main lane takes over the relations' operators, and these tables.
+        /// The main dataflow takes over the relations' operators, and these tables.
         case adopt(tables: Set<RelationID>)
-        /// The main lane takes over some operators of a view, and the view is then built from these.
-        case adoptTwins
-        /// The slice replaces that of these views in the main lane.
+        /// The main dataflow takes over some operators of a view, and the view is then built from these.
+        case adoptEquivalents
+        /// The slice replaces that of these views in the main dataflow.
         case replaceSlice(of: [RelationID])
         /// The sink's next backfill goes on with its changes.
         case passOn(Resumption.Progress)
@@ -33,11 +33,11 @@ struct Backfill: Sendable {
         case cancelled
     }
 
-    /// For one that begins with state: the main lane's operators give it their rows, and then each epoch's changes.
-    struct Taps: Sendable {
+    /// For one that begins with state: the main dataflow's operators give it their rows, and then each epoch's changes.
+    struct Imports: Sendable {
         /// The shared operators cannot run again. So the new views get all row errors of their donors.
         var copiesErrors: Bool
-        /// Rows of the taps may be older than the watermarks of the tables that it reads.
+        /// Rows of the imports may be older than the watermarks of the tables that it reads.
         var holdsWatermarks: Bool
     }
 
@@ -45,7 +45,7 @@ struct Backfill: Sendable {
     let version: Int64
     let ids: Set<RelationID>
     let nodes: Set<OperatorID>
-    /// Operators of the main lane that it counts on.
+    /// Operators of the main dataflow that it counts on.
     let shared: Set<OperatorID>
     /// Views whose rows are fed in after it is adopted.
     let seeds: [RelationID: GraphInputs.Seed]
@@ -56,10 +56,10 @@ struct Backfill: Sendable {
     private var stops: [SinkStop]
     /// Where the changes of each sink were cut last.
     private var cuts: [RelationID: Epoch] = [:]
-    private let taps: Taps?
-    /// The last epoch whose changes the taps have given.
-    private var tapped: Epoch?
-    private var tableRows = TappedCount()
+    private let imports: Imports?
+    /// The last epoch whose changes the imports have given.
+    private var imported: Epoch?
+    private var tableRows = ImportedCount()
     /// Whether it has run a step after which nothing more can come.
     private(set) var hasClosed: Bool = false
     /// When its progress was last told.
@@ -67,7 +67,7 @@ struct Backfill: Sendable {
     private(set) var aborted: Abort?
     /// Whether its donors have row errors, of which nothing says whether they are those of shared operators.
     private(set) var hasMetErrors: Bool = false
-    /// Its lane has stopped working by itself, and waits for the end of an epoch.
+    /// Its dataflow has stopped working by itself, and waits for the end of an epoch.
     private(set) var isEnding: Bool = false
     /// Whether it writes checkpoints, and the one that it has begun with.
     var hasCheckpoints: Bool {
@@ -78,19 +78,19 @@ struct Backfill: Sendable {
     private(set) var purpose = Checkpoint.Purpose()
 
     /// How long a step reads the rows of tables, in microseconds. Between steps, progress is told.
-    private static let tapTime: Int64 = 1_000_000
-    /// How long the main lane may wait for the last steps, in microseconds.
+    private static let importTime: Int64 = 1_000_000
+    /// How long the main dataflow may wait for the last steps, in microseconds.
     private static let closingLimit: Int64 = 100_000
 
     init(
-        _ replay: Replay, stops: [SinkStop] = [], until end: End = .head, taps: Taps? = nil, then use: Use,
+        _ replay: Replay, stops: [SinkStop] = [], until end: End = .head, imports: Imports? = nil, then use: Use,
         version: Int64, ids: Set<RelationID> = [], nodes: Set<OperatorID> = [], shared: Set<OperatorID>,
         seeds: [RelationID: GraphInputs.Seed] = [:]
     ) {
         self.replay = replay
         self.stops = stops
         self.end = end
-        self.taps = taps
+        self.imports = imports
         self.use = use
         self.version = version
         self.ids = ids
@@ -113,8 +113,8 @@ struct Backfill: Sendable {
         replay.setup.replay?.inherited = former.map { [sink: $0] }
     }
 
-    var lane: LaneID { replay.lane }
-    var setup: LaneSetup { replay.setup }
+    var dataflow: DataflowID { replay.dataflow }
+    var setup: DataflowSetup { replay.setup }
     var reports: SourceReports { replay.reports }
     /// The frontier names of the topics that it reads.
     var topics: [String] { setup.sources.map(\.name) }
@@ -129,13 +129,13 @@ struct Backfill: Sendable {
     var position: Frontier { Frontier(replay.cursor.position) }
     var clock: Int64? { replay.clock }
 
-    var place: Checkpoint.Place {
+    var place: Checkpoint.Position {
         let starts = Dictionary(setup.sources.flatMap(\.tables).map { ($0.schema.id, $0.start) }) { $1 }
-        return Checkpoint.Place(origin: Frontier(replay.cursor.start), starts: starts, cuts: cuts, stops: stops)
+        return Checkpoint.Position(origin: Frontier(replay.cursor.start), starts: starts, cuts: cuts, stops: stops)
     }
 
     mutating func resume(
-        from checkpoint: Checkpoint, at frontier: Frontier, _ place: Checkpoint.Place, spread: Set<OperatorID>
+        from checkpoint: Checkpoint, at frontier: Frontier, _ place: Checkpoint.Position, spread: Set<OperatorID>
     ) {
         resumed = checkpoint
         cuts = place.cuts
@@ -147,11 +147,11 @@ struct Backfill: Sendable {
             }
         }
         // The first try has found that it needs none of the deleted records.
-        if var splice: Splice = setup.splice {
-            splice.cut = []
-            replay.setup.replay?.slice = .rows(splice)
+        if var partialBackfill: PartialBackfill = setup.partialBackfill {
+            partialBackfill.cut = []
+            replay.setup.replay?.slice = .rows(partialBackfill)
         }
-        if let start: LaneSetup.Start = setup.replay?.start { replay.setup.replay?.start = start.with(rows: nil) }
+        if let start: DataflowSetup.Start = setup.replay?.start { replay.setup.replay?.start = start.with(rows: nil) }
         replay.setup.place(asIn: spread)
     }
 
@@ -164,20 +164,20 @@ struct Backfill: Sendable {
     private func complete(_ plan: inout StepPlan) {
         plan.hasCheckpoints = hasCheckpoints ? true : nil
         // State that rows will still need must not expire before they are fed in.
-        guard !seeds.isEmpty || taps?.holdsWatermarks == true else { return }
+        guard !seeds.isEmpty || imports?.holdsWatermarks == true else { return }
         plan.watermarks = [:]
         plan.awaitsSeeds = true
     }
 
-    /// How many rows of tables its taps have given.
-    var tappedRows: Int { max(tableRows.all - tableRows.left, 0) }
+    /// How many rows of tables its imports have given.
+    var importedRows: Int { max(tableRows.all - tableRows.left, 0) }
 
     func progress(to frontier: Frontier) -> Progress {
         var progress = replay.cursor.progress(to: frontier)
-        progress.done += Int64(tappedRows)
+        progress.done += Int64(importedRows)
         progress.total += Int64(tableRows.all)
-        guard let known: Progress = resumed?.progress, taps != nil else { return progress }
-        // Taps begin again, and pass over what the checkpoint has.
+        guard let known: Progress = resumed?.progress, imports != nil else { return progress }
+        // Imports begin again, and pass over what the checkpoint has.
         return tableRows.all == 0 && replay.step <= 1 || progress.done < known.done ? known : progress
     }
 
@@ -206,11 +206,11 @@ struct Backfill: Sendable {
             until: target, clock: takenBack == nil ? stop.map(\.clock) ?? head.clock : nil, readAhead: head.frontier,
             most: recordsMax, now: now)
         complete(&plan)
-        if let taps {
-            tapped = head.epoch
-            plan.tappedUpTo = head.epoch
-            if !isClosing { plan.tapTime = Self.tapTime }
-            if taps.copiesErrors, isClosing, !hasClosed { plan.copiesErrors = true }
+        if let imports {
+            imported = head.epoch
+            plan.importedUpTo = head.epoch
+            if !isClosing { plan.importTime = Self.importTime }
+            if imports.copiesErrors, isClosing, !hasClosed { plan.copiesErrors = true }
         }
         if let stop, replay.cursor.lag(to: target) == 0 {
             plan.cuts = stop.cuts
@@ -227,9 +227,9 @@ struct Backfill: Sendable {
     mutating func finishStep(_ reports: [StepReport]) {
         do throws(CoordinationError) { try replay.finishStep(reports) } catch { return abort(.failed(error)) }
         if !hasClosed, reports.contains(where: { $0.tapped != nil }) {
-            tableRows = reports.compactMap(\.tapped).reduce(TappedCount(), +)
+            tableRows = reports.compactMap(\.tapped).reduce(ImportedCount(), +)
         }
-        guard taps?.copiesErrors == false, reports.contains(where: { $0.donorsErr == true }) else { return }
+        guard imports?.copiesErrors == false, reports.contains(where: { $0.donorsErr == true }) else { return }
         hasMetErrors = true
         abort(.outdated)
     }
@@ -240,14 +240,14 @@ struct Backfill: Sendable {
         return isEnding
     }
 
-    /// The main lane stands still during the last steps, and the previous step shows how long they will take.
+    /// The main dataflow stands still during the last steps, and the previous step shows how long they will take.
     private func isNear(_ head: EpochDriver.Committed, recordsMax: Int64, now: Instant) -> Bool {
         if case .lastStop = end { return hasClosed }
         guard stops.isEmpty, replay.step > 0, tableRows.left == 0 else { return false }
         let lag: Int64 = replay.cursor.lag(to: head.frontier)
-        // The changes that its taps have got meanwhile may take as long.
+        // The changes that its imports have got meanwhile may take as long.
         guard lag > 0 else {
-            return taps == nil || tapped == head.epoch || now - replay.cursor.began <= Self.closingLimit
+            return imports == nil || imported == head.epoch || now - replay.cursor.began <= Self.closingLimit
         }
         return lag <= recordsMax && replay.cursor.timeLeft(to: head.frontier, now: now) <= Double(Self.closingLimit)
     }
@@ -260,6 +260,6 @@ struct Backfill: Sendable {
     func isBehind(_ head: EpochDriver.Committed) -> Bool {
         guard aborted == nil, case .head = end else { return false }
         return replay.cursor.lag(to: head.frontier) > 0 || hasCopies && replay.clock != head.clock
-            || taps != nil && !hasClosed
+            || imports != nil && !hasClosed
     }
 }

@@ -14,17 +14,17 @@ extension EpochDriver {
         case unreached(NodeID, CoordinationError)
         /// This node is now the only writer of the epochs' topic, and the control state has all earlier decisions.
         case opened(Opening)
-        case looked(Look)
+        case looked(InputPoll)
         /// The frontier of the new epoch, moved so that it cuts no atomic append. `clock` is the last tick below it.
         case fixed(Frontier, clock: Int64?)
         /// The running epoch's record is durable.
         case recorded
-        /// All workers have carried out the lane's last command.
-        case done(LaneID, [StepReport])
+        /// All workers have carried out the dataflow's last command.
+        case done(DataflowID, [StepReport])
         /// The control log says which views are suspended.
-        case suspended(LaneID)
-        /// The lane's last command failed. For the main lane, this also covers any other effect that failed.
-        case failed(LaneID, CoordinationError)
+        case suspended(DataflowID)
+        /// The dataflow's last command failed. For the main dataflow, this also covers any other effect that failed.
+        case failed(DataflowID, CoordinationError)
         /// The fold has accepted a change of the catalog.
         case accepted(Activation)
         /// A table is about to be created on a topic that no other reads. These are the ends of its partitions.
@@ -37,16 +37,16 @@ extension EpochDriver {
         /// An operator wants a snapshot now.
         case wanted
         /// An operator wants a slice of some views built again. It ends like a change of this version.
-        case replay(Splice, version: Int64)
+        case replay(PartialBackfill, version: Int64)
         /// The control log says how far a move is.
         case moveNoted
         /// The files of a backfill's checkpoint are written. nil if that failed.
-        case checkpointed(LaneID, Checkpoint?)
+        case checkpointed(DataflowID, Checkpoint?)
         /// A file that the newest snapshot needs is damaged.
         case damaged
         /// This node is now the only writer of a sink's log, which has this last batch.
         case sinkOpened(Int64, Result<SinkRecord?, CoordinationError>)
-        case sinkEnded(Int64, SinkRoster.Ending)
+        case sinkEnded(Int64, ActiveSinks.Ending)
     }
 
     package enum Effect: Sendable, Equatable {
@@ -65,20 +65,20 @@ extension EpochDriver {
         /// Append to the epochs' topic. Answer: `recorded`.
         case record(EpochRecord)
         /// Append to the control log and read it back. It is also fine if the views are gone. Answer: `suspended` with
-        /// the same lane.
-        case suspend(ControlRecord.Suspend, LaneID)
-        /// Make all workers do this. Answer: `done` with the same lane.
-        case command(Command, LaneID)
+        /// the same dataflow.
+        case suspend(ControlRecord.Suspend, DataflowID)
+        /// Make all workers do this. Answer: `done` with the same dataflow.
+        case command(Command, DataflowID)
         /// The epoch is committed whose state the workers are putting out. Have them write it, and append the manifest to
         /// the control log. Epochs go on meanwhile. Answer: `saved`.
         case save(SnapshotManifest, SnapshotContent)
         /// The same for a backfill, but without a record. Answer: `checkpointed`.
-        case checkpoint(LaneID, Checkpoint, SnapshotContent)
+        case checkpoint(DataflowID, Checkpoint, SnapshotContent)
         /// Give the handover to all nodes, if there is one. Then append to the control log, and read it back. Answer: `moveNoted`.
         case noteMove(ClusterRecord.Moved, Handover?)
         /// Become the only writer of the sink's log. Answer: `sinkOpened`.
         case openSink(SinkDefinition)
-        /// Write the changes of a sink that the main lane has since an epoch, with the log that was opened last.  Answer: `sinkEnded`.
+        /// Write the changes of a sink that the main dataflow has since an epoch, with the log that was opened last.  Answer: `sinkEnded`.
         case runSink(SinkDefinition, since: Epoch)
 
         // These have no answer.
@@ -108,26 +108,26 @@ extension EpochDriver {
 
     /// What all workers do between two steps, or as a step.
     package enum Command: Sendable, Equatable {
-        /// Install into the command's lane. Create the lane first if `isNew`.
-        case install(LaneSetup, isNew: Bool)
-        /// Give the main lane what former workers kept, before its first step.
+        /// Install into the command's dataflow. Create the dataflow first if `isNew`.
+        case install(DataflowSetup, isNew: Bool)
+        /// Give the main dataflow what former workers kept, before its first step.
         case restore(SnapshotSource)
         case run(StepPlan)
-        /// The main lane takes over what another lane has built, and that lane ends.
-        case adopt(Set<OperatorID>, tables: Set<RelationID>, from: LaneID)
-        /// The main lane joins a slice with the rest. If another lane has built it, that one ends.
-        case joinSlice(Splice, from: LaneID)
+        /// The main dataflow takes over what another dataflow has built, and that dataflow ends.
+        case adopt(Set<OperatorID>, tables: Set<RelationID>, from: DataflowID)
+        /// The main dataflow joins a slice with the rest. If another dataflow has built it, that one ends.
+        case joinSlice(PartialBackfill, from: DataflowID)
         /// Remove relations, and close these topics.
         case remove(Set<RelationID>, nodes: Set<OperatorID>, topics: Set<String>)
-        /// Give up the lane.
-        case close(LaneID)
+        /// Give up the dataflow.
+        case close(DataflowID)
     }
 
     /// How long a look waits first.
     package enum Wait: Sendable, Equatable {
         case none
         /// Until the log or the graph may have changed.
-        case news
+        case updates
         /// Until the log or the graph may have changed, but no longer than this.
         case until(Instant)
         /// Until a reader waits for an epoch, but no longer than this.
@@ -138,7 +138,7 @@ extension EpochDriver {
             guard let end else { return self }
             return switch self {
             case .none: .none
-            case .news: .until(end)
+            case .updates: .until(end)
             case .until(let time): .until(min(time, end))
             case .rest(let time): .rest(min(time, end))
             }
@@ -178,7 +178,7 @@ extension EpochDriver {
     }
 
     /// What is there to read.
-    package struct Look: Sendable {
+    package struct InputPoll: Sendable {
         /// The ends, as one consistent cut. After a generation's first look, partitions without input may be missing.
         package var ends: [TopicPartition: Int64]
         /// Partitions that grow by the clock alone.
@@ -230,7 +230,7 @@ extension EpochDriver {
 
 /// The inputs of one event's handling, and its effects.
 struct Pass {
-    let fold: ControlState
+    let controlState: ControlState
     let now: Instant
     var effects: [EpochDriver.Effect] = []
 }

@@ -14,7 +14,7 @@ package import Log
 /// looking ──a backfill is nearly done──► closing ──► changing
 /// running ──the nodes change──► paused
 /// ```
-/// The shell carries out the effects in order and reports their results. The main lane does one thing at a time, except
+/// The shell carries out the effects in order and reports their results. The main dataflow does one thing at a time, except
 /// that an epoch's record is written during its step. Backfills go on by themselves.
 ///
 /// An epoch is committed when its record is durable *and* all workers have finished its step. A failed call ends the
@@ -32,8 +32,8 @@ package struct EpochDriver: Sendable {
         /// `reports` is nil while workers are still running the epoch.
         case running(EpochRecord, isRecorded: Bool, reports: [StepReport]?)
         case changing
-        /// The main lane stands still while a backfill takes its state, or runs its last steps.
-        case tapping(LaneID), closing(LaneID)
+        /// The main dataflow stands still while a backfill takes its state, or runs its last steps.
+        case importing(DataflowID), closing(DataflowID)
         /// The workers keep their state for the next generation.
         case paused
         case over
@@ -43,7 +43,7 @@ package struct EpochDriver: Sendable {
     private var term: Term = 0
     private var nodeCount: Int = 1
     private var phase: Phase = .resting
-    package private(set) var lane: MainLane
+    package private(set) var dataflow: MainDataflow
     private var recovery = Recovery()
     private var pipeline: Pipeline
     private var timeline = RecoveryTimeline()
@@ -53,46 +53,46 @@ package struct EpochDriver: Sendable {
     /// - Parameter pending: changes that an earlier generation left unfinished.
     package init(generation: Generation, settings: Settings, pending: Set<Int64> = []) {
         self.generation = generation
-        lane = MainLane(generation: generation, settings: settings)
+        dataflow = MainDataflow(generation: generation, settings: settings)
         pipeline = Pipeline(settings: settings, pending: pending)
     }
 
-    package var committed: Committed { lane.committed }
+    package var committed: Committed { dataflow.committed }
     /// Whether the generation covers everything that the log held when it began.
-    package var isCaughtUp: Bool { lane.catchUp.isDone }
+    package var isCaughtUp: Bool { dataflow.catchUp.isDone }
     package var progress: EpochProgress {
-        EpochProgress(term: term, inherited: recovery.last, lane: lane, parts: pipeline.parts)
+        EpochProgress(term: term, inherited: recovery.last, dataflow: dataflow, parts: pipeline.parts)
     }
 
     /// While it waits for input: the next epoch's record, if that follows from the last one but for its frontier. It may
-    /// then be stored together with the input: see ``Look/isRecorded``.
-    package func record(after last: EpochRecord, _ fold: ControlState) -> EpochRecord? {
-        guard case .looking = phase, isCaughtUp, !lane.isForced, pipeline.isSettled, lane.backfills.isEmpty,
-            last.term == term, last.epoch == lane.clock.epoch, last.frontier == lane.clock.frontier,
+    /// then be stored together with the input: see ``InputPoll/isRecorded``.
+    package func record(after last: EpochRecord, _ controlState: ControlState) -> EpochRecord? {
+        guard case .looking = phase, isCaughtUp, !dataflow.isForced, pipeline.isSettled, dataflow.backfills.isEmpty,
+            last.term == term, last.epoch == dataflow.clock.epoch, last.frontier == dataflow.clock.frontier,
             last.building == nil, last.holds == nil
         else { return nil }
         var next = last
         next.epoch += 1
-        next.controlVersion = fold.version
+        next.controlVersion = controlState.version
         return next
     }
 
-    /// The news for queries and other nodes.
-    package func notice(_ fold: ControlState) -> CommitNotice { pipeline.notice(lane, fold) }
+    /// The updates for queries and other nodes.
+    package func notice(_ controlState: ControlState) -> CommitNotice { pipeline.notice(dataflow, controlState) }
 
     /// How long each step of this generation's start has taken so far.
     package func recoverySteps(now: Instant) -> [RecoveryStep] { timeline.steps(now: now) }
 
-    /// - Parameter fold: the control state after all records so far.
-    package mutating func handle(_ event: Event, fold: ControlState, now: Instant) -> [Effect] {
-        var pass = Pass(fold: fold, now: now)
-        if pipeline.take(request: event, &lane, &pass) { return pass.effects }
+    /// - Parameter controlState: the control state after all records so far.
+    package mutating func handle(_ event: Event, controlState: ControlState, now: Instant) -> [Effect] {
+        var pass = Pass(controlState: controlState, now: now)
+        if pipeline.take(request: event, &dataflow, &pass) { return pass.effects }
         if case .over = phase { return [] }
         proceed(event, &pass)
         if case .end? = pass.effects.last {
             phase = .over
         } else {
-            pipeline.settle(&lane, &pass)
+            pipeline.settle(&dataflow, &pass)
             timeline.note(recoveryStep, now: now)
         }
         return pass.effects
@@ -103,7 +103,7 @@ package struct EpochDriver: Sendable {
         case (.begin(let others), _):
             nodeCount = others.count + 1
             pass.effects += others.map { .begin($0, after: 0) }
-            gather(Dictionary(others.map { ($0, 0) }) { $1 }, until: pass.now + lane.settings.beginLimit, &pass)
+            gather(Dictionary(others.map { ($0, 0) }) { $1 }, until: pass.now + dataflow.settings.beginLimit, &pass)
         case (.began(let node), .gathering(var missing, let limit)):
             missing[node] = nil
             gather(missing, until: limit, &pass)
@@ -116,17 +116,17 @@ package struct EpochDriver: Sendable {
         case (.began, _), (.unreached, _): break
         case (.opened(let opening), _): open(opening, &pass)
         case (.looked(let look), .measuring):
-            lane.take(look)
+            dataflow.take(look)
             // After a handover, queries go on at once with the rows that they had.
-            lane.catchUp.ends = recovery.snapshot?.handover?.isCaughtUp == true ? [:] : look.ends
-            if recovery.begin(lane, needsStep: pipeline.needsReports, pass.fold) {
+            dataflow.catchUp.ends = recovery.snapshot?.handover?.isCaughtUp == true ? [:] : look.ends
+            if recovery.begin(dataflow, needsStep: pipeline.needsReports, pass.controlState) {
                 replay(&pass)
             } else {
                 recovered([], &pass)
             }
         case (.looked(let look), .looking): looked(look, &pass)
         case (.fixed(let frontier, let tick), _):
-            let whole: Frontier = lane.lookups.completed(frontier, ends: lane.sources.ends)
+            let whole: Frontier = dataflow.lookups.completed(frontier, ends: dataflow.sources.ends)
             if whole != frontier { return pass.effects.append(.fix(whole, limited: [])) }
             run(to: frontier, tick: tick, &pass)
         case (.recorded, .running(let record, _, let reports)): commit(record, isRecorded: true, reports, &pass)
@@ -135,21 +135,21 @@ package struct EpochDriver: Sendable {
             (.done(.main, let reports), .changing):
             done(.main, reports, &pass)
         case (.done(let id, let reports), _):
-            if pipeline.accepts(reports, of: id, &lane, &pass) { done(id, reports, &pass) }
+            if pipeline.accepts(reports, of: id, &dataflow, &pass) { done(id, reports, &pass) }
         case (.failed(let id, let error), _):
             // A source that cannot be read affects only the relations that read it.
             guard id != .main, error.code == .sourceFailed else { return pass.effects.append(.end(error)) }
-            lane.backfills[id]?.abort(.failed(error))
+            dataflow.backfills[id]?.abort(.failed(error))
             advance(id, &pass)
         default:
-            if let (id, reports) = pipeline.take(answer: event, &lane, &pass) { done(id, reports, &pass) }
+            if let (id, reports) = pipeline.take(answer: event, &dataflow, &pass) { done(id, reports, &pass) }
         }
     }
 
-    /// All workers have carried out a lane's command.
-    private mutating func done(_ id: LaneID, _ reports: [StepReport], _ pass: inout Pass) {
+    /// All workers have carried out a dataflow's command.
+    private mutating func done(_ id: DataflowID, _ reports: [StepReport], _ pass: inout Pass) {
         guard id == .main else {
-            lane.backfills[id]?.finishStep(reports)
+            dataflow.backfills[id]?.finishStep(reports)
             return advance(id, &pass)
         }
         switch phase {
@@ -158,19 +158,19 @@ package struct EpochDriver: Sendable {
                 phase = .restoring
                 return pass.effects.append(.command(.restore(snapshot.source), .main))
             }
-            lane.catchUp.reached = lane.catchUp.restored
+            dataflow.catchUp.reached = dataflow.catchUp.restored
             phase = .measuring
             pass.effects.append(.look(.none))
         case .replaying:
-            lane.sources.take(reports, &pass)
-            if recovery.finishStep(&lane) { return recovered(reports, &pass) }
-            pipeline.publish(lane, &pass)
-            if pipeline.changeWithinReplay(&lane, &pass) { phase = .changing } else { replay(&pass) }
+            dataflow.sources.take(reports, &pass)
+            if recovery.finishStep(&dataflow) { return recovered(reports, &pass) }
+            pipeline.publish(dataflow, &pass)
+            if pipeline.changeWithinReplay(&dataflow, &pass) { phase = .changing } else { replay(&pass) }
         case .running(let record, let isRecorded, _): commit(record, isRecorded: isRecorded, reports, &pass)
         case .changing:
-            pipeline.changed(reports, &lane, &pass)
-            if lane.isLive { changeOrLook(&pass) } else { replay(&pass) }
-        case .resting, .gathering, .opening, .measuring, .looking, .fixing, .tapping, .closing, .paused, .over:
+            pipeline.changed(reports, &dataflow, &pass)
+            if dataflow.isLive { changeOrLook(&pass) } else { replay(&pass) }
+        case .resting, .gathering, .opening, .measuring, .looking, .fixing, .importing, .closing, .paused, .over:
             preconditionFailure("the main lane had nothing to do")
         }
     }
@@ -184,27 +184,29 @@ package struct EpochDriver: Sendable {
 
     private mutating func open(_ opening: Opening, _ pass: inout Pass) {
         term = opening.term
-        lane.open(opening, pass.fold)
-        let (absent, stops) = pipeline.open(opening, &lane, pass.fold)
-        recovery = Recovery(opening, stops: stops, pass.fold)
+        dataflow.open(opening, pass.controlState)
+        let (absent, stops) = pipeline.open(opening, &dataflow, pass.controlState)
+        recovery = Recovery(opening, stops: stops, pass.controlState)
         phase = .installing
-        lane.installAll(but: absent, from: opening.snapshot, &pass)
+        dataflow.installAll(but: absent, from: opening.snapshot, &pass)
     }
 
     private mutating func replay(_ pass: inout Pass) {
-        var (plan, records) = recovery.nextStep(&lane, pass)
-        pipeline.guardStep(&plan, records: records, lane, pass.fold)
+        var (plan, records) = recovery.nextStep(&dataflow, pass)
+        pipeline.guardStep(&plan, records: records, dataflow, pass.controlState)
         phase = .replaying
         pass.effects.append(.command(.run(plan), .main))
     }
 
     /// The workers have the state of the last recorded epoch. Epochs and changes follow.
     private mutating func recovered(_ reports: [StepReport], _ pass: inout Pass) {
-        lane.recovered(to: recovery.last, keeping: recovery.firstKept, nodeCount: nodeCount, now: pass.now)
-        pipeline.review(recovery, reports, &lane, &pass)
-        lane.isLive = true
-        if !lane.isForced { lane.catchUp.check(lane.committed.frontier, stopped: lane.sources.stopped, &pass) }
-        pipeline.begin(from: recovery.snapshot, &lane, &pass)
+        dataflow.recovered(to: recovery.last, keeping: recovery.firstKept, nodeCount: nodeCount, now: pass.now)
+        pipeline.review(recovery, reports, &dataflow, &pass)
+        dataflow.isLive = true
+        if !dataflow.isForced {
+            dataflow.catchUp.check(dataflow.committed.frontier, stopped: dataflow.sources.stopped, &pass)
+        }
+        pipeline.begin(from: recovery.snapshot, &dataflow, &pass)
         changeOrLook(&pass)
     }
 
@@ -213,49 +215,51 @@ package struct EpochDriver: Sendable {
         switch phase {
         case .resting, .gathering, .opening: .gather
         case .installing, .restoring, .measuring: .restore
-        default: isCaughtUp ? nil : lane.isLive ? .catchUp : .replay
+        default: isCaughtUp ? nil : dataflow.isLive ? .catchUp : .replay
         }
     }
 
     // MARK: Epochs
 
-    private mutating func looked(_ look: Look, _ pass: inout Pass) {
-        lane.take(look)
-        lane.lookups.follow(pass.fold)
-        lane.clock.unlimited = lane.lookups.topics
-        if pipeline.wantsEpoch(lane, pass.fold) { lane.isForced = true }
+    private mutating func looked(_ look: InputPoll, _ pass: inout Pass) {
+        dataflow.take(look)
+        dataflow.lookups.follow(pass.controlState)
+        dataflow.clock.unlimited = dataflow.lookups.topics
+        if pipeline.wantsEpoch(dataflow, pass.controlState) { dataflow.isForced = true }
         if look.isRecorded {
-            lane.clock.begin(recorded: look.ends, now: pass.now.microseconds)
+            dataflow.clock.begin(recorded: look.ends, now: pass.now.microseconds)
             // What else wants an epoch may need a record of its own.
-            let isWanted = lane.isForced
-            run(to: lane.clock.frontier, tick: nil, isRecorded: true, &pass)
-            return lane.isForced = isWanted
+            let isWanted = dataflow.isForced
+            run(to: dataflow.clock.frontier, tick: nil, isRecorded: true, &pass)
+            return dataflow.isForced = isWanted
         }
-        let input: EpochClock.Event = .ends(look.ends, paced: look.paced, isForced: lane.isForced)
-        switch lane.clock.handle(input, now: pass.now.microseconds).first {
+        let input: EpochClock.Event = .ends(look.ends, paced: look.paced, isForced: dataflow.isForced)
+        switch dataflow.clock.handle(input, now: pass.now.microseconds).first {
         case .begin(_, let frontier, let limited):
             phase = .fixing
             pass.effects.append(.fix(frontier, limited: limited))
         case .wake(let time): changeOrLook(&pass, wait: .until(Instant(microseconds: time)))
         case .rest(let time): changeOrLook(&pass, wait: .rest(Instant(microseconds: time)))
         case nil:
-            if !lane.sources.stopped.isEmpty {
-                lane.catchUp.check(lane.committed.frontier, stopped: lane.sources.stopped, &pass)
+            if !dataflow.sources.stopped.isEmpty {
+                dataflow.catchUp.check(dataflow.committed.frontier, stopped: dataflow.sources.stopped, &pass)
             }
-            changeOrLook(&pass, wait: .news)
+            changeOrLook(&pass, wait: .updates)
         }
     }
 
     /// Makes all workers run the new epoch, while its record becomes durable.
     private mutating func run(to frontier: Frontier, tick: Int64?, isRecorded: Bool = false, _ pass: inout Pass) {
-        if let tick, let time = lane.time, tick < time { pipeline.clockWentBack(&lane, &pass) }
-        var (plan, records) = lane.beginEpoch(to: frontier, tick: tick, isSettled: pipeline.isSettled, pass.fold)
-        lane.lookups.begin(&plan, at: lane.clock.frontier, ends: lane.sources.ends, now: pass.now)
+        if let tick, let time = dataflow.time, tick < time { pipeline.clockWentBack(&dataflow, &pass) }
+        var (plan, records) = dataflow.beginEpoch(
+            to: frontier, tick: tick, isSettled: pipeline.isSettled, pass.controlState)
+        dataflow.lookups.begin(&plan, at: dataflow.clock.frontier, ends: dataflow.sources.ends, now: pass.now)
         var record = EpochRecord(
-            epoch: plan.epoch, frontier: lane.clock.frontier, controlVersion: pass.fold.version, generation: generation,
+            epoch: plan.epoch, frontier: dataflow.clock.frontier, controlVersion: pass.controlState.version,
+            generation: generation,
             term: term)
-        pipeline.prepare(&plan, &record, records: records, &lane, pass)
-        pipeline.guardStep(&plan, records: records, lane, pass.fold)
+        pipeline.prepare(&plan, &record, records: records, &dataflow, pass)
+        pipeline.guardStep(&plan, records: records, dataflow, pass.controlState)
         phase = .running(record, isRecorded: isRecorded, reports: nil)
         if !isRecorded { pass.effects.append(.record(record)) }
         pass.effects.append(.command(.run(plan), .main))
@@ -267,28 +271,28 @@ package struct EpochDriver: Sendable {
         phase = .running(record, isRecorded: isRecorded, reports: reports)
         guard let reports else { return }
         guard isRecorded else {
-            if pipeline.isSettled, record.holds == nil, pass.fold.move == nil,
+            if pipeline.isSettled, record.holds == nil, pass.controlState.move == nil,
                 reports.allSatisfy({ $0.failures.isEmpty && $0.holdingLetters == nil })
             {
-                finished = Committed(epoch: record.epoch, frontier: record.frontier, clock: lane.time)
+                finished = Committed(epoch: record.epoch, frontier: record.frontier, clock: dataflow.time)
             }
             return
         }
         finished = nil
-        let before: Committed = lane.committed
-        lane.commit(record, reports, &pass)
-        pipeline.committed(reports, after: before, &lane, &pass)
+        let before: Committed = dataflow.committed
+        dataflow.commit(record, reports, &pass)
+        pipeline.committed(reports, after: before, &dataflow, &pass)
         if pipeline.hasPaused { phase = .paused } else { changeOrLook(&pass) }
     }
 
     /// Between two epochs, makes the next possible change, or else looks for input.
     private mutating func changeOrLook(_ pass: inout Pass, wait: Wait = .none) {
-        let wasForced: Bool = lane.isForced
-        lane.followTopics(pass.fold)
-        if let id: LaneID = lane.endingBackfill { return close(id, &pass) }
-        switch pipeline.change(orWait: lane.isForced && !wasForced ? .none : wait, &lane, &pass) {
+        let wasForced: Bool = dataflow.isForced
+        dataflow.followTopics(pass.controlState)
+        if let id: DataflowID = dataflow.endingBackfill { return close(id, &pass) }
+        switch pipeline.change(orWait: dataflow.isForced && !wasForced ? .none : wait, &dataflow, &pass) {
         case .changing: phase = .changing
-        case .tapping(let id): phase = .tapping(id)
+        case .importing(let id): phase = .importing(id)
         case .look(let wait):
             phase = .looking
             pass.effects.append(.look(wait))
@@ -298,41 +302,43 @@ package struct EpochDriver: Sendable {
     // MARK: Backfills
 
     /// A backfill has finished its command. It goes on with steps until it is at most one epoch behind.
-    private mutating func advance(_ id: LaneID, _ pass: inout Pass) {
+    private mutating func advance(_ id: DataflowID, _ pass: inout Pass) {
         if case .closing(id) = phase { return close(id, &pass) }
-        if pipeline.checkpoints(id, &lane, &pass) { return }
-        let (head, most) = (lane.head, lane.settings.limits.recordsMax)
-        lane.lookups.follow(pass.fold)
+        if pipeline.checkpoints(id, &dataflow, &pass) { return }
+        let (head, most) = (dataflow.head, dataflow.settings.limits.recordsMax)
+        dataflow.lookups.follow(pass.controlState)
         let isEnding: Bool =
-            !lane.lookups.isHeadIncomplete
-            && lane.backfills[id]?.endIfNear(head, recordsMax: most, now: pass.now) == true
+            !dataflow.lookups.isHeadIncomplete
+            && dataflow.backfills[id]?.endIfNear(head, recordsMax: most, now: pass.now) == true
         if !isEnding { step(id, isClosing: false, &pass) }
-        if case .tapping(id) = phase { return changeOrLook(&pass) }
+        if case .importing(id) = phase { return changeOrLook(&pass) }
         if isEnding { return pass.effects.append(.hurry) }
         // Other nodes learn of a backfill with each epoch. Without input, there is none.
-        if lane.backfills[id]?.isProgressDue(now: pass.now) == true, isCaughtUp { pipeline.publish(lane, &pass) }
+        if dataflow.backfills[id]?.isProgressDue(now: pass.now) == true, isCaughtUp {
+            pipeline.publish(dataflow, &pass)
+        }
     }
 
-    private mutating func step(_ id: LaneID, isClosing: Bool, _ pass: inout Pass) {
-        let head: Committed = lane.head
-        let most: Int64 = lane.lookups.isHeadIncomplete && !isClosing ? 0 : lane.settings.limits.recordsMax
-        let isNearlyDone: Bool = lane.backfills[id]?.hasFewRecordsLeft(to: head) == true
-        guard var plan = lane.backfills[id]?.nextStep(head, recordsMax: most, isClosing: isClosing, now: pass.now)
+    private mutating func step(_ id: DataflowID, isClosing: Bool, _ pass: inout Pass) {
+        let head: Committed = dataflow.head
+        let most: Int64 = dataflow.lookups.isHeadIncomplete && !isClosing ? 0 : dataflow.settings.limits.recordsMax
+        let isNearlyDone: Bool = dataflow.backfills[id]?.hasFewRecordsLeft(to: head) == true
+        guard var plan = dataflow.backfills[id]?.nextStep(head, recordsMax: most, isClosing: isClosing, now: pass.now)
         else { preconditionFailure("lane \(id.rawValue) has no backfill") }
-        pipeline.guardStep(&plan, records: 0, lane, pass.fold)
-        // The main lane waits for the last steps, so these must not rest.
+        pipeline.guardStep(&plan, records: 0, dataflow, pass.controlState)
+        // The main dataflow waits for the last steps, so these must not rest.
         if isClosing || isNearlyDone { for index in plan.shares?.indices ?? 0..<0 { plan.shares?[index].cpu = nil } }
         pass.effects.append(.command(.run(plan), id))
     }
 
-    /// Between two epochs, brings a backfill to the main lane's frontier. Then the pipeline says what becomes of it.
-    private mutating func close(_ id: LaneID, _ pass: inout Pass) {
-        if lane.backfills[id]?.isBehind(lane.head) == true {
+    /// Between two epochs, brings a backfill to the main dataflow's frontier. Then the pipeline says what becomes of it.
+    private mutating func close(_ id: DataflowID, _ pass: inout Pass) {
+        if dataflow.backfills[id]?.isBehind(dataflow.head) == true {
             phase = .closing(id)
             step(id, isClosing: true, &pass)
-        } else if let backfill: Backfill = lane.backfills.removeValue(forKey: id) {
+        } else if let backfill: Backfill = dataflow.backfills.removeValue(forKey: id) {
             phase = .changing
-            let command: Command = pipeline.use(backfill, &lane, &pass)
+            let command: Command = pipeline.use(backfill, &dataflow, &pass)
             pass.effects.append(.command(command, .main))
         }
     }

@@ -3,7 +3,7 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// What the main lane does for joins by append time. See docs/decisions/0112-lookups.md.
+/// What the main dataflow does for joins by append time. See docs/decisions/0112-lookups.md.
 struct Lookups: Sendable {
     /// The topics of the tables that views look up. Each epoch reads them to their ends.
     private(set) var topics: Set<String> = []
@@ -17,9 +17,9 @@ struct Lookups: Sendable {
     private static let delayMax: Int64 = 15 * 60_000_000
     private static let step: Int64 = 60_000_000
 
-    mutating func follow(_ fold: ControlState) {
-        guard exchange(&version, with: fold.version) != fold.version else { return }
-        topics = Set(fold.topics(of: Array(fold.catalog.lookedUpTables)).map(\.frontierName))
+    mutating func follow(_ controlState: ControlState) {
+        guard exchange(&version, with: controlState.version) != controlState.version else { return }
+        topics = Set(controlState.topics(of: Array(controlState.catalog.lookedUpTables)).map(\.frontierName))
     }
 
     /// Whether the last epoch has events without the rows that they look up. It began before the view was there.
@@ -46,13 +46,13 @@ extension [SinkStop] {
     ///
     /// A stop knows only the offsets of the topics that its sinks read. Its events must still find their rows, so the other
     /// tables that are looked up are read as far as the next stop that needs them exactly, or else to the `end`.
-    func reading(ahead tables: Set<RelationID>, until end: Frontier, _ fold: ControlState) -> [SinkStop] {
+    func reading(ahead tables: Set<RelationID>, until end: Frontier, _ controlState: ControlState) -> [SinkStop] {
         var stops: [SinkStop] = self
-        for topic in fold.topics(of: tables) {
+        for topic in controlState.topics(of: tables) {
             var next: Frontier = end
             for place in stops.indices.reversed() {
                 let isExact: Bool = stops[place].sinks.contains { sink in
-                    fold.tables(under: sink).contains { $0.topic == topic.plan.name }
+                    controlState.tables(under: sink).contains { $0.topic == topic.plan.name }
                 }
                 if isExact { next = stops[place].frontier }
                 for partition in topic.partitions { stops[place].frontier[partition] = next[partition] }

@@ -3,7 +3,7 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The main lane's replay up to the last recorded epoch. It merges recorded epochs into steps of limited size, and labels
+/// The main dataflow's replay up to the last recorded epoch. It merges recorded epochs into steps of limited size, and labels
 /// their rows with numbers below all epochs. It ends exactly at the last epoch's frontier, and at each stop before.
 ///
 /// After a snapshot, rows get the number of the next stop or of the last epoch: they are newer than the snapshot's, and
@@ -31,7 +31,7 @@ struct Recovery: Sendable {
         stops = []
     }
 
-    init(_ opening: EpochDriver.Opening, stops: [SinkStop], _ fold: ControlState) {
+    init(_ opening: EpochDriver.Opening, stops: [SinkStop], _ controlState: ControlState) {
         last = opening.last
         snapshot = opening.snapshot
         var kept: [EpochRecord] = []
@@ -40,7 +40,7 @@ struct Recovery: Sendable {
             for record in opening.earlier.reversed() {
                 let next: EpochRecord = kept.first ?? last
                 guard record.epoch + 1 == next.epoch, record.epoch >= snapshot.manifest.epoch,
-                    record.controlVersion >= fold.catalogVersion, record.building == nil, record.holds == nil,
+                    record.controlVersion >= controlState.catalogVersion, record.building == nil, record.holds == nil,
                     record.clock ?? .min <= next.clock ?? .min, record.clock ?? .min >= snapshot.manifest.clock ?? .min
                 else { break }
                 kept.insert(record, at: 0)
@@ -58,21 +58,22 @@ struct Recovery: Sendable {
     }
 
     /// Returns false if nothing is left to replay.
-    mutating func begin(_ lane: MainLane, needsStep: Bool, _ fold: ControlState) -> Bool {
+    mutating func begin(_ dataflow: MainDataflow, needsStep: Bool, _ controlState: ControlState) -> Bool {
         guard let last, snapshot?.manifest.epoch != last.epoch || needsStep else { return false }
-        let partitions = lane.sources.bounds(last.frontier, fold).keys
+        let partitions = dataflow.sources.bounds(last.frontier, controlState).keys
         cursor = ReplayCursor(
-            from: Dictionary(partitions.map { ($0, lane.catchUp.restored[$0]) }) { $1 }, in: fold.orderedTopics)
+            from: Dictionary(partitions.map { ($0, dataflow.catchUp.restored[$0]) }) { $1 },
+            in: controlState.orderedTopics)
         var lookups = Lookups()
-        lookups.follow(fold)
+        lookups.follow(controlState)
         cursor.first = lookups.topics
         // At least a hundred steps, so that progress is visible, but none too small to be worth a step.
-        recordsMax = min(lane.settings.limits.recordsMax, max(cursor.lag(to: last.frontier) / 100, 65_536))
+        recordsMax = min(dataflow.settings.limits.recordsMax, max(cursor.lag(to: last.frontier) / 100, 65_536))
         return true
     }
 
     /// Returns the step's plan, and how many records it reads.
-    mutating func nextStep(_ lane: inout MainLane, _ pass: Pass) -> (StepPlan, records: Int64) {
+    mutating func nextStep(_ dataflow: inout MainDataflow, _ pass: Pass) -> (StepPlan, records: Int64) {
         guard let last else { preconditionFailure("no epoch is recorded") }
         let stop: SinkStop? = stops.dropFirst(stopsPassed).first
         var target: Frontier = last.frontier
@@ -83,17 +84,17 @@ struct Recovery: Sendable {
         }
         let before: [TopicPartition: Int64] = cursor.position
         let bounds: [TopicPartition: SourceBound] = cursor.advance(
-            until: target, readAhead: last.frontier.merging(Frontier(lane.sources.ends)), most: recordsMax,
+            until: target, readAhead: last.frontier.merging(Frontier(dataflow.sources.ends)), most: recordsMax,
             now: pass.now)
         let isWhole: Bool = cursor.lag(to: target) == 0
         isLastStep = isWhole && stop == nil
         label = snapshot == nil ? label + 1 : stop?.epoch ?? last.epoch
-        var plan: StepPlan = lane.nextStep(
+        var plan: StepPlan = dataflow.nextStep(
             epoch: isLastStep ? last.epoch : label, bounds: bounds,
-            watermarks: lane.sources.reports.operatorWatermarks(pass.fold),
-            clock: isLastStep ? lane.time : nil, forgetBefore: min(label, firstKept ?? .max))
+            watermarks: dataflow.sources.reports.operatorWatermarks(pass.controlState),
+            clock: isLastStep ? dataflow.time : nil, forgetBefore: min(label, firstKept ?? .max))
         if let stop, isWhole {
-            plan.clock = stop.isAhead(of: lane.time) ? nil : stop.clock
+            plan.clock = stop.isAhead(of: dataflow.time) ? nil : stop.clock
             plan.cuts = stop.cuts
             stopsPassed += 1
         }
@@ -101,10 +102,10 @@ struct Recovery: Sendable {
     }
 
     /// Returns whether it was the last one.
-    mutating func finishStep(_ lane: inout MainLane) -> Bool {
+    mutating func finishStep(_ dataflow: inout MainDataflow) -> Bool {
         cursor.finishStep()
-        lane.catchUp.reached.apply(cursor.position)
-        for (topic, source) in lane.sources.stopped where source.isLost { cursor.stopReading(topic) }
+        dataflow.catchUp.reached.apply(cursor.position)
+        for (topic, source) in dataflow.sources.stopped where source.isLost { cursor.stopReading(topic) }
         return isLastStep
     }
 }
@@ -155,14 +156,14 @@ struct SinkStop: Hashable, Sendable, Codable {
 
     /// The stops in order of their epochs. Each has the offsets of the topics that its sinks read, and maybe others.
     ///
-    /// - Parameter fold: leaves out the offsets that cannot be of its topics.
-    static func all(_ sinks: [RelationID: SinkRecord], in fold: ControlState? = nil) -> [SinkStop] {
+    /// - Parameter controlState: leaves out the offsets that cannot be of its topics.
+    static func all(_ sinks: [RelationID: SinkRecord], in controlState: ControlState? = nil) -> [SinkStop] {
         var stops: [Epoch: SinkStop] = [:]
         for (id, record) in sinks.sorted(by: { $0.key < $1.key }) {
             for point in [record.from, record.to] {
                 guard let point, var frontier = Frontier(token: point.frontier) else { continue }
-                if let fold, let sink: Relation = fold.catalog[id] {
-                    frontier = fold.part(of: frontier, since: sink.sequence >> 16)
+                if let controlState, let sink: Relation = controlState.catalog[id] {
+                    frontier = controlState.part(of: frontier, since: sink.sequence >> 16)
                 }
                 var stop: SinkStop =
                     stops[point.epoch]

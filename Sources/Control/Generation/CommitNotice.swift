@@ -3,7 +3,7 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// The driver's news to the other nodes when an epoch is committed, or during a replay.
+/// The driver's update to the other nodes when an epoch is committed, or during a replay.
 package struct CommitNotice: Sendable, Codable, Hashable {
     package var generation: Generation
     /// The control version that the ids in `activeSince` belong to.

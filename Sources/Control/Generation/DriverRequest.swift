@@ -10,7 +10,7 @@ package struct ChangeRequest: Sendable, Hashable {
     package var access: [AccessOperation]?
     /// See ``ControlRecord/Change/history``.
     package var history: HistoryLink?
-    /// The node that the client asked, as its life. nil without a cluster.
+    /// The node that the client asked, as its incarnation. nil without a cluster.
     package var askedOf: Incarnation?
     /// The hold under which the change was checked. The change is a conflict if that hold has ended.
     package var inputHolder: UInt64?

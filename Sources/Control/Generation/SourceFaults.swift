@@ -4,44 +4,47 @@ internal import Log
 /// Which sources have stopped, and which relations could not be built.
 extension EpochProgress {
     /// Why a relation cannot answer. nil if it can.
-    package func lostReason(_ id: RelationID, _ fold: ControlState) -> String? {
+    package func lostReason(_ id: RelationID, _ controlState: ControlState) -> String? {
         if let message = failedBuilds[id] { return message }
-        guard let lost = stoppedTables(under: id, fold).first(where: { $0.source.isLost }) else { return nil }
-        return "its source \"\(fold.catalog.name(of: lost.table))\" has stopped: \(lost.source.message)"
+        guard let lost = stoppedTables(under: id, controlState).first(where: { $0.source.isLost }) else { return nil }
+        return "its source \"\(controlState.catalog.name(of: lost.table))\" has stopped: \(lost.source.message)"
     }
 
     /// Refuses a relation that cannot answer.
-    package func checkNotLost(_ id: RelationID, _ fold: ControlState) throws(CoordinationError) {
-        guard let reason = lostReason(id, fold) else { return }
-        throw CoordinationError(.sourceFailed, "\"\(fold.catalog.name(of: id))\" cannot be queried: \(reason)")
+    package func checkNotLost(_ id: RelationID, _ controlState: ControlState) throws(CoordinationError) {
+        guard let reason = lostReason(id, controlState) else { return }
+        throw CoordinationError(.sourceFailed, "\"\(controlState.catalog.name(of: id))\" cannot be queried: \(reason)")
     }
 
     /// Refuses new relations that would read sources that cannot be read again.
-    package func checkReadable(_ deployments: [Deployment], _ fold: ControlState) throws(CoordinationError) {
-        let heirs = Set(deployments.map(\.relation).filter { $0.inheritance != nil }.map(\.id))
-        if let table = fold.cutTable(neededBy: deployments.flatMap(\.graph.nodes), fold.catalog, besides: heirs) {
-            throw CoordinationError(.refused, fold.cutReason(table))
+    package func checkReadable(_ deployments: [Deployment], _ controlState: ControlState) throws(CoordinationError) {
+        let successors = Set(deployments.map(\.relation).filter { $0.inheritance != nil }.map(\.id))
+        if let table = controlState.cutTable(
+            neededBy: deployments.flatMap(\.graph.nodes), controlState.catalog, besides: successors)
+        {
+            throw CoordinationError(.refused, controlState.cutReason(table))
         }
         for deployment in deployments {
-            if let schema: TableSchema = deployment.relation.schema, let topic = fold.topics[schema.topic],
+            if let schema: TableSchema = deployment.relation.schema, let topic = controlState.topics[schema.topic],
                 let source = stoppedSources[topic.frontierName]
             {
                 throw CoordinationError(
                     .sourceFailed, "topic \"\(schema.topic)\" cannot be read again: \(source.message)")
             }
             for id in deployment.relation.dependencies {
-                if let reason = lostReason(id, fold) {
+                if let reason = lostReason(id, controlState) {
                     throw CoordinationError(
-                        .sourceFailed, "\"\(fold.catalog.name(of: id))\" cannot be read: \(reason)")
+                        .sourceFailed, "\"\(controlState.catalog.name(of: id))\" cannot be read: \(reason)")
                 }
-                guard let relation = fold.catalog[id] else { continue }
+                guard let relation = controlState.catalog[id] else { continue }
                 // A stale view's rows are correct as far as they go. A table would have to be read again from its
                 // start.
                 if relation.isQueryable { continue }
-                if let stopped = stoppedTables(under: id, fold).first {
+                if let stopped = stoppedTables(under: id, controlState).first {
                     throw CoordinationError(
                         .sourceFailed,
-                        "\"\(fold.catalog.name(of: stopped.table))\" cannot be read again: \(stopped.source.message)")
+                        "\"\(controlState.catalog.name(of: stopped.table))\" cannot be read again: \(stopped.source.message)"
+                    )
                 }
             }
         }

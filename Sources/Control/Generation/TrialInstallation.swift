@@ -9,7 +9,7 @@ extension ControlState {
             GraphNode(id: $0.id, kind: .source(table: $0.owner), inputs: [], types: $0.types, owner: $0.owner)
         }
         do throws(GraphError) {
-            try Worker(index: 0, workerCount: 1).install(inputs + new, outlets: TrialOutlets())
+            try Worker(index: 0, workerCount: 1).install(inputs + new, rowOutputs: TrialOutputs())
             return nil
         } catch {
             return error
@@ -18,12 +18,12 @@ extension ControlState {
 }
 
 /// Takes the rows of a trial installation. There are none.
-private final class TrialOutlets: OutletProvider {
-    private final class Nowhere: Outlet {
+private final class TrialOutputs: OutputProvider {
+    private final class DiscardOutput: RowOutput {
         func consume(_ delta: Delta) {}
     }
 
-    func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { Nowhere() }
-    func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { Nowhere() }
-    func errorOutlet(owner: RelationID) -> any Outlet { Nowhere() }
+    func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput { DiscardOutput() }
+    func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput { DiscardOutput() }
+    func errorOutput(owner: RelationID) -> any RowOutput { DiscardOutput() }
 }

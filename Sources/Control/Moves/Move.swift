@@ -6,7 +6,7 @@ extension WireVersions {
     package static let moves: Int = 12
 }
 
-/// A change of the assignment that is under way while epochs run. The leader plans it, and the driver carries it out.
+/// A change of the assignment that is under way while epochs run. The coordinator plans it, and the driver carries it out.
 package struct Move: Hashable, Sendable, Codable {
     /// The offset of its plan's record.
     package var number: Int64
@@ -22,7 +22,7 @@ package struct Move: Hashable, Sendable, Codable {
 }
 
 extension ClusterRecord {
-    /// The leader wants this assignment. It replaces a move that is under way.
+    /// The coordinator wants this assignment. It replaces a move that is under way.
     package struct Plan: Hashable, Sendable, Codable {
         package var target: Assignment
         package var author: Incarnation

@@ -39,18 +39,20 @@ struct VNodeMoves: Sendable {
     private static let firstParts: Int = 16
     private static let tellInterval: Int64 = 500_000
     /// So long a backfill without checkpoints may hold a move up, in microseconds. Then it begins again after the move.
-    private static let joinPatience: Int64 = 600_000_000
-    private static let drainPatience: Int64 = 5_000_000
+    private static let joinTimeout: Int64 = 600_000_000
+    private static let drainTimeout: Int64 = 5_000_000
 
     /// While this is so, some rows are not where a snapshot or a new view would look for them.
-    func displacesRows(_ lane: MainLane) -> Bool { isSpreading || lane.split != nil }
+    func displacesRows(_ dataflow: MainDataflow) -> Bool { isSpreading || dataflow.split != nil }
 
     private var isSpreading: Bool { !unspread.isEmpty }
 
-    mutating func open(_ opening: EpochDriver.Opening, _ lane: MainLane, _ fold: ControlState) {
-        guard let own: Assignment = fold.cluster.assignment, own.generation == lane.generation else { return }
+    mutating func open(_ opening: EpochDriver.Opening, _ dataflow: MainDataflow, _ controlState: ControlState) {
+        guard let own: Assignment = controlState.cluster.assignment, own.generation == dataflow.generation else {
+            return
+        }
         assignment = own
-        driver = fold.cluster.driver
+        driver = controlState.cluster.driver
         guard let start: SnapshotStart = opening.snapshot, let keepers: [NodeID] = start.handover?.keepers else {
             return
         }
@@ -58,53 +60,54 @@ struct VNodeMoves: Sendable {
         first = MoveOrder(.copy(from: own.owners[0], to: new))
         guard start.source.isSpreadFurther == true else { return }
         unspread = 0..<VNode.partCount
-        spreadsAtOnce = StateMove.isNested(start.spread.subtracting(start.source.spread ?? []), in: fold.nodes)
+        spreadsAtOnce = StateMove.isNested(start.spread.subtracting(start.source.spread ?? []), in: controlState.nodes)
     }
 
-    private func move(_ fold: ControlState) -> Move? {
-        fold.cluster.generation == assignment?.generation ? fold.move : nil
+    private func move(_ controlState: ControlState) -> Move? {
+        controlState.cluster.generation == assignment?.generation ? controlState.move : nil
     }
 
-    private func leavers(_ fold: ControlState) -> Set<Int> {
-        guard let workers: [WorkerID] = assignment?.workers, let staying = move(fold).map({ Set($0.target.workers) })
+    private func leavers(_ controlState: ControlState) -> Set<Int> {
+        guard let workers: [WorkerID] = assignment?.workers,
+            let staying = move(controlState).map({ Set($0.target.workers) })
         else { return [] }
         return Set(workers.indices.filter { !staying.contains(workers[$0]) })
     }
 
     /// nil if nothing is left to do.
-    private func action(_ lane: MainLane, _ fold: ControlState) -> MoveOrder.Action? {
+    private func action(_ dataflow: MainDataflow, _ controlState: ControlState) -> MoveOrder.Action? {
         guard let assignment else { return nil }
         if isSpreading {
             let all = Set(assignment.workers.indices)
             return prepared == all ? .spread(spreadsAtOnce ? unspread : unspread.prefix(partsPerStep)) : .prepare(all)
         }
         // Whatever the plan has become meanwhile.
-        if let split: VNode.Split = lane.split {
-            return transfer([split.vnode: Int(split.taker)], from: split.end, assignment, fold)
+        if let split: VNode.Split = dataflow.split {
+            return transfer([split.vnode: Int(split.taker)], from: split.end, assignment, controlState)
         }
-        guard let target: Assignment = move(fold)?.target else { return nil }
-        guard fold.cluster.lead == driver, Set(assignment.nodes).isSuperset(of: target.nodes),
+        guard let target: Assignment = move(controlState)?.target else { return nil }
+        guard controlState.cluster.lead == driver, Set(assignment.nodes).isSuperset(of: target.nodes),
             let wanted: [Int] = target.owners(among: assignment.workers)
         else { return .pause(leaving: []) }
         guard !target.hasSameOwners(as: assignment) else { return nil }
         // Only a new graph can have the exchanges that spread rows.
-        guard StateMove(fold.nodes).spread.intersection(lane.nodes).isSubset(of: lane.spread) else {
+        guard StateMove(controlState.nodes).spread.intersection(dataflow.nodes).isSubset(of: dataflow.spread) else {
             return .pause(leaving: [])
         }
         let due: [Int] = wanted.indices.filter { wanted[$0] != assignment.owners[$0] }
         guard !due.isEmpty else {
-            let leaving: Set<Int> = leavers(fold)
+            let leaving: Set<Int> = leavers(controlState)
             return leaving.isSubset(of: emptied) ? .pause(leaving: leaving) : .empty(leaving)
         }
         let givers = Set(due.map { assignment.owners[$0] })
         guard givers.isSubset(of: prepared) else { return .prepare(givers) }
         let next: ArraySlice<Int> = due.prefix(max(1, partsPerStep / VNode.partsEach))
         let takers = Dictionary(uniqueKeysWithValues: next.map { ($0, wanted[$0]) })
-        return transfer(takers, from: due[0] * VNode.partsEach, assignment, fold)
+        return transfer(takers, from: due[0] * VNode.partsEach, assignment, controlState)
     }
 
     /// Gives vnodes to their `takers`. If the first one is too large, only some of its parts go, from `start` on.
-    private func transfer(_ takers: [Int: Int], from start: Int, _ assignment: Assignment, _ fold: ControlState)
+    private func transfer(_ takers: [Int: Int], from start: Int, _ assignment: Assignment, _ controlState: ControlState)
         -> MoveOrder.Action
     {
         let (vnode, done) = start.quotientAndRemainder(dividingBy: VNode.partsEach)
@@ -116,7 +119,7 @@ struct VNodeMoves: Sendable {
         for (vnode, taker) in takers { owners[vnode] = taker }
         return .transfer(
             owners: KeyOwners(owners.map { Int32($0) }),
-            isLast: owners == move(fold)?.target.owners(among: assignment.workers))
+            isLast: owners == move(controlState)?.target.owners(among: assignment.workers))
     }
 
     // MARK: Between two epochs
@@ -124,41 +127,43 @@ struct VNodeMoves: Sendable {
     /// Asks for an epoch if a step is due, and tells the log how far it is. Returns when to look again.
     ///
     /// - Parameter isFree: whether other work allows a step.
-    mutating func review(isFree: Bool, isAmending: Bool, _ lane: inout MainLane, _ pass: inout Pass) -> Instant? {
-        guard displacesRows(lane) || move(pass.fold) != nil else {
-            lane.checkpoints.held = nil
+    mutating func review(isFree: Bool, isAmending: Bool, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Instant?
+    {
+        guard displacesRows(dataflow) || move(pass.controlState) != nil else {
+            dataflow.checkpoints.held = nil
             blockedSince = nil
             return nil
         }
-        let hasWork = action(lane, pass.fold) != nil
-        lane.checkpoints.held = hasWork && !isAmending ? lane.checkpoints.held ?? [] : nil
-        blockedSince = hasWork && !isAmending && !lane.backfills.isEmpty ? blockedSince ?? pass.now : nil
+        let hasWork = action(dataflow, pass.controlState) != nil
+        dataflow.checkpoints.held = hasWork && !isAmending ? dataflow.checkpoints.held ?? [] : nil
+        blockedSince = hasWork && !isAmending && !dataflow.backfills.isEmpty ? blockedSince ?? pass.now : nil
         var obstacle: String? = hasWork && isAmending ? "an amendment has not switched yet" : nil
         if let blockedSince, pass.now - blockedSince >= Self.tellInterval {
-            let ids = Set(lane.backfills.values.flatMap(\.ids))
+            let ids = Set(dataflow.backfills.values.flatMap(\.ids))
             obstacle =
                 ids.isEmpty
                 ? "a REPLAY is running"
-                : "views are being built: \(pass.fold.catalog.names(of: ids).prefix(3).joined(separator: ", "))"
+                : "views are being built: \(pass.controlState.catalog.names(of: ids).prefix(3).joined(separator: ", "))"
             let isJoin =
-                pass.fold.cluster.lead == driver
-                && Set(move(pass.fold)?.target.nodes ?? []).isSuperset(of: assignment?.nodes ?? [])
-            if pass.now - blockedSince >= (isJoin ? Self.joinPatience : Self.drainPatience) {
-                lane.checkpoints.held?.formUnion(lane.backfills.values.flatMap(\.names))
-                lane.abortBackfills(.outdated) { !$0.hasCheckpoints }
+                pass.controlState.cluster.lead == driver
+                && Set(move(pass.controlState)?.target.nodes ?? []).isSuperset(of: assignment?.nodes ?? [])
+            if pass.now - blockedSince >= (isJoin ? Self.joinTimeout : Self.drainTimeout) {
+                dataflow.checkpoints.held?.formUnion(dataflow.backfills.values.flatMap(\.names))
+                dataflow.abortBackfills(.outdated) { !$0.hasCheckpoints }
             }
         }
         tell(isDone: !hasWork, obstacle: obstacle, &pass)
-        guard hasWork, isFree, lane.backfills.isEmpty else { return pass.now + Self.tellInterval }
-        if pass.now >= restsUntil { lane.isForced = true }
+        guard hasWork, isFree, dataflow.backfills.isEmpty else { return pass.now + Self.tellInterval }
+        if pass.now >= restsUntil { dataflow.isForced = true }
         return restsUntil
     }
 
     private mutating func tell(isDone: Bool, obstacle: String?, _ pass: inout Pass) {
-        guard let move: Move = move(pass.fold), var record: ClusterRecord.Moved = record, let due: Instant = tellsAt,
+        guard let move: Move = move(pass.controlState), var record: ClusterRecord.Moved = record,
+            let due: Instant = tellsAt,
             isDone
                 || pass.now >= due
-                    && (obstacle != move.obstacle || record.owners != pass.fold.cluster.assignment?.owners)
+                    && (obstacle != move.obstacle || record.owners != pass.controlState.cluster.assignment?.owners)
         else { return }
         record.done = isDone ? move.number : nil
         record.obstacle = obstacle
@@ -181,18 +186,19 @@ struct VNodeMoves: Sendable {
     // MARK: Epochs
 
     /// What the epoch that begins does for the move. A large one can carry more.
-    mutating func order(records: Int64, _ lane: inout MainLane, _ pass: Pass) -> MoveOrder? {
-        guard lane.backfills.isEmpty, pass.now >= restsUntil, let action = action(lane, pass.fold) else { return nil }
+    mutating func order(records: Int64, _ dataflow: inout MainDataflow, _ pass: Pass) -> MoveOrder? {
+        guard dataflow.backfills.isEmpty, pass.now >= restsUntil, let action = action(dataflow, pass.controlState)
+        else { return nil }
         // Workers that leave still read their partitions, so their portions must outgrow that.
         var order = MoveOrder(action, rows: Self.stepRows + Int(records) + 64 * emptyingSteps)
-        order.leaving = leavers(pass.fold)
+        order.leaving = leavers(pass.controlState)
         running = (order, pass.now)
-        lane.movedAt = lane.clock.epoch
+        dataflow.movedAt = dataflow.clock.epoch
         return order
     }
 
     /// An epoch is committed. Returns its order, if it had one.
-    mutating func committed(_ reports: [StepReport], _ lane: inout MainLane, _ pass: Pass) -> MoveOrder? {
+    mutating func committed(_ reports: [StepReport], _ dataflow: inout MainDataflow, _ pass: Pass) -> MoveOrder? {
         guard let (order, began) = running.take() else { return nil }
         // New rows get at least half of the time.
         restsUntil = pass.now + min(pass.now - began, Self.tellInterval)
@@ -207,11 +213,11 @@ struct VNodeMoves: Sendable {
             if !isSpreading { partsPerStep = Self.firstParts }
         case .transfer(let owners, let isLast):
             let whole: Int = zip(owners.vnodes, assignment?.owners ?? []).count { $0 != $1 }
-            let more: Int = (owners.split?.moved.count ?? 0) - (lane.split?.moved.count ?? 0)
+            let more: Int = (owners.split?.moved.count ?? 0) - (dataflow.split?.moved.count ?? 0)
             adapt(to: moved, parts: whole * VNode.partsEach + more, rows: order.rows)
             assignment?.owners = owners.vnodes.map { Int($0) }
-            lane.owners = owners.vnodes
-            lane.split = owners.split
+            dataflow.owners = owners.vnodes
+            dataflow.split = owners.split
             guard isLast else { break }
             prepared = []
             partsPerStep = Self.firstParts
@@ -230,9 +236,9 @@ struct VNodeMoves: Sendable {
         partsPerStep = max(1, min(parts * wanted / sent, max(partsPerStep, 4 * parts)))
     }
 
-    /// The workers have paused. The leader begins the next generation once it has read this.
+    /// The workers have paused. The coordinator begins the next generation once it has read this.
     func handOver(
-        _ manifest: SnapshotManifest, _ snapshots: SnapshotClock, leaving: Set<Int>, _ lane: MainLane,
+        _ manifest: SnapshotManifest, _ snapshots: SnapshotClock, leaving: Set<Int>, _ dataflow: MainDataflow,
         _ pass: inout Pass
     ) {
         guard let assignment, var record else { return }
@@ -240,20 +246,20 @@ struct VNodeMoves: Sendable {
             assignment.workers[$0]
         }
         let nodes = Set(assignment.nodes)
-        let joining: [WorkerID] = move(pass.fold)?.target.workers.filter { !nodes.contains($0.node) } ?? []
+        let joining: [WorkerID] = move(pass.controlState)?.target.workers.filter { !nodes.contains($0.node) } ?? []
         let workers: [WorkerID] = (staying + joining).sorted()
         let next = Assignment(
             generation: assignment.generation + 1, workers: workers, owners: assignment.owners(among: workers) ?? [],
             start: StartingPoint(epoch: manifest.epoch, snapshot: nil))
         var handover = Handover(
-            generation: assignment.generation, manifest: manifest, content: lane.snapshotContent,
+            generation: assignment.generation, manifest: manifest, content: dataflow.snapshotContent,
             keepers: next.nodes.filter(nodes.contains))
         handover.content.owners = next.owners.map { Int32($0) }
         let places = Dictionary(uniqueKeysWithValues: zip(assignment.workers, 0...))
         if !snapshots.isDamaged {
-            handover.chain = snapshots.chain.handedOver(to: workers.map { places[$0] }, pass.fold)
+            handover.chain = snapshots.chain.handedOver(to: workers.map { places[$0] }, pass.controlState)
         }
-        handover.isCaughtUp = lane.catchUp.isDone
+        handover.isCaughtUp = dataflow.catchUp.isDone
         record.next = next
         pass.effects.append(.noteMove(record, handover))
     }

@@ -21,10 +21,10 @@ package struct Activation: Sendable {
     var versions: [RelationID: RelationID]?
     /// The catalog right after the record.
     let catalog: CatalogState
-    /// For a sink: the lane that has left changes for it, and how far these reach. Without a lane, a checkpoint has them.
-    var departed: (lane: LaneID?, progress: Resumption.Progress)?
-    /// See ``Deployment/splice``.
-    var slice: Splice?
+    /// For a sink: the dataflow that has left changes for it, and how far these reach. Without a dataflow, a checkpoint has them.
+    var departed: (dataflow: DataflowID?, progress: Resumption.Progress)?
+    /// See ``Deployment/partialBackfill``.
+    var slice: PartialBackfill?
     /// Whether shared operators must run again, to find their row errors.
     var repeatsErrors: Bool = false
 
@@ -40,7 +40,7 @@ package struct Activation: Sendable {
             }
             let dropped: [RelationID] = made.operations.dropped.filter { before.catalog[$0] != nil }
             versions = made.operations.versions
-            slice = made.operations.deployments.lazy.compactMap(\.splice).first
+            slice = made.operations.deployments.lazy.compactMap(\.partialBackfill).first
             let waits: Bool = !created.isEmpty || versions != nil
             guard waits || !dropped.isEmpty else { return nil }
             // Nodes that other relations share stay.
@@ -52,23 +52,25 @@ package struct Activation: Sendable {
             let ids = before.idle.subtracting(after.idle)
             guard !ids.isEmpty else { return nil }
             change = .build(ids.sorted(), after.missing(ids, beside: after.idle))
-        case .cluster, .state, .suspend, .snapshot, .trim, .trap, .access, .phases:
+        case .cluster, .state, .suspend, .snapshot, .trim, .crash, .access, .phases:
             return nil
         }
     }
 
     /// Existing relations that have no operators. The `others` have none either, and neither have their readers, also those
     /// that were created meanwhile.
-    init(backfilling ids: Set<RelationID>, beside others: Set<RelationID>, version: Int64, _ fold: ControlState) {
+    init(backfilling ids: Set<RelationID>, beside others: Set<RelationID>, version: Int64, _ controlState: ControlState)
+    {
         self.version = version
-        catalog = fold.catalog
+        catalog = controlState.catalog
         change = .build(
-            ids.sorted(), fold.missing(ids, beside: others.union(fold.dependents(of: ids).subtracting(ids))))
+            ids.sorted(),
+            controlState.missing(ids, beside: others.union(controlState.dependents(of: ids).subtracting(ids))))
     }
 
     /// The relations of a backfill that has ended without them.
-    init(again backfill: Backfill, _ fold: ControlState) {
-        self.init(backfilling: backfill.ids, beside: fold.idle, version: backfill.version, fold)
+    init(again backfill: Backfill, _ controlState: ControlState) {
+        self.init(backfilling: backfill.ids, beside: controlState.idle, version: backfill.version, controlState)
         repeatsErrors = backfill.hasMetErrors
     }
 

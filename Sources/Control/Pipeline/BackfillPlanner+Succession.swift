@@ -7,24 +7,24 @@ internal import Log
 extension BackfillPlanner {
     /// nil unless the change has only one such table, and it can begin so.
     func decide(forSuccessor nodes: [GraphNode]) -> Decision? {
-        guard change.slice == nil, change.ids.count == 1, let table: Relation = fold.catalog[change.ids[0]],
-            !lane.has(table.id), let schema: TableSchema = table.schema
+        guard change.slice == nil, change.ids.count == 1, let table: Relation = controlState.catalog[change.ids[0]],
+            !dataflow.has(table.id), let schema: TableSchema = table.schema
         else { return nil }
-        let succession = TableSuccession(table, lane, fold)
+        let succession = TableSuccession(table, dataflow, controlState)
         guard schema.primaryKey.isEmpty else {
             return succession.flatMap { borrow(nodes, after: $0) } ?? backfill(nodes, of: table, after: succession)
         }
-        guard let succession, succession.agrees(below: lane.clock.frontier), let source = source(after: succession)
+        guard let succession, succession.agrees(below: dataflow.clock.frontier), let source = source(after: succession)
         else { return nil }
-        return .install(LaneSetup(nodes: nodes, sources: [source]), reading: [:])
+        return .install(DataflowSetup(nodes: nodes, sources: [source]), reading: [:])
     }
 
     /// Reads the topic for the new version, from where the former one is.
-    private func source(after succession: TableSuccession) -> LaneSetup.Source? {
+    private func source(after succession: TableSuccession) -> DataflowSetup.Source? {
         guard let own = succession.topic.tables.first(where: { $0.schema.id == succession.table.id }) else {
             return nil
         }
-        var source = LaneSetup.Source(succession.topic, tables: [own])
+        var source = DataflowSetup.Source(succession.topic, tables: [own])
         source.tables[0].predecessor = succession.former.id
         return source
     }
@@ -36,17 +36,18 @@ extension BackfillPlanner {
 
     /// The new version borrows the former one's rows. First it reads the newest records again, if some have a field for an added column.
     private func borrow(_ nodes: [GraphNode], after succession: TableSuccession) -> Decision? {
-        guard succession.agrees(below: lane.clock.frontier), var source: LaneSetup.Source = source(after: succession),
-            let loan: StateLoan = StateLoans(lane: lane, fold: fold).loan(after: succession)
+        guard succession.agrees(below: dataflow.clock.frontier),
+            var source: DataflowSetup.Source = source(after: succession),
+            let lease: StateLease = StateLeases(dataflow: dataflow, controlState: controlState).lease(after: succession)
         else { return nil }
-        source.tables[0].loan = loan
+        source.tables[0].lease = lease
         switch succession.addedFields {
         case .any: return nil
-        case .none: return .install(LaneSetup(nodes: nodes, sources: [source]), reading: [:])
+        case .none: return .install(DataflowSetup(nodes: nodes, sources: [source]), reading: [:])
         case .behind(let reports):
             // A version that is built again may have failed at just this.
-            guard case .deploy = change.change, loan.mayHaveOwnValues(fold),
-                lane.sources.reports.all(of: succession.former.id).recordCount - reports.recordCount
+            guard case .deploy = change.change, lease.mayHaveOwnValues(controlState),
+                dataflow.sources.reports.all(of: succession.former.id).recordCount - reports.recordCount
                     <= Self.rereadRecordsMax
             else { return nil }
             for var report in reports {
@@ -59,8 +60,8 @@ extension BackfillPlanner {
             guard succession.topic.trimmed.allSatisfy({ $0.value <= source.tables[0].start[$0.key] ?? 0 }) else {
                 return nil
             }
-            let setup = LaneSetup(nodes: nodes, sources: [source], .replay(LaneSetup.Replay()))
-            var backfill: Backfill = backfill(lane.replay(setup), of: succession.table)
+            let setup = DataflowSetup(nodes: nodes, sources: [source], .replay(DataflowSetup.Replay()))
+            var backfill: Backfill = backfill(dataflow.replay(setup), of: succession.table)
             backfill.hasCheckpoints = false
             return .backfill(backfill)
         }
@@ -71,43 +72,46 @@ extension BackfillPlanner {
 
     /// The table begins with its rows in a snapshot, or with those of its former version, and reads only the records behind these.
     private func backfill(_ nodes: [GraphNode], of table: Relation, after succession: TableSuccession?) -> Decision? {
-        guard let topic: ControlState.Topic = fold.topics(of: [table.id]).first,
+        guard let topic: ControlState.Topic = controlState.topics(of: [table.id]).first,
             succession != nil || topic.plan.origin.isStored,
             // A snapshot may have dead letters that were dismissed since.
             table.schema?.amendments?.contains(where: { $0.kind == .dismiss }) != true
         else { return nil }
-        let planner = ResumePlanner(lane: lane, badSnapshots: queue.badSnapshots, fold: fold)
+        let planner = ResumePlanner(dataflow: dataflow, badSnapshots: queue.badSnapshots, controlState: controlState)
         let snapshot: SnapshotManifest? = planner.snapshots(for: table.id).first { snapshot in
-            guard !lane.doubtedSnapshots.contains(snapshot.epoch), let frontier: Frontier = fold.frontier(of: snapshot),
+            guard !dataflow.doubtedSnapshots.contains(snapshot.epoch),
+                let frontier: Frontier = controlState.frontier(of: snapshot),
                 topic.trimmed.allSatisfy({ frontier[TopicPartition(topic.frontierName, $0.key)] >= $0.value })
             else { return false }
             if snapshot.keeps(table) { return true }
-            guard let heir: Inheritance = fold.inheritance(of: table.id, from: snapshot) else { return false }
+            guard let successor: Inheritance = controlState.inheritance(of: table.id, from: snapshot) else {
+                return false
+            }
             // State that lies on disk may not fit into memory, where values are computed.
-            return (snapshot.cold == nil || heir.columnOrigins != nil)
+            return (snapshot.cold == nil || successor.columnOrigins != nil)
                 && succession?.hasOnlyConstants(below: frontier) == true
         }
         guard let snapshot else { return succession.map(awaitsSnapshot) == true ? .awaitSnapshot : nil }
         var replay: Replay
         do throws(Replay.Lost) {
-            replay = try lane.replay(nodes, from: .snapshot(snapshot), own: [table.id], fold)
+            replay = try dataflow.replay(nodes, from: .snapshot(snapshot), own: [table.id], controlState)
         } catch { return nil }
-        var baseline = LaneSetup.Baseline(epoch: snapshot.epoch, cuts: [:])
-        baseline.heirs = fold.heirs(among: [table.id], of: snapshot)
+        var baseline = DataflowSetup.Baseline(epoch: snapshot.epoch, cuts: [:])
+        baseline.successors = controlState.successors(among: [table.id], of: snapshot)
         replay.setup.replay?.start = .snapshot(baseline)
-        let moved: [Int] = (baseline.heirs?[table.id]?.operators ?? [:]).filter {
-            lane.spread.contains(OperatorID($0.value))
+        let moved: [Int] = (baseline.successors?[table.id]?.operators ?? [:]).filter {
+            dataflow.spread.contains(OperatorID($0.value))
         }.map(\.key)
-        replay.setup.place(asIn: lane.spread.union(moved.map { OperatorID($0) }))
+        replay.setup.place(asIn: dataflow.spread.union(moved.map { OperatorID($0) }))
         return .backfill(backfill(replay, of: table))
     }
 
     /// Whether the next snapshot will spare the new version many records.
     private func awaitsSnapshot(for succession: TableSuccession) -> Bool {
-        getsSnapshots && lane.runs(succession.former.id)
-            && fold.snapshots.last?.controlVersion ?? .min < succession.table.sequence >> 16
-            && lane.sources.reports.all(of: succession.former.id).recordCount >= Self.recordsWorthSnapshot
-            && succession.hasOnlyConstants(below: lane.clock.frontier)
+        getsSnapshots && dataflow.runs(succession.former.id)
+            && controlState.snapshots.last?.controlVersion ?? .min < succession.table.sequence >> 16
+            && dataflow.sources.reports.all(of: succession.former.id).recordCount >= Self.recordsWorthSnapshot
+            && succession.hasOnlyConstants(below: dataflow.clock.frontier)
     }
 
     private func backfill(_ replay: Replay, of table: Relation) -> Backfill {

@@ -8,15 +8,15 @@ struct BackfillPlanner {
     enum Decision {
         /// For relations that are being built, or for a sink's log.
         case wait
-        /// They need no record that was read already. The main lane gets them at once, and feeds in these views.
-        case install(LaneSetup, reading: [RelationID: GraphInputs.Seed])
+        /// They need no record that was read already. The main dataflow gets them at once, and feeds in these views.
+        case install(DataflowSetup, reading: [RelationID: GraphInputs.Seed])
         case backfill(Backfill)
-        /// Some operators come first, with the state of their twins. The change waits for them.
-        case twinsFirst(Backfill)
+        /// Some operators come first, with the state of their equivalents. The change waits for them.
+        case equivalentsFirst(Backfill)
         /// For state that only the next snapshot will have.
         case awaitSnapshot
         /// It reads these tables, which only borrow their rows so far.
-        case endLoans(Set<RelationID>)
+        case endLeases(Set<RelationID>)
         /// These go together. The others follow in a change of their own.
         case first(Set<RelationID>)
         /// The others were suspended, dropped or built meanwhile.
@@ -27,10 +27,10 @@ struct BackfillPlanner {
     }
 
     let change: Activation
-    let lane: MainLane
+    let dataflow: MainDataflow
     let queue: ChangeQueue
-    let sinks: SinkRoster
-    let fold: ControlState
+    let sinks: ActiveSinks
+    let controlState: ControlState
     /// Whether a snapshot that is asked for can be expected.
     let getsSnapshots: Bool
 
@@ -48,21 +48,23 @@ struct BackfillPlanner {
 
     /// Empty unless the relation is a sink that has written something.
     private func endsOfLastBatch(of id: RelationID) -> [Epoch] {
-        guard let sink = fold.catalog[id].flatMap({ SinkDefinition($0, fold.catalog) }),
+        guard let sink = controlState.catalog[id].flatMap({ SinkDefinition($0, controlState.catalog) }),
             case .resting(let last)? = sinks.states[sink.id], let batch: SinkRecord = sink.written(last)
         else { return [] }
         return [batch.from?.epoch, batch.to.epoch].compactMap { $0 }
     }
 
-    /// `new` are the operators that the main lane lacks.
+    /// `new` are the operators that the main dataflow lacks.
     private func decide(_ given: [GraphNode], resuming resumption: Resumption?) -> Decision {
         let new: [GraphNode] = withOrphans(given)
         let inputs = GraphInputs(of: new, change.catalog)
         if let decision: Decision = decide(lacking: inputs) { return decision }
         if let resumption { return backfill(new, on: resumption) }
-        if let table: RelationID = fold.cutTable(neededBy: new, change.catalog) { return .fail(fold.cutReason(table)) }
+        if let table: RelationID = controlState.cutTable(neededBy: new, change.catalog) {
+            return .fail(controlState.cutReason(table))
+        }
         let sharesState = change.ids.contains { change.catalog[$0]?.sharesState == true } || inputs.passesViews
-        if let reach: Supply.Reach = sharesState ? .all : reach(for: new, inputs),
+        if let reach: ImportPlan.Reach = sharesState ? .all : reach(for: new, inputs),
             let decision: Decision = backfillFromState(new, inputs, reach)
         {
             return decision
@@ -70,40 +72,40 @@ struct BackfillPlanner {
         let own: Set<RelationID> = change.tables
         // Shared operators may have rows even before the first record, such as a count of nothing.
         guard inputs.shared.isEmpty, !wereRead(inputs.tables.union(own)) else { return backfillFromLog(new, inputs) }
-        var setup = LaneSetup(
-            nodes: new, sources: [], .live(inherited: change.departed?.lane.map { [change.ids[0]: $0] }))
-        for topic in fold.orderedTopics where fold.isRead(topic) {
-            let isNew: Bool = !lane.sources.read.contains(topic.frontierName)
+        var setup = DataflowSetup(
+            nodes: new, sources: [], .live(inherited: change.departed?.dataflow.map { [change.ids[0]: $0] }))
+        for topic in controlState.orderedTopics where controlState.isRead(topic) {
+            let isNew: Bool = !dataflow.sources.read.contains(topic.frontierName)
             // A table that is being backfilled brings its own feed. With a second one, its records would count twice.
             let tables: [ControlState.Topic.Table] = topic.tables.filter {
-                own.contains($0.schema.id) || isNew && lane.has($0.schema.id)
+                own.contains($0.schema.id) || isNew && dataflow.has($0.schema.id)
             }
-            if !tables.isEmpty { setup.sources.append(LaneSetup.Source(topic, tables: tables)) }
+            if !tables.isEmpty { setup.sources.append(DataflowSetup.Source(topic, tables: tables)) }
         }
         return .install(setup, reading: inputs.views)
     }
 
     /// These operators, and the shared ones that nobody else brings, because whoever was to bring them has gone.
     private func withOrphans(_ new: [GraphNode]) -> [GraphNode] {
-        let missing: Set<OperatorID> = GraphInputs(of: new, change.catalog).shared.subtracting(lane.nodes)
+        let missing: Set<OperatorID> = GraphInputs(of: new, change.catalog).shared.subtracting(dataflow.nodes)
         let orphans: Set<OperatorID> = missing.filter { !isComing($0) }
         return orphans.isEmpty ? new : change.catalog.nodes(among: orphans.union(new.map(\.id)))
     }
 
-    /// nil if the main lane has all inputs.
+    /// nil if the main dataflow has all inputs.
     private func decide(lacking inputs: GraphInputs, tablesMayBorrow: Bool = false) -> Decision? {
-        let missing: Set<RelationID> = inputs.tables.filter { !lane.has($0) }
-        if let id: RelationID = missing.union(inputs.views.keys.filter { !lane.runs($0) }).min() {
-            return (queue.failed[id] ?? fold.suspension(of: id)).map(Decision.failWithInput) ?? .wait
+        let missing: Set<RelationID> = inputs.tables.filter { !dataflow.has($0) }
+        if let id: RelationID = missing.union(inputs.views.keys.filter { !dataflow.runs($0) }).min() {
+            return (queue.failed[id] ?? controlState.suspension(of: id)).map(Decision.failWithInput) ?? .wait
         }
-        let borrowers: Set<RelationID> = tablesMayBorrow ? [] : inputs.tables.filter { !lane.runs($0) }
-        guard borrowers.isEmpty else { return .endLoans(borrowers) }
-        return inputs.shared.isSubset(of: lane.nodes) ? nil : .wait
+        let borrowers: Set<RelationID> = tablesMayBorrow ? [] : inputs.tables.filter { !dataflow.runs($0) }
+        guard borrowers.isEmpty else { return .endLeases(borrowers) }
+        return inputs.shared.isSubset(of: dataflow.nodes) ? nil : .wait
     }
 
     /// Whether other relations that are being built, or are to be, bring the operator.
     private func isComing(_ id: OperatorID) -> Bool {
-        let isBackfilled: Bool = lane.backfills.values.contains { backfill in
+        let isBackfilled: Bool = dataflow.backfills.values.contains { backfill in
             if case .cancelled? = backfill.aborted { return false }
             return backfill.nodes.contains(id)
         }
@@ -112,16 +114,16 @@ struct BackfillPlanner {
 
     /// Whether epochs have covered records that one of the tables must see.
     private func wereRead(_ tables: Set<RelationID>) -> Bool {
-        fold.topics(of: tables).contains { topic in
+        controlState.topics(of: tables).contains { topic in
             topic.tables.contains { table in
                 tables.contains(table.schema.id)
-                    && topic.partitions.contains { lane.clock.frontier[$0] > table.start[$0.partition] ?? 0 }
+                    && topic.partitions.contains { dataflow.clock.frontier[$0] > table.start[$0.partition] ?? 0 }
             }
         }
     }
 
     private func wereReadUnder(_ views: some Sequence<RelationID>) -> Bool {
-        wereRead(Set(views.flatMap { fold.tables(under: $0) }.map(\.id)))
+        wereRead(Set(views.flatMap { controlState.tables(under: $0) }.map(\.id)))
     }
 
     // MARK: As if they were new
@@ -139,9 +141,9 @@ struct BackfillPlanner {
     }
 
     /// Whose state new views start from. nil if they replay the log.
-    private func reach(for new: [GraphNode], _ inputs: GraphInputs) -> Supply.Reach? {
+    private func reach(for new: [GraphNode], _ inputs: GraphInputs) -> ImportPlan.Reach? {
         let catalog: CatalogState = change.catalog
-        // The rows of other views would otherwise come in one step of the main lane, for which all views wait.
+        // The rows of other views would otherwise come in one step of the main dataflow, for which all views wait.
         if change.slice == nil, !inputs.views.isEmpty, inputs.tables.isEmpty, inputs.shared.isEmpty,
             wereReadUnder(inputs.views.keys),
             change.ids.allSatisfy({ catalog[$0].map { $0.isQueryable && $0.schema == nil } == true })
@@ -150,18 +152,18 @@ struct BackfillPlanner {
         }
         guard change.slice == nil, wereRead(inputs.tables),
             change.ids.allSatisfy({
-                catalog[$0].map { $0.isQueryable && $0.schema == nil && $0.standby == nil } == true
+                catalog[$0].map { $0.isQueryable && $0.schema == nil && $0.inactive == nil } == true
             })
         else { return nil }
         let all: [GraphNode] = new + catalog.nodes(among: inputs.shared)
         // Watermarks come only with records.
         if all.contains(where: { if case .watermark = $0.kind { true } else { false } }) { return nil }
         guard all.allSatisfy({ !$0.kind.isLookup }) else { return nil }
-        let read: Set<RelationID> = Supply(for: new, catalog, reach: .tables).tables
-        // An index is copied while the main lane stands still. That pays only if it spares the log, and has the same rows.
-        if !read.isEmpty, !read.contains(where: { catalog[$0]?.lostRows != nil || fold.isCut($0) }),
+        let read: Set<RelationID> = ImportPlan(for: new, catalog, reach: .tables).tables
+        // An index is copied while the main dataflow stands still. That pays only if it spares the log, and has the same rows.
+        if !read.isEmpty, !read.contains(where: { catalog[$0]?.lostRows != nil || controlState.isCut($0) }),
             all.allSatisfy(\.kind.expiryTables.isEmpty),
-            Supply(for: new, catalog, reach: .tablesAndIndexes).tables.isEmpty
+            ImportPlan(for: new, catalog, reach: .tablesAndIndexes).tables.isEmpty
         {
             return .tablesAndIndexes
         }
@@ -169,22 +171,23 @@ struct BackfillPlanner {
             ? nil : .tables
     }
 
-    /// From the state of running operators: see ``Supply``. nil if they must replay the log after all.
-    private func backfillFromState(_ new: [GraphNode], _ inputs: GraphInputs, _ reach: Supply.Reach) -> Decision? {
+    /// From the state of running operators: see ``ImportPlan``. nil if they must replay the log after all.
+    private func backfillFromState(_ new: [GraphNode], _ inputs: GraphInputs, _ reach: ImportPlan.Reach) -> Decision? {
         let catalog: CatalogState = change.catalog
-        func find(repeatsErrors: Bool) -> Supply {
-            Supply(for: new, catalog, reach: reach, repeatsErrors: repeatsErrors) {
-                lane.nodes.contains($0.id) && !lane.spread.contains($0.id) && lane.has($0.owner)
+        func find(repeatsErrors: Bool) -> ImportPlan {
+            ImportPlan(for: new, catalog, reach: reach, repeatsErrors: repeatsErrors) {
+                dataflow.nodes.contains($0.id) && !dataflow.spread.contains($0.id) && dataflow.has($0.owner)
             }
         }
-        let supply: Supply = find(repeatsErrors: change.repeatsErrors)
-        if !supply.lost.isEmpty, let table = supply.tables.sorted().first(where: fold.isCut) {
-            return .fail(fold.cutReason(table))
+        let importPlan: ImportPlan = find(repeatsErrors: change.repeatsErrors)
+        if !importPlan.lost.isEmpty, let table = importPlan.tables.sorted().first(where: controlState.isCut) {
+            return .fail(controlState.cutReason(table))
         }
-        guard !supply.taps.isEmpty else { return nil }
-        // The rows of a copy would not lie where the main lane has them.
-        let tapped = Set(supply.taps.filter { $0.port != nil }.map(\.standIn))
-        if supply.copies.contains(where: { lane.spread.contains($0.id) && !tapped.isSuperset(of: $0.inputs) }) {
+        guard !importPlan.imports.isEmpty else { return nil }
+        // The rows of a copy would not lie where the main dataflow has them.
+        let imported = Set(importPlan.imports.filter { $0.port != nil }.map(\.standIn))
+        if importPlan.copies.contains(where: { dataflow.spread.contains($0.id) && !imported.isSuperset(of: $0.inputs) })
+        {
             guard reach == .all, inputs.passesViews || inputs.tables.contains(where: { catalog[$0]?.lostRows != nil })
             else {
                 return nil
@@ -194,65 +197,66 @@ struct BackfillPlanner {
             )
         }
         let owner: RelationID = change.ids[0]
-        let standIns: [GraphNode] = supply.taps.map {
+        let standIns: [GraphNode] = importPlan.imports.map {
             GraphNode(id: $0.standIn, kind: .scan(relation: owner), inputs: [], types: $0.types, owner: owner)
         }
         let views: [OperatorID] =
-            inputs.views.values.map(\.output) + supply.taps.compactMap { $0.view.flatMap { catalog[$0]?.node } }
-        let fromViews: Bool = supply.taps.contains { tap in
-            catalog.node(tap.node).flatMap { catalog[$0.owner]?.schema } == nil
+            inputs.views.values.map(\.output) + importPlan.imports.compactMap { $0.view.flatMap { catalog[$0]?.node } }
+        let fromViews: Bool = importPlan.imports.contains { stateImport in
+            catalog.node(stateImport.node).flatMap { catalog[$0.owner]?.schema } == nil
         }
-        let donors: [RelationID: Set<RelationID>]? = donors(of: supply)
-        let taps = Backfill.Taps(
+        let donors: [RelationID: Set<RelationID>]? = donors(of: importPlan)
+        let imports = Backfill.Imports(
             copiesErrors: donors != nil && !find(repeatsErrors: true).lost.isEmpty,
             holdsWatermarks: fromViews || new.contains { if case .watermark = $0.kind { true } else { false } })
         return backfill(
-            new, behind: catalog.nodes(ownedBy: supply.tables) + standIns + supply.copies,
-            from: .state(supply.taps, donors: donors),
-            shared: inputs.shared.union(views), taps: taps)
+            new, behind: catalog.nodes(ownedBy: importPlan.tables) + standIns + importPlan.copies,
+            from: .state(importPlan.imports, donors: donors),
+            shared: inputs.shared.union(views), imports: imports)
     }
 
-    /// See ``LaneSetup/Start``.
-    private func donors(of supply: Supply) -> [RelationID: Set<RelationID>]? {
+    /// See ``DataflowSetup/Start``.
+    private func donors(of importPlan: ImportPlan) -> [RelationID: Set<RelationID>]? {
         var donors: [RelationID: Set<RelationID>] = [:]
-        for id in supply.fallible.isEmpty ? [] : change.ids {
-            var needed = Set(fold.nodes(of: id).flatMap(\.inputs))
-            for node in fold.nodes.reversed() where needed.contains(node.id) {
+        for id in importPlan.fallible.isEmpty ? [] : change.ids {
+            var needed = Set(controlState.nodes(of: id).flatMap(\.inputs))
+            for node in controlState.nodes.reversed() where needed.contains(node.id) {
                 if case .view = node.kind { continue }
                 needed.formUnion(node.inputs)
-                if supply.fallible.contains(node.id) { donors[node.owner, default: []].insert(id) }
+                if importPlan.fallible.contains(node.id) { donors[node.owner, default: []].insert(id) }
             }
         }
         return donors.isEmpty ? nil : donors
     }
 
-    /// `given` are the operators that the main lane does not take over.
+    /// `given` are the operators that the main dataflow does not take over.
     private func backfill(
         _ new: [GraphNode], behind given: [GraphNode], from start: Replay.Start, shared: Set<OperatorID>,
-        seeds: [RelationID: GraphInputs.Seed] = [:], taps: Backfill.Taps? = nil
+        seeds: [RelationID: GraphInputs.Seed] = [:], imports: Backfill.Imports? = nil
     ) -> Decision {
         var replay: Replay
         do throws(Replay.Lost) {
-            replay = try lane.replay(given + new, from: start, only: slice, own: change.tables, fold)
-        } catch { return .fail(fold.cutReason(error.table)) }
-        if taps == nil { replay.setup.place(asIn: lane.spread.intersection(shared)) }
+            replay = try dataflow.replay(given + new, from: start, only: slice, own: change.tables, controlState)
+        } catch { return .fail(controlState.cutReason(error.table)) }
+        if imports == nil { replay.setup.place(asIn: dataflow.spread.intersection(shared)) }
         return .backfill(
             Backfill(
-                replay, taps: taps, then: .adopt(tables: change.tables), version: change.version, ids: Set(change.ids),
+                replay, imports: imports, then: .adopt(tables: change.tables), version: change.version,
+                ids: Set(change.ids),
                 nodes: Set(new.map(\.id)), shared: shared, seeds: seeds))
     }
 
     /// The new versions of an amendment may need only a slice: see ``PartialVersions``.
     private var slice: Replay.Slice {
-        guard let given: Splice = change.slice else { return .whole }
+        guard let given: PartialBackfill = change.slice else { return .whole }
         var views: [OperatorID: OperatorID] = [:]
         for case let view? in change.ids.map({ change.catalog[$0] }) where view.isQueryable {
-            guard let new: OperatorID = view.node, let old: RelationID = view.standby?.serving, lane.has(old),
+            guard let new: OperatorID = view.node, let old: RelationID = view.inactive?.serving, dataflow.has(old),
                 let node: OperatorID = change.catalog[old]?.node
             else { return .whole }
             views[new] = node
         }
-        guard var slice: Splice = given.carried(to: views, change.catalog) else { return .whole }
+        guard var slice: PartialBackfill = given.carried(to: views, change.catalog) else { return .whole }
         slice.times = given.times
         return .rows(slice)
     }
@@ -260,54 +264,62 @@ struct BackfillPlanner {
     // MARK: Relations that existed before
 
     private func decide(again own: [GraphNode]) -> Decision {
-        let idle: Set<RelationID> = fold.idle
-        let relations: [Relation] = change.ids.compactMap { fold.catalog[$0] }.sorted { $0.sequence < $1.sequence }
-            .filter {
-                change.catalog[$0.id]?.sequence == $0.sequence && !idle.contains($0.id) && !lane.has($0.id)
-            }
+        let idle: Set<RelationID> = controlState.idle
+        let relations: [Relation] = change.ids.compactMap { controlState.catalog[$0] }.sorted {
+            $0.sequence < $1.sequence
+        }
+        .filter {
+            change.catalog[$0.id]?.sequence == $0.sequence && !idle.contains($0.id) && !dataflow.has($0.id)
+        }
         guard let first: Relation = relations.first, relations.count == change.ids.count else {
             return .only(Set(relations.map(\.id)))
         }
-        if let decision: Decision = decide(forPausedLoansOf: relations) { return decision }
+        if let decision: Decision = decide(forPausedLeasesOf: relations) { return decision }
         if relations.count == 1, first.history != nil, change.departed == nil,
-            let handover: SinkHandover = sinks.handover(to: first.id, coming: queue.coming(lane), lane, fold)
+            let handover: SinkHandover = sinks.handover(
+                to: first.id, coming: queue.coming(dataflow), dataflow, controlState)
         {
-            guard lane.allows(handover), handover.next.inputs.allSatisfy({ lane.runs($0.owner) }) else { return .wait }
-            return .install(LaneSetup(nodes: handover.next.nodes, sources: [], .handover(handover)), reading: [:])
+            guard dataflow.allows(handover), handover.next.inputs.allSatisfy({ dataflow.runs($0.owner) }) else {
+                return .wait
+            }
+            return .install(DataflowSetup(nodes: handover.next.nodes, sources: [], .handover(handover)), reading: [:])
         }
         var batches: [RelationID: SinkRecord] = [:]
-        for case (let id, let sink?) in relations.map({ ($0.id, SinkDefinition($0, fold.catalog)) }) {
+        for case (let id, let sink?) in relations.map({ ($0.id, SinkDefinition($0, controlState.catalog)) }) {
             switch sinks.states[sink.id] {
             case .resting(let last): batches[id] = sink.written(last)
             case .failed(let reason, nil): return relations.count == 1 ? .fail(reason) : .first([first.id])
             default: return .wait
             }
         }
-        let past: ControlState = fold.withFormerTables(of: first)
+        let past: ControlState = controlState.withFormerTables(of: first)
         let planner = ResumePlanner(
-            lane: lane, badSnapshots: queue.badSnapshots, fold: past)
+            dataflow: dataflow, badSnapshots: queue.badSnapshots, controlState: past)
         // It may have inherited operators that still run, from a relation that was dropped since.
-        let new: [GraphNode] = own.filter { !lane.nodes.contains($0.id) }
-        if let decision: Decision = decide(forTwinsOf: relations, new, planner) { return decision }
+        let new: [GraphNode] = own.filter { !dataflow.nodes.contains($0.id) }
+        if let decision: Decision = decide(forEquivalentsOf: relations, new, planner) { return decision }
         let (group, choice) = planner.choose(relations, batches, after: change.departed?.progress)
         guard group.count == relations.count else { return .first(Set(group.map(\.id))) }
         switch choice {
         case .afresh: return decide(new, resuming: nil)
         case .resume(let resumption):
             return BackfillPlanner(
-                change: change, lane: lane, queue: queue, sinks: sinks, fold: past, getsSnapshots: getsSnapshots
+                change: change, dataflow: dataflow, queue: queue, sinks: sinks, controlState: past,
+                getsSnapshots: getsSnapshots
             ).decide(new, resuming: resumption)
         case .impossible(let reason): return .suspend(reason)
         }
     }
 
     /// What must happen before the first of the relations can take the state of its former version. nil if nothing must.
-    private func decide(forTwinsOf relations: [Relation], _ own: [GraphNode], _ planner: ResumePlanner) -> Decision? {
+    private func decide(forEquivalentsOf relations: [Relation], _ own: [GraphNode], _ planner: ResumePlanner)
+        -> Decision?
+    {
         let first: Relation = relations[0]
-        guard first.schema == nil, let heir: Inheritance = first.inheritance,
-            !fold.snapshots.contains(where: { $0.has(first) })
+        guard first.schema == nil, let successor: Inheritance = first.inheritance,
+            !controlState.snapshots.contains(where: { $0.has(first) })
         else { return nil }
-        guard !lane.backfills.values.contains(where: { $0.ids.contains(first.id) }) else { return .wait }
+        guard !dataflow.backfills.values.contains(where: { $0.ids.contains(first.id) }) else { return .wait }
         let new: [GraphNode] = withOrphans(own)
         let inputs = GraphInputs(of: new, change.catalog)
         if let decision: Decision = decide(lacking: inputs, tablesMayBorrow: true) { return decision }
@@ -316,87 +328,97 @@ struct BackfillPlanner {
         guard first.inheritsSomeState else {
             let waits: Bool =
                 getsSnapshots
-                && planner.awaitsSnapshot(first, fold.feeders(of: first), has: planner.baseline(of: first))
+                && planner.awaitsSnapshot(first, controlState.feeders(of: first), has: planner.baseline(of: first))
             return waits ? .awaitSnapshot : nil
         }
-        guard !fold.snapshots.contains(where: { $0.keeps(first) }) else { return nil }
+        guard !controlState.snapshots.contains(where: { $0.keeps(first) }) else { return nil }
         guard relations.count == 1 else { return .first([first.id]) }
-        let nodes: [GraphNode] = fold.catalog.feeders(of: Set(heir.operators.keys.map { OperatorID($0) }))
-        let twins: [GraphNode] = new.filter(nodes.contains)
-        guard !twins.isEmpty else { return nil }
-        let snapshot: SnapshotManifest? = planner.snapshot(forTwinsOf: first, nodes)
+        let nodes: [GraphNode] = controlState.catalog.feeders(of: Set(successor.operators.keys.map { OperatorID($0) }))
+        let equivalents: [GraphNode] = new.filter(nodes.contains)
+        guard !equivalents.isEmpty else { return nil }
+        let snapshot: SnapshotManifest? = planner.snapshot(forEquivalentsOf: first, nodes)
         if getsSnapshots, planner.awaitsSnapshot(first, nodes, has: snapshot) { return .awaitSnapshot }
         guard let snapshot else { return nil }
         let way = Resumption(nodes: nodes, snapshot: snapshot)
-        guard case .backfill(var backfill) = backfill(twins, on: way, then: .adoptTwins) else { return nil }
+        guard case .backfill(var backfill) = backfill(equivalents, on: way, then: .adoptEquivalents) else { return nil }
         backfill.hasCheckpoints = false
-        return .twinsFirst(backfill)
+        return .equivalentsFirst(backfill)
     }
 
     /// Views that have borrowed until their tables had to be built go on with that, if these still have the lenders' rows.
-    private func decide(forPausedLoansOf relations: [Relation]) -> Decision? {
-        let tables: [RelationID] = relations.compactMap { lane.pausedLoans[$0.id] }.flatMap(\.tables.values)
+    private func decide(forPausedLeasesOf relations: [Relation]) -> Decision? {
+        let tables: [RelationID] = relations.compactMap { dataflow.pausedLeases[$0.id] }.flatMap(\.tables.values)
         guard !tables.isEmpty else { return nil }
-        return queue.coming(lane).isDisjoint(with: tables) ? decide(lendingTo: relations) : .wait
+        return queue.coming(dataflow).isDisjoint(with: tables) ? decide(lendingTo: relations) : .wait
     }
 
     /// nil if none of the views can borrow the rows of its former version.
     private func decide(lendingTo relations: [Relation]) -> Decision? {
-        let loans: [RelationID: StateLoan] = StateLoans(lane: lane, fold: fold).possibleLoans(for: relations)
-        guard !loans.isEmpty else { return nil }
-        guard loans.count == relations.count else { return .first(Set(relations.map(\.id)).subtracting(loans.keys)) }
-        let views: [GraphNode] = relations.compactMap { fold.catalog.node($0.node) }
+        let leases: [RelationID: StateLease] = StateLeases(dataflow: dataflow, controlState: controlState)
+            .possibleLeases(for: relations)
+        guard !leases.isEmpty else { return nil }
+        guard leases.count == relations.count else { return .first(Set(relations.map(\.id)).subtracting(leases.keys)) }
+        let views: [GraphNode] = relations.compactMap { controlState.catalog.node($0.node) }
         return .install(
-            LaneSetup(nodes: [], sources: [], .lending(Lending(.borrow(views), loans: loans))), reading: [:])
+            DataflowSetup(nodes: [], sources: [], .leaseChange(LeaseChange(.borrow(views), leases: leases))),
+            reading: [:])
     }
 
-    /// The versions whose state the lane takes, for its own operators and for its copies of others.
-    private func heirs(of way: Resumption, tables: Set<RelationID>) -> [RelationID: Inheritance]? {
+    /// The versions whose state the dataflow takes, for its own operators and for its copies of others.
+    private func successors(of way: Resumption, tables: Set<RelationID>) -> [RelationID: Inheritance]? {
         let owners: Set<RelationID> = Set(way.nodes.map(\.owner) + change.ids)
-        var heirs: [RelationID: Inheritance]? = way.snapshot.flatMap { fold.heirs(among: owners.union(tables), of: $0) }
+        var successors: [RelationID: Inheritance]? = way.snapshot.flatMap {
+            controlState.successors(among: owners.union(tables), of: $0)
+        }
         // Without the deleted records, there is no other way.
-        let isLastWay: Bool = fold.cutTable(neededBy: way.nodes, fold.catalog) != nil
-        for id in owners where isLastWay || !change.ids.contains(id) { heirs?[id]?.terms?.needsNoRowErrors = false }
-        return heirs
+        let isLastWay: Bool = controlState.cutTable(neededBy: way.nodes, controlState.catalog) != nil
+        for id in owners where isLastWay || !change.ids.contains(id) {
+            successors?[id]?.terms?.needsNoRowErrors = false
+        }
+        return successors
     }
 
     private func backfill(_ new: [GraphNode], on way: Resumption, then use: Backfill.Use = .adopt(tables: []))
         -> Decision
     {
         let ids = Set(change.ids)
-        let tables: Set<RelationID> = GraphInputs(of: way.nodes, fold.catalog).tables
+        let tables: Set<RelationID> = GraphInputs(of: way.nodes, controlState.catalog).tables
         var replay: Replay
         do throws(Replay.Lost) {
-            replay = try lane.replay(
-                fold.catalog.nodes(ownedBy: tables) + way.nodes, from: way.snapshot.map(Replay.Start.snapshot) ?? .log,
-                below: way.stops.first?.frontier, avoiding: queue.badSnapshots[change.ids[0]]?.map(\.epoch) ?? [], fold)
+            replay = try dataflow.replay(
+                controlState.catalog.nodes(ownedBy: tables) + way.nodes,
+                from: way.snapshot.map(Replay.Start.snapshot) ?? .log,
+                below: way.stops.first?.frontier, avoiding: queue.badSnapshots[change.ids[0]]?.map(\.epoch) ?? [],
+                controlState)
         } catch {
-            let (table, sink) = (fold.catalog.name(of: error.table), fold.catalog.name(of: change.ids[0]))
+            let (table, sink) = (
+                controlState.catalog.name(of: error.table), controlState.catalog.name(of: change.ids[0])
+            )
             return .suspend(
                 "no snapshot has the rows that \"\(table)\" had at its last batch; ALTER SINK \(sink) RESYNC writes all rows anew"
             )
         }
         let views = Set(way.nodes.compactMap { if case .view(let view) = $0.kind { view.id } else { nil } })
-        replay.setup.replay?.copies = LaneSetup.Copies(
+        replay.setup.replay?.copies = DataflowSetup.Copies(
             views: views.subtracting(way.departure.map { $0.seeds?.map(\.view) ?? [] } ?? change.ids),
-            payer: fold.catalog.ordered.first { ids.contains($0.id) }?.id ?? change.ids[0],
+            payer: controlState.catalog.ordered.first { ids.contains($0.id) }?.id ?? change.ids[0],
             departure: way.departure.map { .init(sink: $0.sink, remembersRows: $0.seeds == nil) })
         if change.departed?.progress.owed != nil { replay.setup.replay?.copies?.departure?.onlyTakesBack = true }
-        let heirs: [RelationID: Inheritance]? = heirs(of: way, tables: tables)
-        if var baseline: LaneSetup.Baseline = replay.setup.baseline {
+        let successors: [RelationID: Inheritance]? = successors(of: way, tables: tables)
+        if var baseline: DataflowSetup.Baseline = replay.setup.baseline {
             baseline.cuts = way.cuts
-            baseline.heirs = heirs
+            baseline.successors = successors
             replay.setup.replay?.start = .snapshot(baseline)
         }
-        var spread: Set<OperatorID> = lane.spread
-        for (new, old) in (heirs ?? [:]).values.flatMap(\.operators)
-        where spread.contains(OperatorID(old)) && !lane.nodes.contains(OperatorID(new)) {
+        var spread: Set<OperatorID> = dataflow.spread
+        for (new, old) in (successors ?? [:]).values.flatMap(\.operators)
+        where spread.contains(OperatorID(old)) && !dataflow.nodes.contains(OperatorID(new)) {
             spread.insert(OperatorID(new))
         }
         // A refill cannot pass through an exchange, and needs none. The new nodes behind it may then need their own.
-        let refilled: Set<OperatorID> = replay.setup.refilledNodes.intersection(spread).subtracting(lane.nodes)
+        let refilled: Set<OperatorID> = replay.setup.refilledNodes.intersection(spread).subtracting(dataflow.nodes)
         if !refilled.isEmpty, case let move = StateMove(replay.setup.nodes), move.bound.isEmpty {
-            spread = spread.union(move.spread.subtracting(lane.nodes)).subtracting(refilled)
+            spread = spread.union(move.spread.subtracting(dataflow.nodes)).subtracting(refilled)
         }
         replay.setup.place(asIn: spread)
         return .backfill(
@@ -404,19 +426,19 @@ struct BackfillPlanner {
                 replay, stops: way.stops, until: way.departure.map { .lastStop(takingBack: $0.seeds ?? []) } ?? .head,
                 then: way.departure.map { .passOn($0.progress) } ?? use,
                 version: change.version,
-                ids: ids, nodes: Set(new.map(\.id)), shared: lane.nodes.intersection(way.nodes.map(\.id))))
+                ids: ids, nodes: Set(new.map(\.id)), shared: dataflow.nodes.intersection(way.nodes.map(\.id))))
     }
 }
 
-extension LaneSetup {
+extension DataflowSetup {
     /// The nodes that get their rows from other operators of the same worker, and not from the snapshot.
     var refilledNodes: Set<OperatorID> {
-        let conversions: [StateConversion] = (baseline?.heirs ?? [:]).values.flatMap { $0.conversions ?? [] }
+        let conversions: [StateConversion] = (baseline?.successors ?? [:]).values.flatMap { $0.conversions ?? [] }
         let refilling = conversions.filter { $0.steps.contains { if case .refill = $0 { true } else { false } } }
-        return Set(refilling.map(\.heir)).intersection(nodes.map(\.id))
+        return Set(refilling.map(\.successor)).intersection(nodes.map(\.id))
     }
 
-    /// Rows must lie where the main lane has them.
+    /// Rows must lie where the main dataflow has them.
     mutating func place(asIn moved: Set<OperatorID>) {
         let own: Set<OperatorID> = moved.intersection(nodes.map(\.id))
         spread = own.isEmpty ? nil : own

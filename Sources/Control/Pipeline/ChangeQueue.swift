@@ -3,7 +3,7 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The changes that have not reached the main lane, and what has gone wrong with earlier ones.
+/// The changes that have not reached the main dataflow, and what has gone wrong with earlier ones.
 struct ChangeQueue: Sendable {
     /// In order.
     var waiting: [Activation] = []
@@ -19,10 +19,10 @@ struct ChangeQueue: Sendable {
     /// The relations that waiting changes name.
     var ids: Set<RelationID> { Set(waiting.flatMap(\.ids)) }
 
-    /// Relations that the main lane does not have yet.
-    func coming(_ lane: MainLane) -> Set<RelationID> {
+    /// Relations that the main dataflow does not have yet.
+    func coming(_ dataflow: MainDataflow) -> Set<RelationID> {
         Set(
-            lane.backfills.values.flatMap(\.ids) + paused.flatMap(\.views.keys)
+            dataflow.backfills.values.flatMap(\.ids) + paused.flatMap(\.views.keys)
                 + waiting.filter { !$0.isDrop }.flatMap(\.ids))
     }
 
@@ -32,9 +32,9 @@ struct ChangeQueue: Sendable {
     }
 
     /// Backfills existing relations that have no operators. The relations in `others` have none either.
-    mutating func backfill(_ ids: Set<RelationID>, beside others: Set<RelationID>, _ fold: ControlState) {
+    mutating func backfill(_ ids: Set<RelationID>, beside others: Set<RelationID>, _ controlState: ControlState) {
         guard !ids.isEmpty else { return }
-        waiting.append(Activation(backfilling: ids, beside: others, version: newVersion(), fold))
+        waiting.append(Activation(backfilling: ids, beside: others, version: newVersion(), controlState))
     }
 
     /// So many relations get a backfill each. More are cut into ``groupCount`` groups, because planning each visits all.
@@ -45,13 +45,14 @@ struct ChangeQueue: Sendable {
     ///
     /// - Parameter together: relations that share a checkpoint.
     mutating func backfillEach(
-        of ids: Set<RelationID>, beside others: Set<RelationID>, together: [Set<RelationID>] = [], _ fold: ControlState
+        of ids: Set<RelationID>, beside others: Set<RelationID>, together: [Set<RelationID>] = [],
+        _ controlState: ControlState
     ) {
         let size: Int = ids.count > Self.singlesMax ? ids.count / Self.groupCount + 1 : 1
-        let hasCutTables: Bool = size > 1 && fold.hasCutTables
+        let hasCutTables: Bool = size > 1 && controlState.hasCutTables
         var groups: [Set<RelationID>] = []
         var isOpen: Bool = false
-        for relation in fold.catalog.ordered where ids.contains(relation.id) {
+        for relation in controlState.catalog.ordered where ids.contains(relation.id) {
             if let group = together.first(where: { $0.contains(relation.id) && $0.isSubset(of: ids) }) {
                 if !groups.contains(group) { groups.append(group) }
                 isOpen = false
@@ -60,21 +61,21 @@ struct ChangeQueue: Sendable {
             // These could have been created by one change.
             let isPlain: Bool =
                 relation.kind != .sink && relation.inheritance == nil && relation.sharesState != true
-                && !(hasCutTables && fold.readsCutTable(relation.id))
+                && !(hasCutTables && controlState.readsCutTable(relation.id))
             if !isOpen || !isPlain { groups.append([]) }
             groups[groups.count - 1].insert(relation.id)
             isOpen = isPlain && groups[groups.count - 1].count < size
         }
-        var absent: Set<RelationID> = others.union(ids).union(fold.idle)
+        var absent: Set<RelationID> = others.union(ids).union(controlState.idle)
         for group in groups {
             absent.subtract(group)
-            backfill(group, beside: absent, fold)
+            backfill(group, beside: absent, controlState)
         }
     }
 
-    mutating func pause(_ ids: Set<RelationID>, until end: Instant, _ fold: ControlState) {
+    mutating func pause(_ ids: Set<RelationID>, until end: Instant, _ controlState: ControlState) {
         var views: [RelationID: Int64] = [:]
-        for id in ids { views[id] = fold.catalog[id]?.sequence }
+        for id in ids { views[id] = controlState.catalog[id]?.sequence }
         paused.append((views, end))
     }
 
@@ -82,8 +83,8 @@ struct ChangeQueue: Sendable {
     mutating func endPauses(_ pass: Pass) -> Instant? {
         for (views, end) in paused where end <= pass.now {
             // Another view may have the name by now.
-            let ids = Set(views.filter { pass.fold.catalog[$0.key]?.sequence == $0.value }.keys)
-            backfillEach(of: ids, beside: pass.fold.dependents(of: ids), pass.fold)
+            let ids = Set(views.filter { pass.controlState.catalog[$0.key]?.sequence == $0.value }.keys)
+            backfillEach(of: ids, beside: pass.controlState.dependents(of: ids), pass.controlState)
         }
         paused.removeAll { $0.end <= pass.now }
         return paused.map(\.end).min()
@@ -100,16 +101,16 @@ struct ChangeQueue: Sendable {
         let change: Activation = addSuccessors(of: whole)
         // A sink that goes on where another one has stopped is no new one.
         for part in separate(change.ids.filter { change.catalog[$0]?.history != nil }, from: change) {
-            // A view that takes the state of its former version needs a lane of its own, after its tables are there.
+            // A view that takes the state of its former version needs a dataflow of its own, after its tables are there.
             let others: [RelationID] = part.ids.filter { part.catalog[$0]?.schema == nil }
             waiting += others.contains { part.catalog[$0]?.inheritance != nil } ? separate(others, from: part) : [part]
         }
     }
 
-    /// So many views share a lane at most, because planning it compares each with all others.
-    private static let twinsMax: Int = 200
+    /// So many views share a dataflow at most, because planning it compares each with all others.
+    private static let equivalentsMax: Int = 200
 
-    /// Neighbours that take all state of their former versions borrow it together, or else read the snapshot in one lane.
+    /// Neighbours that take all state of their former versions borrow it together, or else read the snapshot in one dataflow.
     private static func groups(of ids: [RelationID], _ catalog: CatalogState) -> [[RelationID]] {
         var groups: [[RelationID]] = []
         var isOpen: Bool = false
@@ -117,7 +118,7 @@ struct ChangeQueue: Sendable {
             let joins: Bool = catalog[id]?.canBorrow == true
             if !isOpen || !joins { groups.append([]) }
             groups[groups.count - 1].append(id)
-            isOpen = joins && groups[groups.count - 1].count < twinsMax
+            isOpen = joins && groups[groups.count - 1].count < equivalentsMax
         }
         return groups
     }

@@ -16,11 +16,11 @@ struct DeadLetterOrders: Sendable {
     private var dismissedAt: Epoch = .min
 
     /// Returns whether something is new that needs an epoch.
-    mutating func read(_ fold: ControlState, _ reports: SourceReports) -> Bool {
-        guard exchange(&version, with: fold.catalogVersion) != fold.catalogVersion else { return false }
+    mutating func read(_ controlState: ControlState, _ reports: SourceReports) -> Bool {
+        guard exchange(&version, with: controlState.catalogVersion) != controlState.catalogVersion else { return false }
         var ends: [RelationID: [Int: Int64]] = [:]
-        for topic in fold.orderedTopics where !topic.trimmed.isEmpty {
-            for id in topic.tables.map(\.schema.id) where fold.catalog[id]?.dropsDeadLetters == true {
+        for topic in controlState.orderedTopics where !topic.trimmed.isEmpty {
+            for id in topic.tables.map(\.schema.id) where controlState.catalog[id]?.dropsDeadLetters == true {
                 if topic.partitions.contains(where: { reports[id, $0]?.counters.refused ?? 0 > 0 }) {
                     ends[id] = topic.trimmed
                 }
@@ -28,20 +28,22 @@ struct DeadLetterOrders: Sendable {
         }
         if ends.contains(where: { below[$0.key] != $0.value }) { isBelowDue = true }
         below = ends
-        return readDismissals(fold) || isBelowDue
+        return readDismissals(controlState) || isBelowDue
     }
 
     /// A snapshot or a running table may still have dead letters that were dismissed since.
-    private mutating func readDismissals(_ fold: ControlState) -> Bool {
+    private mutating func readDismissals(_ controlState: ControlState) -> Bool {
         var last: [RelationID: Int] = [:]
-        for table in fold.catalog.relations(with: .amended).compactMap(\.schema) {
+        for table in controlState.catalog.relations(with: .amended).compactMap(\.schema) {
             let all: [Amendment] = table.amendments?.filter { $0.kind == .dismiss } ?? []
             guard let number: Int = all.last?.number else { continue }
             last[table.id] = number
             if lastDismissals[table.id] != number { dismissed[table.id] = OffsetSet(joining: all.map(\.void)) }
         }
         // A sink sends dead letters again with its next batch, which needs an epoch.
-        for sink in fold.catalog.relations(with: .sink) { last[sink.id] = sink.orders?.retriedAt.map { Int($0) } }
+        for sink in controlState.catalog.relations(with: .sink) {
+            last[sink.id] = sink.orders?.retriedAt.map { Int($0) }
+        }
         defer { lastDismissals = last }
         return last.contains { lastDismissals[$0.key] != $0.value }
     }
@@ -54,9 +56,9 @@ struct DeadLetterOrders: Sendable {
     }
 
     /// Whether dead letters were dismissed that queries may still see. Only an epoch ends that.
-    func hasDismissals(committed: Epoch, _ fold: ControlState) -> Bool {
+    func hasDismissals(committed: Epoch, _ controlState: ControlState) -> Bool {
         var next: DeadLetterOrders = self
-        _ = next.readDismissals(fold)
+        _ = next.readDismissals(controlState)
         return !next.dismissed.isEmpty || dismissedAt > committed
     }
 }

@@ -17,24 +17,28 @@ struct FailureHolds: Sendable {
     /// Whether a hold has lost its dead letters, and lasts only until names have switched.
     private var awaitsSwitch: Bool = false
 
-    mutating func read(_ fold: ControlState) {
-        guard exchange(&catalogVersion, with: fold.catalogVersion) != fold.catalogVersion else { return }
-        rules = fold.catalog.failureRules
+    mutating func read(_ controlState: ControlState) {
+        guard exchange(&catalogVersion, with: controlState.catalogVersion) != controlState.catalogVersion else {
+            return
+        }
+        rules = controlState.catalog.failureRules
         watched = rules.isEmpty ? nil : Set(rules.flatMap(\.sources))
         isOutdated = !holds.isEmpty
     }
 
     /// Whether the holds need an epoch, to be reviewed.
-    mutating func isDue(isSwitching: Bool, _ fold: ControlState) -> Bool {
-        read(fold)
+    mutating func isDue(isSwitching: Bool, _ controlState: ControlState) -> Bool {
+        read(controlState)
         return isOutdated || awaitsSwitch && !isSwitching
     }
 
     /// An epoch is committed. Returns the holds from now on.
-    mutating func review(_ reports: [StepReport], _ lane: MainLane, isSwitching: Bool, _ fold: ControlState)
+    mutating func review(
+        _ reports: [StepReport], _ dataflow: MainDataflow, isSwitching: Bool, _ controlState: ControlState
+    )
         -> [ViewHold]
     {
-        read(fold)
+        read(controlState)
         let letters: HoldingLetters = reports.reduce(into: [:]) { all, report in
             all.merge(report.holdingLetters ?? [:]) { $0.union($1) }
         }
@@ -43,12 +47,15 @@ struct FailureHolds: Sendable {
         for rule in rules {
             let known: ViewHold? = holds.first { $0.ruleOwner == rule.relation }
             // A view that was set aside reports nothing, but its last rows can still be read.
-            guard let cause: RelationID = rule.cause(letters) ?? (lane.isCommitted(rule.relation) ? nil : known?.cause)
+            guard
+                let cause: RelationID = rule.cause(letters)
+                    ?? (dataflow.isCommitted(rule.relation) ? nil : known?.cause)
             else { continue }
-            let behind: Set<RelationID> = (isOutdated ? nil : known?.behind) ?? fold.catalog.relations(heldBy: rule)
+            let behind: Set<RelationID> =
+                (isOutdated ? nil : known?.behind) ?? controlState.catalog.relations(heldBy: rule)
             next.append(
                 ViewHold(
-                    cause: cause, since: known?.since ?? .init(lane.committed),
+                    cause: cause, since: known?.since ?? .init(dataflow.committed),
                     behind: behind, isKept: false, ruleOwner: rule.relation))
         }
         // Until the names have switched, readers and sinks still have the rows of the former versions.

@@ -6,7 +6,7 @@ internal import Log
 /// Makes the changes of the graph between two epochs, and says when each has taken effect. ``BackfillPlanner`` decides how
 /// relations get their rows.
 struct GraphChanges: Sendable {
-    /// What the main lane's present command does.
+    /// What the main dataflow's present command does.
     private enum Underway: Sendable {
         /// These relations come. With a version, they are tables, and that change ends with the command.
         case add(Set<RelationID>, reading: [RelationID: GraphInputs.Seed], ends: Int64?)
@@ -21,7 +21,7 @@ struct GraphChanges: Sendable {
     private var inherited: Set<Int64>?
     private var underway: Underway?
     /// Changes whose relations cannot be built, until the control log says that these are suspended.
-    private var refusals: [LaneID: (version: Int64, reason: String)] = [:]
+    private var refusals: [DataflowID: (version: Int64, reason: String)] = [:]
     /// Whether a change waits for the next snapshot, and whether one can be expected.
     private(set) var awaitsSnapshot: Bool = false
     var getsSnapshots: Bool = false
@@ -30,72 +30,75 @@ struct GraphChanges: Sendable {
 
     var isSettled: Bool { queue.waiting.isEmpty && !switches.isUnderway }
 
-    func notice(_ lane: MainLane, _ fold: ControlState) -> CommitNotice {
-        lane.notice(switching: switches.versions, fold)
+    func notice(_ dataflow: MainDataflow, _ controlState: ControlState) -> CommitNotice {
+        dataflow.notice(switching: switches.versions, controlState)
     }
 
-    /// Returns the relations that the main lane does not begin with: the idle ones, and those that are backfilled.
+    /// Returns the relations that the main dataflow does not begin with: the idle ones, and those that are backfilled.
     ///
     /// - Parameter exchanged: sinks that have written rows of a former input. A replay of the log cannot show these.
     mutating func open(
-        _ opening: EpochDriver.Opening, exchanged: [RelationID], together: [Set<RelationID>], _ fold: ControlState
+        _ opening: EpochDriver.Opening, exchanged: [RelationID], together: [Set<RelationID>],
+        _ controlState: ControlState
     ) -> Set<RelationID> {
         inherited = pending
         let missing: Set<RelationID>
         if let snapshot: SnapshotStart = opening.snapshot {
             // Another relation may have got a name since the snapshot was chosen.
-            let known = snapshot.relations.filter { fold.catalog[$0].map(snapshot.manifest.has) == true }
-            missing = Set(fold.catalog.relations.keys).subtracting(known)
+            let known = snapshot.relations.filter { controlState.catalog[$0].map(snapshot.manifest.has) == true }
+            missing = Set(controlState.catalog.relations.keys).subtracting(known)
         } else {
-            missing = fold.dependents(
-                of: Set((opening.last?.building ?? []).filter { fold.catalog[$0] != nil } + exchanged))
+            missing = controlState.dependents(
+                of: Set((opening.last?.building ?? []).filter { controlState.catalog[$0] != nil } + exchanged))
         }
-        let idle: Set<RelationID> = fold.idle
-        queue.backfillEach(of: missing.subtracting(idle), beside: idle, together: together, fold)
+        let idle: Set<RelationID> = controlState.idle
+        queue.backfillEach(of: missing.subtracting(idle), beside: idle, together: together, controlState)
         return idle.union(missing)
     }
 
     /// Work that is no change of the graph ends like one.
     mutating func expect(_ version: Int64) { pending.insert(version) }
 
-    mutating func accept(_ change: Activation, _ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func accept(_ change: Activation, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         pending.insert(change.version)
         // Before it is open, the generation simply begins with the change. Relations that are dropped by then never begin.
-        guard inherited != nil else { return change.isDrop ? finish(change.version, nil, &lane, &pass) : () }
+        guard inherited != nil else { return change.isDrop ? finish(change.version, nil, &dataflow, &pass) : () }
         switches.accept(change, &queue)
         // A release may need nothing but its epoch.
-        if change.versions != nil { lane.isForced = true }
-        if change.versions == nil || !change.ids.isEmpty { queue.add(resuming(change, lane, pass.fold)) }
+        if change.versions != nil { dataflow.isForced = true }
+        if change.versions == nil || !change.ids.isEmpty { queue.add(resuming(change, dataflow, pass.controlState)) }
         pass.effects.append(.hurry)
     }
 
     /// Relations that are resumed get another try. Those whose backfill has not noticed the suspension yet go on with that.
-    private mutating func resuming(_ change: Activation, _ lane: MainLane, _ fold: ControlState) -> Activation {
+    private mutating func resuming(_ change: Activation, _ dataflow: MainDataflow, _ controlState: ControlState)
+        -> Activation
+    {
         guard case .build(let ids, _) = change.change else { return change }
         for id in ids { queue.failed[id] = nil }
-        let coming: Set<RelationID> = queue.coming(lane)
+        let coming: Set<RelationID> = queue.coming(dataflow)
         let rest: Set<RelationID> = Set(ids).subtracting(coming)
         guard rest.count < ids.count else { return change }
-        let others: Set<RelationID> = fold.idle.union(fold.dependents(of: coming).subtracting(rest))
-        return Activation(backfilling: rest, beside: others, version: change.version, fold)
+        let others: Set<RelationID> = controlState.idle.union(controlState.dependents(of: coming).subtracting(rest))
+        return Activation(backfilling: rest, beside: others, version: change.version, controlState)
     }
 
     // MARK: Between two epochs
 
     /// Begins the next possible change.
     mutating func next(
-        orWait given: EpochDriver.Wait, _ sinks: inout SinkRoster, _ lane: inout MainLane, _ pass: inout Pass
+        orWait given: EpochDriver.Wait, _ sinks: inout ActiveSinks, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) -> Pipeline.Next {
-        // A relation must have left the main lane before it can come back.
-        guard lane.leaving.isEmpty else { return .look(.none) }
+        // A relation must have left the main dataflow before it can come back.
+        guard dataflow.leaving.isEmpty else { return .look(.none) }
         var wait: EpochDriver.Wait = given.ending(at: queue.endPauses(pass))
         var position: Int = 0
         awaitsSnapshot = false
         while position < queue.waiting.count {
-            guard lane.leaving.isEmpty else { return .look(.none) }
+            guard dataflow.leaving.isEmpty else { return .look(.none) }
             let change: Activation = queue.waiting[position]
             let next: Pipeline.Next? =
-                change.isDrop ? drop(change, &lane, &pass) : add(change, &sinks, &lane, &pass)
+                change.isDrop ? drop(change, &dataflow, &pass) : add(change, &sinks, &dataflow, &pass)
             guard let next else {
                 position += 1
                 continue
@@ -108,100 +111,108 @@ struct GraphChanges: Sendable {
             wait = .none
         }
         // A change that an earlier generation began is finished by the next epoch, which must not wait for input.
-        if !pending.isEmpty, queue.waiting.isEmpty, lane.backfills.isEmpty, refusals.isEmpty { lane.isForced = true }
+        if !pending.isEmpty, queue.waiting.isEmpty, dataflow.backfills.isEmpty, refusals.isEmpty {
+            dataflow.isForced = true
+        }
         return .look(wait)
     }
 
     /// nil if the relations must wait for others.
     private mutating func add(
-        _ change: Activation, _ sinks: inout SinkRoster, _ lane: inout MainLane, _ pass: inout Pass
+        _ change: Activation, _ sinks: inout ActiveSinks, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) -> Pipeline.Next? {
-        let fold: ControlState = pass.fold
-        switch decide(change, sinks, &lane, fold) {
+        let controlState: ControlState = pass.controlState
+        switch decide(change, sinks, &dataflow, controlState) {
         case .wait: return nil
         case .awaitSnapshot:
             awaitsSnapshot = true
             return nil
-        case .endLoans(let tables):
-            endLoans(of: tables, &lane, fold)
+        case .endLeases(let tables):
+            endLeases(of: tables, &dataflow, controlState)
             return nil
-        case .twinsFirst(let backfill):
-            lane.spread.subtract(backfill.setup.refilledNodes)
-            lane.spread.formUnion(backfill.setup.spread ?? [])
-            lane.begin(backfill, &pass)
+        case .equivalentsFirst(let backfill):
+            dataflow.spread.subtract(backfill.setup.refilledNodes)
+            dataflow.spread.formUnion(backfill.setup.spread ?? [])
+            dataflow.begin(backfill, &pass)
             return nil
         case .install(let setup, let views):
             if let former: SinkHandover.Path = setup.handover?.former {
-                lane.forget([former.sink], nodes: Set(former.nodes.map(\.id)))
-                sinks.keepChanges(of: change.ids[0], fold)
+                dataflow.forget([former.sink], nodes: Set(former.nodes.map(\.id)))
+                sinks.keepChanges(of: change.ids[0], controlState)
             } else {
                 // Operators that are made anew take their rows as they come, wherever the former ones had them.
-                lane.spread.subtract(setup.nodes.map(\.id))
+                dataflow.spread.subtract(setup.nodes.map(\.id))
             }
             let ids = Set(change.ids)
             // Tables keep no rows, so they are correct at once. One that borrows waits for its views.
-            let isDone: Bool = change.tables == ids && setup.sources.flatMap(\.tables).allSatisfy { $0.loan == nil }
+            let isDone: Bool = change.tables == ids && setup.sources.flatMap(\.tables).allSatisfy { $0.lease == nil }
             underway = .add(ids, reading: views, ends: isDone ? change.version : nil)
-            lane.install(setup, &pass)
+            dataflow.install(setup, &pass)
             return .changing
         case .backfill(let backfill):
-            lane.spread.subtract(backfill.hasCopies ? backfill.setup.refilledNodes : backfill.nodes)
-            lane.spread.formUnion(backfill.setup.spread ?? [])
-            lane.begin(backfill, &pass)
-            if backfill.setup.taps != nil { return .tapping(backfill.lane) }
+            dataflow.spread.subtract(backfill.hasCopies ? backfill.setup.refilledNodes : backfill.nodes)
+            dataflow.spread.formUnion(backfill.setup.spread ?? [])
+            dataflow.begin(backfill, &pass)
+            if backfill.setup.imports != nil { return .importing(backfill.dataflow) }
         case .first(let first):
             // Whoever waits for the change waits for the first group.
             let rest: Set<RelationID> = Set(change.ids).subtracting(first)
             queue.waiting.append(
                 Activation(
-                    backfilling: first, beside: fold.idle.union(fold.dependents(of: rest)), version: change.version,
-                    fold))
-            queue.backfill(rest, beside: fold.idle, fold)
+                    backfilling: first, beside: controlState.idle.union(controlState.dependents(of: rest)),
+                    version: change.version,
+                    controlState))
+            queue.backfill(rest, beside: controlState.idle, controlState)
         case .only(let left):
-            queue.backfill(left, beside: fold.idle, fold)
-            finish(change.version, nil, &lane, &pass)
+            queue.backfill(left, beside: controlState.idle, controlState)
+            finish(change.version, nil, &dataflow, &pass)
         case .failWithInput(let reason):
             for id in change.ids { queue.failed[id] = reason }
-            finish(change.version, CoordinationError(.sourceFailed, reason), &lane, &pass)
+            finish(change.version, CoordinationError(.sourceFailed, reason), &dataflow, &pass)
         case .fail(let reason):
-            fail(Set(change.ids), change.version, CoordinationError(.sourceFailed, reason), &lane, &pass)
-        case .suspend(let reason): suspend(Set(change.ids), change.version, reason, &lane, &pass)
+            fail(Set(change.ids), change.version, CoordinationError(.sourceFailed, reason), &dataflow, &pass)
+        case .suspend(let reason): suspend(Set(change.ids), change.version, reason, &dataflow, &pass)
         }
         return .look(.none)
     }
 
     /// A backfill goes on from its checkpoint if it can.
-    private func decide(_ given: Activation, _ sinks: SinkRoster, _ lane: inout MainLane, _ fold: ControlState)
+    private func decide(
+        _ given: Activation, _ sinks: ActiveSinks, _ dataflow: inout MainDataflow, _ controlState: ControlState
+    )
         -> BackfillPlanner.Decision
     {
-        let change: Activation = lane.checkpoints.resuming(given)
-        let skipsLanes: Bool = change.departed != nil && given.departed == nil
+        let change: Activation = dataflow.checkpoints.resuming(given)
+        let skipsDataflows: Bool = change.departed != nil && given.departed == nil
         let planner = BackfillPlanner(
-            change: change, lane: lane, queue: queue, sinks: sinks, fold: fold, getsSnapshots: getsSnapshots)
+            change: change, dataflow: dataflow, queue: queue, sinks: sinks, controlState: controlState,
+            getsSnapshots: getsSnapshots)
         switch planner.decide() {
         case .wait: return .wait
         case .backfill(var backfill):
-            guard lane.checkpoints.admit(&backfill, lane, fold) else { return .wait }
-            if backfill.resumed != nil || !skipsLanes { return .backfill(backfill) }
-        case let other: if !skipsLanes { return other }
+            guard dataflow.checkpoints.admit(&backfill, dataflow, controlState) else { return .wait }
+            if backfill.resumed != nil || !skipsDataflows { return .backfill(backfill) }
+        case let other: if !skipsDataflows { return other }
         }
-        // Only the checkpoint had what the sink's earlier lanes have left.
-        lane.checkpoints.forget(given.ids)
-        return decide(given, sinks, &lane, fold)
+        // Only the checkpoint had what the sink's earlier dataflows have left.
+        dataflow.checkpoints.forget(given.ids)
+        return decide(given, sinks, &dataflow, controlState)
     }
 
     /// Removes relations. nil if one of them is backfilled together with others that stay.
-    private mutating func drop(_ change: Activation, _ lane: inout MainLane, _ pass: inout Pass) -> Pipeline.Next? {
+    private mutating func drop(_ change: Activation, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Pipeline
+        .Next?
+    {
         let ids = Set(change.ids)
         for other in queue.waiting {
             guard case .build(let own, _) = other.change, ids.isSuperset(of: own) else { continue }
             queue.waiting.removeAll { $0.version == other.version }
-            finish(other.version, CoordinationError(.refused, "dropped before it was built"), &lane, &pass)
+            finish(other.version, CoordinationError(.refused, "dropped before it was built"), &dataflow, &pass)
         }
-        for backfill in lane.backfills.values where !backfill.ids.isDisjoint(with: ids) {
+        for backfill in dataflow.backfills.values where !backfill.ids.isDisjoint(with: ids) {
             guard backfill.ids.isSubset(of: ids) else { return nil }
-            lane.backfills[backfill.lane]?.abort(.cancelled)
-            finish(backfill.version, CoordinationError(.refused, "dropped while it was being built"), &lane, &pass)
+            dataflow.backfills[backfill.dataflow]?.abort(.cancelled)
+            finish(backfill.version, CoordinationError(.refused, "dropped while it was being built"), &dataflow, &pass)
         }
         // A waiting deployment comes first.
         if queue.waiting.contains(where: { $0.version < change.version && !ids.isDisjoint(with: $0.ids) }) {
@@ -213,253 +224,267 @@ struct GraphChanges: Sendable {
         }
         queue.forgetPauses(of: ids)
         underway = .drop(version: change.version)
-        lane.abortBackfills(.outdated) { $0.ids.isEmpty && !$0.shared.isDisjoint(with: change.removed.map(\.id)) }
-        lane.drop(ids, change.removed, &pass)
+        dataflow.abortBackfills(.outdated) { $0.ids.isEmpty && !$0.shared.isDisjoint(with: change.removed.map(\.id)) }
+        dataflow.drop(ids, change.removed, &pass)
         return .changing
     }
 
     /// Begins the first possible drop. Returns false if there is none.
-    mutating func dropAny(_ lane: inout MainLane, _ pass: inout Pass) -> Bool {
-        for change in queue.waiting where change.isDrop && drop(change, &lane, &pass) != nil {
+    mutating func dropAny(_ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
+        for change in queue.waiting where change.isDrop && drop(change, &dataflow, &pass) != nil {
             queue.waiting.removeAll { $0.version == change.version }
             return true
         }
         return false
     }
 
-    /// The main lane has carried out a command.
-    mutating func changed(_ lane: inout MainLane, _ pass: inout Pass) {
+    /// The main dataflow has carried out a command.
+    mutating func changed(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
         var ended: Int64?
         switch underway.take() {
         case .add(let ids, let views, let version):
-            lane.activate(ids, reading: views, atOnce: version != nil)
+            dataflow.activate(ids, reading: views, atOnce: version != nil)
             for id in ids {
                 queue.badSnapshots[id] = nil
-                guard let table: Relation = pass.fold.catalog[id], table.mayTakeState,
+                guard let table: Relation = pass.controlState.catalog[id], table.mayTakeState,
                     let former: RelationID = table.inheritance?.from
                 else { continue }
-                lane.sources.sightings.copy(from: former, to: id)
+                dataflow.sources.newFieldOffsets.copy(from: former, to: id)
             }
             ended = version
         case .drop(let version): ended = version
         case nil: break
         }
         guard let ended else { return }
-        pass.effects.append(.publish(notice(lane, pass.fold)))
-        finish(ended, nil, &lane, &pass)
+        pass.effects.append(.publish(notice(dataflow, pass.controlState)))
+        finish(ended, nil, &dataflow, &pass)
     }
 
-    // MARK: Loans
+    // MARK: Leases
 
-    /// Between two epochs: borrowers that have come to serve take the operators of their lenders. Returns whether the main lane
+    /// Between two epochs: borrowers that have come to serve take the operators of their lenders. Returns whether the main dataflow
     /// does that now.
-    mutating func reverseLoans(_ sinks: SinkRoster, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
-        guard !lane.loans.isEmpty, lane.leaving.isEmpty else { return false }
-        let fold: ControlState = pass.fold
-        let serving: Set<RelationID> = StateLoans(lane: lane, fold: fold).serving
+    mutating func reverseLeases(_ sinks: ActiveSinks, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
+        guard !dataflow.leases.isEmpty, dataflow.leaving.isEmpty else { return false }
+        let controlState: ControlState = pass.controlState
+        let serving: Set<RelationID> = StateLeases(dataflow: dataflow, controlState: controlState).serving
         if let first: RelationID = serving.min() {
-            guard serving.allSatisfy(lane.isCommitted) else { return false }
+            guard serving.allSatisfy(dataflow.isCommitted) else { return false }
             // The sinks that are handed over next miss no change.
-            let coming: Set<RelationID> = queue.coming(lane)
+            let coming: Set<RelationID> = queue.coming(dataflow)
             let formerSinks: [RelationID] = queue.ids.compactMap { id in
-                guard let handover: SinkHandover = sinks.handover(to: id, coming: coming, lane, fold),
-                    lane.allows(handover)
+                guard let handover: SinkHandover = sinks.handover(to: id, coming: coming, dataflow, controlState),
+                    dataflow.allows(handover)
                 else { return nil }
                 return handover.former.sink
             }
             let leaving: [GraphNode] = (switches.removed + queue.waiting.flatMap(\.removed)).filter {
                 !formerSinks.contains($0.owner)
             }
-            let loans = StateLoans(lane: lane, fold: fold)
-            let tables: Set<RelationID> = serving.filter { lane.loans[$0]?.rows != nil }
-            for ids in tables.isEmpty ? [serving, loans.withRelatives([first])] : [serving] {
-                guard let (setup, reversed) = loans.reversal(of: ids, besides: leaving) else { continue }
+            let leases = StateLeases(dataflow: dataflow, controlState: controlState)
+            let tables: Set<RelationID> = serving.filter { dataflow.leases[$0]?.rows != nil }
+            for ids in tables.isEmpty ? [serving, leases.withRelatives([first])] : [serving] {
+                guard let (setup, reversed) = leases.reversal(of: ids, besides: leaving) else { continue }
                 // A table that gives up some of its columns can answer queries only until the next epoch.
                 if reversed.values.contains(where: { $0.rows != nil && $0.rows?.columns == nil }),
-                    switches.awaits(anyOf: coming.filter { fold.catalog[$0]?.kind != .sink })
+                    switches.awaits(anyOf: coming.filter { controlState.catalog[$0]?.kind != .sink })
                 {
                     continue
                 }
-                lane.reverseLoans(by: setup, to: reversed, &pass)
+                dataflow.reverseLeases(by: setup, to: reversed, &pass)
                 return true
             }
-            endLoans(of: tables.isEmpty ? [first] : tables, &lane, fold)
-            return reverseLoans(sinks, &lane, &pass)
+            endLeases(of: tables.isEmpty ? [first] : tables, &dataflow, controlState)
+            return reverseLeases(sinks, &dataflow, &pass)
         }
-        if !queue.waiting.isEmpty { endLoans(of: StateLoans(lane: lane, fold: fold).needed(by: queue), &lane, fold) }
+        if !queue.waiting.isEmpty {
+            endLeases(
+                of: StateLeases(dataflow: dataflow, controlState: controlState).needed(by: queue), &dataflow,
+                controlState)
+        }
         return false
     }
 
     /// No snapshot has a table that borrows and has values of its own, and a retention waits for that. In microseconds.
     private static let ownValuesTimeMax: Int64 = 60_000_000
 
-    /// An epoch is committed. Ends the loans that cannot go on.
-    mutating func reviewLoans(_ lane: inout MainLane, _ pass: Pass) {
-        let loans = StateLoans(lane: lane, fold: pass.fold)
+    /// An epoch is committed. Ends the leases that cannot go on.
+    mutating func reviewLeases(_ dataflow: inout MainDataflow, _ pass: Pass) {
+        let leases = StateLeases(dataflow: dataflow, controlState: pass.controlState)
         var since: [RelationID: Instant] = [:]
-        for (id, loan) in lane.loans where loans.hasOwnValues(id, loan) {
-            since[id] = lane.ownValuesSince[id] ?? pass.now
+        for (id, lease) in dataflow.leases where leases.hasOwnValues(id, lease) {
+            since[id] = dataflow.ownValuesSince[id] ?? pass.now
         }
-        let ended: Set<RelationID> = loans.outdated.union(
+        let ended: Set<RelationID> = leases.outdated.union(
             since.filter { pass.now - $0.value > Self.ownValuesTimeMax }.keys)
-        lane.ownValuesSince = since
-        endLoans(of: ended, &lane, pass.fold)
+        dataflow.ownValuesSince = since
+        endLeases(of: ended, &dataflow, pass.controlState)
     }
 
     /// The borrowers are built like relations that have lost their operators. The views over a table borrow again afterwards.
-    private mutating func endLoans(of given: Set<RelationID>, _ lane: inout MainLane, _ fold: ControlState) {
+    private mutating func endLeases(
+        of given: Set<RelationID>, _ dataflow: inout MainDataflow, _ controlState: ControlState
+    ) {
         guard !given.isEmpty else { return }
-        let loans = StateLoans(lane: lane, fold: fold)
-        let ids: Set<RelationID> = loans.withRelatives(given)
-        let paused: Set<RelationID> = loans.borrowers(over: ids).subtracting(ids)
-        lane.endLoans(of: ids, pausing: paused, fold)
-        queue.backfillEach(of: ids.filter { fold.catalog[$0] != nil }, beside: fold.idle, fold)
-        queue.backfill(paused.filter { fold.catalog[$0] != nil }, beside: fold.idle, fold)
-        lane.isForced = true
+        let leases = StateLeases(dataflow: dataflow, controlState: controlState)
+        let ids: Set<RelationID> = leases.withRelatives(given)
+        let paused: Set<RelationID> = leases.borrowers(over: ids).subtracting(ids)
+        dataflow.endLeases(of: ids, pausing: paused, controlState)
+        queue.backfillEach(of: ids.filter { controlState.catalog[$0] != nil }, beside: controlState.idle, controlState)
+        queue.backfill(paused.filter { controlState.catalog[$0] != nil }, beside: controlState.idle, controlState)
+        dataflow.isForced = true
     }
 
     // MARK: Backfills that end
 
     mutating func adopt(_ backfill: Backfill) { underway = .add(backfill.ids, reading: backfill.seeds, ends: nil) }
 
-    mutating func passOn(_ backfill: Backfill, _ progress: Resumption.Progress, _ fold: ControlState) {
-        var next = Activation(again: backfill, fold)
-        next.departed = (backfill.lane, progress)
+    mutating func passOn(_ backfill: Backfill, _ progress: Resumption.Progress, _ controlState: ControlState) {
+        var next = Activation(again: backfill, controlState)
+        next.departed = (backfill.dataflow, progress)
         queue.waiting.append(next)
     }
 
     /// The change still waits. It tries another snapshot, or the log.
-    mutating func giveUp(twins backfill: Backfill, _ reason: Backfill.Abort) {
+    mutating func giveUp(equivalents backfill: Backfill, _ reason: Backfill.Abort) {
         guard case .failed(let error) = reason, let epoch: Epoch = backfill.setup.baseline?.epoch else { return }
         for id in backfill.ids { queue.badSnapshots[id, default: []].append((epoch, error.message)) }
     }
 
-    mutating func giveUp(_ backfill: Backfill, _ reason: Backfill.Abort, _ lane: inout MainLane, _ pass: inout Pass) {
-        let idle: Set<RelationID> = pass.fold.idle
+    mutating func giveUp(
+        _ backfill: Backfill, _ reason: Backfill.Abort, _ dataflow: inout MainDataflow, _ pass: inout Pass
+    ) {
+        let idle: Set<RelationID> = pass.controlState.idle
         switch reason {
         case .cancelled: break
         case .outdated:
             // Unless some of its relations are suspended, whoever waits for it waits on.
             guard let id: RelationID = backfill.ids.intersection(idle).min() else {
-                return queue.waiting.append(Activation(again: backfill, pass.fold))
+                return queue.waiting.append(Activation(again: backfill, pass.controlState))
             }
-            let error = CoordinationError(.tooLarge, pass.fold.suspension(of: id) ?? "it is suspended")
-            finish(backfill.version, error, &lane, &pass)
-            queue.backfill(backfill.ids.subtracting(idle), beside: idle, pass.fold)
-        case .failed where backfill.resumed != nil: queue.waiting.append(Activation(again: backfill, pass.fold))
+            let error = CoordinationError(.tooLarge, pass.controlState.suspension(of: id) ?? "it is suspended")
+            finish(backfill.version, error, &dataflow, &pass)
+            queue.backfill(backfill.ids.subtracting(idle), beside: idle, pass.controlState)
+        case .failed where backfill.resumed != nil: queue.waiting.append(Activation(again: backfill, pass.controlState))
         case .failed(let error):
             guard backfill.hasCopies || backfill.setup.baseline != nil else {
-                return fail(backfill.ids, backfill.version, error, &lane, &pass)
+                return fail(backfill.ids, backfill.version, error, &dataflow, &pass)
             }
             guard let epoch: Epoch = backfill.setup.baseline?.epoch else {
-                return suspend(backfill.ids, backfill.version, error.message, &lane, &pass)
+                return suspend(backfill.ids, backfill.version, error.message, &dataflow, &pass)
             }
             // With another snapshot or the log, the next one may not fail.
             for id in backfill.ids { queue.badSnapshots[id, default: []].append((epoch, error.message)) }
-            queue.waiting.append(Activation(again: backfill, pass.fold))
+            queue.waiting.append(Activation(again: backfill, pass.controlState))
         }
     }
 
     /// The relations have no rows in this generation.
     private mutating func fail(
-        _ ids: Set<RelationID>, _ version: Int64, _ error: CoordinationError, _ lane: inout MainLane, _ pass: inout Pass
+        _ ids: Set<RelationID>, _ version: Int64, _ error: CoordinationError, _ dataflow: inout MainDataflow,
+        _ pass: inout Pass
     ) {
         for id in ids { queue.failed[id] = error.message }
         pass.effects.append(.buildFailed(ids.sorted(), error))
-        finish(version, error, &lane, &pass)
+        finish(version, error, &dataflow, &pass)
     }
 
     /// The relations stay without operators until somebody resumes them.
     private mutating func suspend(
-        _ ids: Set<RelationID>, _ version: Int64, _ reason: String, _ lane: inout MainLane, _ pass: inout Pass
+        _ ids: Set<RelationID>, _ version: Int64, _ reason: String, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) {
         var views: [RelationID: Int64] = [:]
         for id in ids {
-            views[id] = pass.fold.catalog[id]?.sequence
+            views[id] = pass.controlState.catalog[id]?.sequence
             queue.badSnapshots[id] = nil
         }
-        let id: LaneID = lane.takeLane()
+        let id: DataflowID = dataflow.takeDataflow()
         refusals[id] = (version, reason)
         pass.effects.append(.suspend(ControlRecord.Suspend(views: views, epoch: nil, reason: reason), id))
     }
 
     /// The control log says that relations are suspended. Returns false unless that is because they cannot be built.
-    mutating func suspended(_ id: LaneID, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+    mutating func suspended(_ id: DataflowID, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
         guard let (version, reason) = refusals.removeValue(forKey: id) else { return false }
-        finish(version, CoordinationError(.sourceFailed, reason), &lane, &pass)
+        finish(version, CoordinationError(.sourceFailed, reason), &dataflow, &pass)
         // Other changes have waited for this, and end with an epoch.
-        if !pending.isEmpty { lane.isForced = true }
+        if !pending.isEmpty { dataflow.isForced = true }
         pass.effects.append(.hurry)
         return true
     }
 
     // MARK: Relations that leave while all others go on
 
-    private func detach(_ ids: Set<RelationID>, _ lane: inout MainLane, _ pass: inout Pass) {
+    private func detach(_ ids: Set<RelationID>, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         // Workers have also given up what only relations would share that are still to come: these bring it again.
-        let gone: Set<OperatorID> = lane.nodes.intersection(
-            pass.fold.missing(ids, beside: queue.coming(lane)).map(\.id))
-        let replaced: [GraphNode] = switches.replaced(behind: gone, among: lane.nodes)
-        lane.detach(ids, with: Set(replaced.map(\.owner)), nodes: gone.union(replaced.map(\.id)), &pass)
+        let gone: Set<OperatorID> = dataflow.nodes.intersection(
+            pass.controlState.missing(ids, beside: queue.coming(dataflow)).map(\.id))
+        let replaced: [GraphNode] = switches.replaced(behind: gone, among: dataflow.nodes)
+        dataflow.detach(ids, with: Set(replaced.map(\.owner)), nodes: gone.union(replaced.map(\.id)), &pass)
     }
 
-    mutating func detachSuspended(_ lane: inout MainLane, _ pass: inout Pass) {
-        let idle: Set<RelationID> = pass.fold.idle
+    mutating func detachSuspended(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
+        let idle: Set<RelationID> = pass.controlState.idle
         queue.forgetPauses(of: idle)
-        detach(idle, &lane, &pass)
+        detach(idle, &dataflow, &pass)
     }
 
     /// `ids` are backfilled together, once they have left with their readers. The `others` have no operators either.
     mutating func backfillAgain(
-        _ ids: Set<RelationID>, detaching all: Set<RelationID>, beside others: Set<RelationID>, _ lane: inout MainLane,
+        _ ids: Set<RelationID>, detaching all: Set<RelationID>, beside others: Set<RelationID>,
+        _ dataflow: inout MainDataflow,
         _ pass: inout Pass
     ) {
-        detach(all, &lane, &pass)
-        queue.backfill(ids, beside: others, pass.fold)
+        detach(all, &dataflow, &pass)
+        queue.backfill(ids, beside: others, pass.controlState)
     }
 
     /// The same, each by itself, and after so many microseconds.
     mutating func backfillEach(
-        of ids: Set<RelationID>, detaching all: Set<RelationID>, after pause: Int64, _ lane: inout MainLane,
+        of ids: Set<RelationID>, detaching all: Set<RelationID>, after pause: Int64, _ dataflow: inout MainDataflow,
         _ pass: inout Pass
     ) {
-        detach(all, &lane, &pass)
-        guard pause > 0 else { return queue.backfillEach(of: ids, beside: all, pass.fold) }
-        queue.pause(ids, until: pass.now + pause, pass.fold)
+        detach(all, &dataflow, &pass)
+        guard pause > 0 else { return queue.backfillEach(of: ids, beside: all, pass.controlState) }
+        queue.pause(ids, until: pass.now + pause, pass.controlState)
     }
 
     /// The clock was ahead and goes back. Rows that expired cannot come back, so the clock's readers begin anew.
-    mutating func backfillClockReaders(_ lane: inout MainLane, _ pass: inout Pass) {
-        let readers: Set<RelationID> = pass.fold.clockReaders.subtracting(pass.fold.idle)
-        let installed: Set<RelationID> = readers.filter(lane.has)
-        lane.abortBackfills(.outdated) { $0.hasCopies && !$0.ids.isDisjoint(with: readers) }
+    mutating func backfillClockReaders(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
+        let readers: Set<RelationID> = pass.controlState.clockReaders.subtracting(pass.controlState.idle)
+        let installed: Set<RelationID> = readers.filter(dataflow.has)
+        dataflow.abortBackfills(.outdated) { $0.hasCopies && !$0.ids.isDisjoint(with: readers) }
         // Where records are gone, expired rows stay away until the time is reached again.
-        guard !installed.isEmpty, pass.fold.cutTable(neededFor: readers) == nil else { return }
-        let others: Set<RelationID> = pass.fold.idle.union(readers.subtracting(installed))
-        backfillAgain(installed, detaching: readers, beside: others, &lane, &pass)
+        guard !installed.isEmpty, pass.controlState.cutTable(neededFor: readers) == nil else { return }
+        let others: Set<RelationID> = pass.controlState.idle.union(readers.subtracting(installed))
+        backfillAgain(installed, detaching: readers, beside: others, &dataflow, &pass)
     }
 
     /// The workers may have given up a view within a step, while a change dropped it. No record can suspend it then. The
     /// changes of the sinks behind it lack some, so they are neither written nor handed over.
-    func giveUpSinks(behindLostViews reports: [StepReport], _ lane: inout MainLane, _ fold: ControlState) {
+    func giveUpSinks(
+        behindLostViews reports: [StepReport], _ dataflow: inout MainDataflow, _ controlState: ControlState
+    ) {
         var lost: Set<RelationID> = []
         for report in reports where report.slow != nil || report.overgrown != nil {
             lost.formUnion((report.slow ?? []).union((report.overgrown ?? [:]).keys))
         }
-        guard lost.contains(where: { fold.catalog[$0] == nil }) else { return }
+        guard lost.contains(where: { controlState.catalog[$0] == nil }) else { return }
         var behind: Set<OperatorID> = []
         for node in (switches.removed + queue.waiting.flatMap(\.removed)).sorted(by: { $0.id < $1.id })
         where lost.contains(node.owner) || !behind.isDisjoint(with: node.inputs) {
             behind.insert(node.id)
-            if case .sink = node.kind { lane.forget([node.owner]) }
+            if case .sink = node.kind { dataflow.forget([node.owner]) }
         }
     }
 
     // MARK: Epochs
 
-    mutating func prepare(_ plan: inout StepPlan, _ record: inout EpochRecord, _ lane: MainLane, _ fold: ControlState) {
-        let unfinished: Set<RelationID> = queue.coming(lane).filter {
-            fold.catalog[$0]?.isMaintained == true
+    mutating func prepare(
+        _ plan: inout StepPlan, _ record: inout EpochRecord, _ dataflow: MainDataflow, _ controlState: ControlState
+    ) {
+        let unfinished: Set<RelationID> = queue.coming(dataflow).filter {
+            controlState.catalog[$0]?.isMaintained == true
         }
         record.building = unfinished.isEmpty ? nil : unfinished.sorted()
         plan.superseded = switches.takeSuperseded()
@@ -467,55 +492,61 @@ struct GraphChanges: Sendable {
 
     /// An epoch is committed. Its notice says which names have gone to other versions.
     mutating func endReleases(
-        partial: Set<RelationID>, _ sinks: SinkRoster, _ lane: inout MainLane, _ fold: ControlState
+        partial: Set<RelationID>, _ sinks: ActiveSinks, _ dataflow: inout MainDataflow, _ controlState: ControlState
     ) {
         guard switches.hasReleases else { return }
-        let coming: Set<RelationID> = queue.coming(lane)
-        let isLeft: Bool = switches.endReleases(&queue) { [lane] id in
+        let coming: Set<RelationID> = queue.coming(dataflow)
+        let isLeft: Bool = switches.endReleases(&queue) { [dataflow] id in
             if partial.contains(id) { return false }
-            if lane.has(id) { return lane.isCommitted(id) }
+            if dataflow.has(id) { return dataflow.isCommitted(id) }
             // Sinks that need a backfill follow later.
             return !coming.contains(id)
-                || fold.catalog[id]?.kind == .sink && sinks.handover(to: id, coming: coming, lane, fold) == nil
+                || controlState.catalog[id]?.kind == .sink
+                    && sinks.handover(to: id, coming: coming, dataflow, controlState) == nil
         }
-        if isLeft { lane.isForced = true }
+        if isLeft { dataflow.isForced = true }
     }
 
     /// The recovery is over, so the changes of earlier generations have taken effect.
-    mutating func finishInherited(_ lane: inout MainLane, _ pass: inout Pass) {
-        for version in (inherited ?? []).sorted() where !isAwaited(version, lane, pass.fold) {
-            finish(version, nil, &lane, &pass)
+    mutating func finishInherited(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
+        for version in (inherited ?? []).sorted() where !isAwaited(version, dataflow, pass.controlState) {
+            finish(version, nil, &dataflow, &pass)
         }
     }
 
     /// An epoch was committed, so the changes that waited for it have taken effect.
-    mutating func finishCommitted(but waiting: Int64?, _ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func finishCommitted(but waiting: Int64?, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         guard refusals.isEmpty else { return }
-        let fold: ControlState = pass.fold
+        let controlState: ControlState = pass.controlState
         for version in pending.sorted() where version != waiting && !switches.isRelease(version) {
             guard !queue.waiting.contains(where: { $0.version == version }),
-                !lane.backfills.values.contains(where: { $0.version == version }), !isAwaited(version, lane, fold)
+                !dataflow.backfills.values.contains(where: { $0.version == version }),
+                !isAwaited(version, dataflow, controlState)
             else { continue }
             // Sinks with another input are built in changes of their own.
-            let stopped: RelationID? = fold.suspended.keys.sorted().first { id in
-                fold.catalog[id].map { $0.history != nil && $0.sequence >> 16 == version } == true
+            let stopped: RelationID? = controlState.suspended.keys.sorted().first { id in
+                controlState.catalog[id].map { $0.history != nil && $0.sequence >> 16 == version } == true
             }
-            finish(version, stopped.flatMap(fold.suspension).map { CoordinationError(.sourceFailed, $0) }, &lane, &pass)
+            finish(
+                version, stopped.flatMap(controlState.suspension).map { CoordinationError(.sourceFailed, $0) },
+                &dataflow, &pass)
         }
     }
 
     /// Whether relations of the change are still being built, under another version.
-    private func isAwaited(_ version: Int64, _ lane: MainLane, _ fold: ControlState) -> Bool {
-        queue.ids.union(lane.backfills.values.flatMap(\.ids)).contains { id in
-            fold.catalog[id].map { $0.sequence >> 16 == version } == true
+    private func isAwaited(_ version: Int64, _ dataflow: MainDataflow, _ controlState: ControlState) -> Bool {
+        queue.ids.union(dataflow.backfills.values.flatMap(\.ids)).contains { id in
+            controlState.catalog[id].map { $0.sequence >> 16 == version } == true
         }
     }
 
     /// The change has taken effect, or never will.
-    mutating func finish(_ version: Int64, _ given: CoordinationError?, _ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func finish(
+        _ version: Int64, _ given: CoordinationError?, _ dataflow: inout MainDataflow, _ pass: inout Pass
+    ) {
         // The names of a release move with an epoch, whatever becomes of its sinks.
         let awaitsEpoch: Bool = switches.isRelease(version)
-        if awaitsEpoch { lane.isForced = true }
+        if awaitsEpoch { dataflow.isForced = true }
         guard !awaitsEpoch || given != nil, pending.remove(version) != nil else { return }
         var error: CoordinationError? = given
         if switches.versions.contains(version) {
@@ -524,7 +555,7 @@ struct GraphChanges: Sendable {
             }
             if !awaitsEpoch {
                 switches.end(version, &queue)
-                pass.effects.append(.publish(notice(lane, pass.fold)))
+                pass.effects.append(.publish(notice(dataflow, pass.controlState)))
             }
         }
         pass.effects.append(.finish(version: version, error))

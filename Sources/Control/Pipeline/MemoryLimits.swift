@@ -8,51 +8,54 @@ struct MemoryLimits: Sendable {
     private var known: (version: Int64, bytes: [RelationID: Int]) = (-1, [:])
     private var shares: [RoleShare] = []
     /// Steps that do not count until the control log records their suspended views.
-    private var held: [LaneID: [StepReport]] = [:]
+    private var held: [DataflowID: [StepReport]] = [:]
 
     /// Tells the workers the limits of views and of their owners.
-    mutating func limit(_ plan: inout StepPlan, _ fold: ControlState) {
-        if known.version != fold.version {
-            known = (fold.version, [:])
-            for view in fold.catalog.relations(with: .memory) { known.bytes[view.id] = view.memory }
-            shares = Self.shares(fold)
+    mutating func limit(_ plan: inout StepPlan, _ controlState: ControlState) {
+        if known.version != controlState.version {
+            known = (controlState.version, [:])
+            for view in controlState.catalog.relations(with: .memory) { known.bytes[view.id] = view.memory }
+            shares = Self.shares(controlState)
         }
         plan.memoryLimits = known.bytes.isEmpty ? nil : known.bytes
         plan.shares = shares.isEmpty ? nil : shares
     }
 
-    private static func shares(_ fold: ControlState) -> [RoleShare] {
+    private static func shares(_ controlState: ControlState) -> [RoleShare] {
         var shares: [String: RoleShare] = [:]
-        for name in fold.access.roleNames {
-            guard let limits = fold.access[role: name]?.limits, limits.keys.contains(where: \.isShare) else { continue }
+        for name in controlState.access.roleNames {
+            guard let limits = controlState.access[role: name]?.limits, limits.keys.contains(where: \.isShare) else {
+                continue
+            }
             shares[name] = RoleShare(role: name, cpu: limits[.cpu])
             shares[name]?.memory = limits[.viewMemory]
             shares[name]?.disk = limits[.viewDisk]
         }
         guard !shares.isEmpty else { return [] }
-        let views: [Relation] = fold.catalog.ordered.filter { $0.isMaintained }
+        let views: [Relation] = controlState.catalog.ordered.filter { $0.isMaintained }
         for (owner, own) in Dictionary(grouping: views, by: { $0.owner ?? Access.admin }) {
-            let roles: Set<String> = fold.access.closure(of: [owner])
+            let roles: Set<String> = controlState.access.closure(of: [owner])
             for role in roles where !roles.contains(Access.admin) { shares[role]?.views.formUnion(own.map(\.id)) }
         }
         return shares.values.filter { !$0.views.isEmpty }.sorted { $0.role < $1.role }
     }
 
-    /// Returns whether a lane has done its step without views that must be suspended first.
-    mutating func holdsBack(_ reports: [StepReport], of id: LaneID, _ lane: inout MainLane, _ pass: inout Pass) -> Bool
-    {
+    /// Returns whether a dataflow has done its step without views that must be suspended first.
+    mutating func holdsBack(
+        _ reports: [StepReport], of id: DataflowID, _ dataflow: inout MainDataflow, _ pass: inout Pass
+    ) -> Bool {
         var bytes: [RelationID: Int] = [:]
         for report in reports { bytes.merge(report.overgrown ?? [:], uniquingKeysWith: max) }
         guard !bytes.isEmpty else { return false }
         let fault: String? = reports.compactMap(\.faults?.values).joined().min()
         // Such a backfill has only copies. It fails, and the views go on.
-        if lane.backfills[id]?.ids.isEmpty == true {
+        if dataflow.backfills[id]?.ids.isEmpty == true {
             let error = CoordinationError(
                 .tooLarge, fault ?? "the slice does not fit in memory beside the view; replay a smaller one")
-            lane.backfills[id]?.abort(.failed(error))
+            dataflow.backfills[id]?.abort(.failed(error))
             return false
         }
-        let (idle, catalog) = (pass.fold.idle, pass.fold.catalog)
+        let (idle, catalog) = (pass.controlState.idle, pass.controlState.catalog)
         var views: [RelationID: Int64] = [:]
         for view in bytes.keys where !idle.contains(view) { views[view] = catalog[view]?.sequence }
         guard let (view, most) = views.keys.sorted().map({ ($0, bytes[$0] ?? 0) }).max(by: { $0.1 < $1.1 }) else {
@@ -68,13 +71,13 @@ struct MemoryLimits: Sendable {
         }
         reason = reports.compactMap { $0.faults?[view] }.min() ?? reason
         held[id] = reports
-        let epoch: Epoch? = id == .main && lane.isLive ? lane.committed.epoch : nil
+        let epoch: Epoch? = id == .main && dataflow.isLive ? dataflow.committed.epoch : nil
         pass.effects.append(.suspend(ControlRecord.Suspend(views: views, epoch: epoch, reason: reason), id))
         return true
     }
 
     /// The control log says that the views are suspended, or that they are gone. Returns the step that has waited.
-    mutating func release(_ id: LaneID) -> [StepReport] {
+    mutating func release(_ id: DataflowID) -> [StepReport] {
         guard let reports = held.removeValue(forKey: id) else {
             preconditionFailure("lane \(id.rawValue) waits for no suspension")
         }

@@ -2,13 +2,13 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// Backfills a slice of running views, in a lane with copies of them. The slice then replaces theirs, which changes no
+/// Backfills a slice of running views, in a dataflow with copies of them. The slice then replaces theirs, which changes no
 /// relation and needs no record. If a move or a failure stops it, its session or its job asks again, and it goes on from its checkpoint.
 package struct PartialReplays: Sendable {
     /// The one that has not begun, and the last one.
-    private var waiting: (version: Int64, slice: Splice)?
-    private var last: (version: Int64, report: SpliceReport?)?
-    /// The one whose slice the main lane is taking.
+    private var waiting: (version: Int64, slice: PartialBackfill)?
+    private var last: (version: Int64, report: PartialBackfillReport?)?
+    /// The one whose slice the main dataflow is taking.
     private var joining: Backfill?
 
     package static let discarded = CoordinationError(.refused, "the replay was discarded")
@@ -19,7 +19,7 @@ package struct PartialReplays: Sendable {
     func isRunning(_ changes: GraphChanges) -> Bool { last.map { changes.pending.contains($0.version) } == true }
 
     /// nil unless that replay was the last one, and has taken effect.
-    package func report(of version: Int64) -> SpliceReport? { last?.version == version ? last?.report : nil }
+    package func report(of version: Int64) -> PartialBackfillReport? { last?.version == version ? last?.report : nil }
 
     /// The name under which the progress of a view's replay is told.
     package static func progressName(of view: RelationID) -> RelationID { RelationID(view.rawValue + " (replay)") }
@@ -27,27 +27,28 @@ package struct PartialReplays: Sendable {
     /// The version of a record's replay. It is below all that the driver gives to its own builds.
     package static func version(of record: ReplayRecord) -> Int64 { .min + Int64(record.head.number) }
 
-    private static func isDiscarded(_ version: Int64, _ fold: ControlState) -> Bool {
-        fold.catalog.releases.jobs.compactMap(\.replay).contains {
+    private static func isDiscarded(_ version: Int64, _ controlState: ControlState) -> Bool {
+        controlState.catalog.releases.jobs.compactMap(\.replay).contains {
             $0.state == .discarded && Self.version(of: $0) == version
         }
     }
 
-    /// A lane has done a step. A replay ends if its record has ended.
-    func review(_ id: LaneID, _ lane: inout MainLane, _ fold: ControlState) {
-        guard let version: Int64 = lane.backfills[id]?.version, version == last?.version else { return }
-        if Self.isDiscarded(version, fold) { lane.backfills[id]?.abort(.cancelled) }
+    /// A dataflow has done a step. A replay ends if its record has ended.
+    func review(_ id: DataflowID, _ dataflow: inout MainDataflow, _ controlState: ControlState) {
+        guard let version: Int64 = dataflow.backfills[id]?.version, version == last?.version else { return }
+        if Self.isDiscarded(version, controlState) { dataflow.backfills[id]?.abort(.cancelled) }
     }
 
     mutating func request(
-        _ slice: Splice, version: Int64, _ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass
+        _ slice: PartialBackfill, version: Int64, _ changes: inout GraphChanges, _ dataflow: inout MainDataflow,
+        _ pass: inout Pass
     ) {
         let isBusy: Bool = isRunning(changes)
         if isBusy, last?.version == version { return }
         changes.expect(version)
         guard !isBusy else {
             let error = CoordinationError(.refused, "another partial replay is running; wait for its end")
-            return changes.finish(version, error, &lane, &pass)
+            return changes.finish(version, error, &dataflow, &pass)
         }
         waiting = (version, slice)
         last = (version, nil)
@@ -55,78 +56,84 @@ package struct PartialReplays: Sendable {
     }
 
     /// Between two epochs.
-    mutating func begin(_ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func begin(_ changes: inout GraphChanges, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         guard let (version, slice) = waiting.take() else { return }
         do throws(CoordinationError) {
-            var backfill: Backfill = try Self.backfill(slice, version: version, changes.queue, lane, pass.fold)
-            guard lane.checkpoints.admit(&backfill, lane, pass.fold) else { throw Self.moving }
-            lane.begin(backfill, &pass)
-        } catch { changes.finish(version, error, &lane, &pass) }
+            var backfill: Backfill = try Self.backfill(
+                slice, version: version, changes.queue, dataflow, pass.controlState)
+            guard dataflow.checkpoints.admit(&backfill, dataflow, pass.controlState) else { throw Self.moving }
+            dataflow.begin(backfill, &pass)
+        } catch { changes.finish(version, error, &dataflow, &pass) }
     }
 
     private static func backfill(
-        _ given: Splice, version: Int64, _ queue: ChangeQueue, _ lane: MainLane, _ fold: ControlState
+        _ given: PartialBackfill, version: Int64, _ queue: ChangeQueue, _ dataflow: MainDataflow,
+        _ controlState: ControlState
     ) throws(CoordinationError) -> Backfill {
-        var slice: Splice = given
-        let copies: [GraphNode] = fold.catalog.feeders(of: Set(slice.rests.keys))
+        var slice: PartialBackfill = given
+        let copies: [GraphNode] = controlState.catalog.feeders(of: Set(slice.rests.keys))
         let views: [GraphNode] = copies.filter { if case .view = $0.kind { true } else { false } }
         let own: [RelationID] = views.filter { slice.rests[$0.id] != nil }.map(\.owner)
         // After a failure, a view that no snapshot has is built first.
-        guard queue.coming(lane).isDisjoint(with: own),
-            own.allSatisfy({ lane.activeSince[$0] ?? .min <= lane.clock.epoch })
+        guard queue.coming(dataflow).isDisjoint(with: own),
+            own.allSatisfy({ dataflow.activeSince[$0] ?? .min <= dataflow.clock.epoch })
         else { throw CoordinationError(.notReady, "the view or one that reads it is being built") }
-        guard let first: RelationID = own.first, lane.nodes.isSuperset(of: slice.rests.keys),
-            own.allSatisfy({ lane.activeSince[$0] != nil })
+        guard let first: RelationID = own.first, dataflow.nodes.isSuperset(of: slice.rests.keys),
+            own.allSatisfy({ dataflow.activeSince[$0] != nil })
         else { throw CoordinationError(.refused, "the view or one that reads it is not running now") }
         func lost(_ table: RelationID) -> CoordinationError {
             CoordinationError(
                 .refused,
-                "the first records of \"\(fold.catalog.name(of: table))\" were deleted; only a later range of time can be replayed"
+                "the first records of \"\(controlState.catalog.name(of: table))\" were deleted; only a later range of time can be replayed"
             )
         }
-        let tables: Set<RelationID> = GraphInputs(of: copies, fold.catalog).tables
-        if let table: RelationID = fold.cutTable(neededBy: copies, fold.catalog) {
-            slice.cut = tables.filter { fold.isCut($0) && fold.catalog[$0]?.key.isEmpty == true }
+        let tables: Set<RelationID> = GraphInputs(of: copies, controlState.catalog).tables
+        if let table: RelationID = controlState.cutTable(neededBy: copies, controlState.catalog) {
+            slice.cut = tables.filter { controlState.isCut($0) && controlState.catalog[$0]?.key.isEmpty == true }
             guard slice.cut.contains(table) else { throw lost(table) }
             if let table: RelationID = slice.cut.sorted().first(where: { slice.times[$0] == nil }) { throw lost(table) }
         }
         var replay: Replay
         do throws(Replay.Lost) {
-            replay = try lane.replay(fold.catalog.nodes(ownedBy: tables) + copies, from: .log, only: .rows(slice), fold)
+            replay = try dataflow.replay(
+                controlState.catalog.nodes(ownedBy: tables) + copies, from: .log, only: .rows(slice), controlState)
         } catch { throw lost(error.table) }
-        replay.setup.replay?.copies = LaneSetup.Copies(views: Set(views.map(\.owner)).subtracting(own), payer: first)
-        replay.setup.place(asIn: lane.spread)
+        replay.setup.replay?.copies = DataflowSetup.Copies(
+            views: Set(views.map(\.owner)).subtracting(own), payer: first)
+        replay.setup.place(asIn: dataflow.spread)
         return Backfill(replay, then: .replaceSlice(of: own), version: version, shared: Set(slice.rests.keys))
     }
 
-    /// Returns the slice that the main lane is to take. nil if the replay has failed.
+    /// Returns the slice that the main dataflow is to take. nil if the replay has failed.
     mutating func end(
-        _ backfill: Backfill, of views: [RelationID], _ changes: inout GraphChanges, _ lane: inout MainLane,
+        _ backfill: Backfill, of views: [RelationID], _ changes: inout GraphChanges, _ dataflow: inout MainDataflow,
         _ pass: inout Pass
-    ) -> Splice? {
-        let fold: ControlState = pass.fold
-        let isDiscarded: Bool = Self.isDiscarded(backfill.version, fold)
+    ) -> PartialBackfill? {
+        let controlState: ControlState = pass.controlState
+        let isDiscarded: Bool = Self.isDiscarded(backfill.version, controlState)
         let isJoining: Bool =
-            backfill.aborted == nil && !isDiscarded && lane.nodes.isSuperset(of: backfill.shared)
-            && views.allSatisfy { fold.catalog[$0] != nil } && fold.idle.isDisjoint(with: views)
+            backfill.aborted == nil && !isDiscarded && dataflow.nodes.isSuperset(of: backfill.shared)
+            && views.allSatisfy { controlState.catalog[$0] != nil } && controlState.idle.isDisjoint(with: views)
         joining = isJoining ? backfill : nil
-        if isJoining { return backfill.setup.splice }
+        if isJoining { return backfill.setup.partialBackfill }
         var error = CoordinationError(.refused, "the view was dropped or stopped during the replay")
-        if case .outdated? = backfill.aborted, backfill.hasCheckpoints || lane.checkpoints.held != nil {
+        if case .outdated? = backfill.aborted, backfill.hasCheckpoints || dataflow.checkpoints.held != nil {
             error = Self.moving
         }
         if case .failed(let failure)? = backfill.aborted {
             // The next try does without the checkpoint.
             error = backfill.resumed == nil ? failure : CoordinationError(.notReady, failure.message)
         }
-        changes.finish(backfill.version, isDiscarded ? Self.discarded : error, &lane, &pass)
+        changes.finish(backfill.version, isDiscarded ? Self.discarded : error, &dataflow, &pass)
         return nil
     }
 
-    /// The main lane has carried out a command.
+    /// The main dataflow has carried out a command.
     mutating func joined(_ reports: [StepReport]) {
         guard let backfill: Backfill = joining.take() else { return }
-        var report: SpliceReport = reports.compactMap(\.spliced).reduce(into: SpliceReport()) { $0 += $1 }
+        var report: PartialBackfillReport = reports.compactMap(\.spliced).reduce(into: PartialBackfillReport()) {
+            $0 += $1
+        }
         // The workers have counted only from the checkpoint on.
         if backfill.resumed != nil {
             report.records = backfill.progress(to: backfill.position).total
@@ -140,34 +147,40 @@ package struct PartialReplays: Sendable {
 /// them until then, so a later generation backfills them whole.
 struct PartialVersions: Sendable {
     /// Each with the epoch from which its views have had it.
-    private var slices: [(slice: Splice, views: Set<RelationID>, since: Epoch)] = []
+    private var slices: [(slice: PartialBackfill, views: Set<RelationID>, since: Epoch)] = []
 
     var views: Set<RelationID> { Set(slices.flatMap(\.views)) }
 
-    /// The main lane adopts a backfill.
+    /// The main dataflow adopts a backfill.
     mutating func add(_ backfill: Backfill, tables: Set<RelationID>, since: Epoch) {
-        if let slice: Splice = backfill.setup.splice { slices.append((slice, backfill.ids.subtracting(tables), since)) }
+        if let slice: PartialBackfill = backfill.setup.partialBackfill {
+            slices.append((slice, backfill.ids.subtracting(tables), since))
+        }
     }
 
     /// A slice whose versions have got their names, before queries see that. If the rest is gone, they are backfilled whole.
-    mutating func takeDue(_ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass) -> Splice? {
-        let fold: ControlState = pass.fold
-        // Copies of staged and previous versions still stand by then.
+    mutating func takeDue(_ changes: inout GraphChanges, _ dataflow: inout MainDataflow, _ pass: inout Pass)
+        -> PartialBackfill?
+    {
+        let controlState: ControlState = pass.controlState
+        // Copies of staged and previous versions are still inactive then.
         func hasSwitched(_ views: Set<RelationID>) -> Bool {
-            let present: [Relation] = views.compactMap { fold.catalog[$0] }
-            return present.isEmpty || present.contains { $0.standby == nil }
+            let present: [Relation] = views.compactMap { controlState.catalog[$0] }
+            return present.isEmpty || present.contains { $0.inactive == nil }
         }
         while let place: Int = slices.firstIndex(where: { hasSwitched($0.views) }) {
             let (slice, views, since) = slices.remove(at: place)
-            let stopped = Set(fold.suspended.isEmpty ? [] : fold.nodes(onlyFor: fold.idle).map(\.id))
-            if slice.rests.values.allSatisfy({ lane.nodes.contains($0) && fold.catalog.node($0) != nil }),
-                views.allSatisfy({ lane.activeSince[$0] == since && fold.catalog[$0] != nil }),
+            let stopped = Set(
+                controlState.suspended.isEmpty ? [] : controlState.nodes(onlyFor: controlState.idle).map(\.id))
+            if slice.rests.values.allSatisfy({ dataflow.nodes.contains($0) && controlState.catalog.node($0) != nil }),
+                views.allSatisfy({ dataflow.activeSince[$0] == since && controlState.catalog[$0] != nil }),
                 stopped.isDisjoint(with: slice.rests.keys), stopped.isDisjoint(with: slice.rests.values)
             {
                 return slice
             }
-            let ids: Set<RelationID> = views.filter { fold.catalog[$0] != nil && lane.has($0) }
-            changes.backfillAgain(ids, detaching: fold.dependents(of: ids), beside: fold.idle, &lane, &pass)
+            let ids: Set<RelationID> = views.filter { controlState.catalog[$0] != nil && dataflow.has($0) }
+            changes.backfillAgain(
+                ids, detaching: controlState.dependents(of: ids), beside: controlState.idle, &dataflow, &pass)
         }
         return nil
     }

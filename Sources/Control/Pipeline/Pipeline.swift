@@ -7,17 +7,17 @@ internal import Log
 ///
 /// The ``EpochDriver`` calls it at fixed points, and it passes each call on. It decides nothing itself.
 struct Pipeline: Sendable {
-    /// What the main lane does next, between two epochs.
+    /// What the main dataflow does next, between two epochs.
     enum Next {
         /// It carries out a command.
         case changing
         /// It stands still until a backfill has taken its state.
-        case tapping(LaneID)
+        case importing(DataflowID)
         case look(EpochDriver.Wait)
     }
 
     private var changes: GraphChanges
-    private var sinks = SinkRoster()
+    private var sinks = ActiveSinks()
     private var snapshots: SnapshotClock
     private var holds = ViewHolds()
     private var deadLetters = DeadLetterOrders()
@@ -39,58 +39,63 @@ struct Pipeline: Sendable {
         .init(changes: changes, sinks: sinks, snapshots: snapshots, deadLetters: deadLetters, replays: replays)
     }
 
-    /// Whether the main lane has the graph of the control state, but for backfills.
+    /// Whether the main dataflow has the graph of the control state, but for backfills.
     var isSettled: Bool { changes.isSettled }
 
     var hasPaused: Bool { moves.hasPaused }
 
-    func notice(_ lane: MainLane, _ fold: ControlState) -> CommitNotice { changes.notice(lane, fold) }
+    func notice(_ dataflow: MainDataflow, _ controlState: ControlState) -> CommitNotice {
+        changes.notice(dataflow, controlState)
+    }
 
-    func publish(_ lane: MainLane, _ pass: inout Pass) { pass.effects.append(.publish(notice(lane, pass.fold))) }
+    func publish(_ dataflow: MainDataflow, _ pass: inout Pass) {
+        pass.effects.append(.publish(notice(dataflow, pass.controlState)))
+    }
 
     // MARK: Events
 
     /// Takes an event that nobody has asked for. Returns false for the others.
-    mutating func take(request event: EpochDriver.Event, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+    mutating func take(request event: EpochDriver.Event, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
         switch event {
-        case .accepted(let change): changes.accept(change, &lane, &pass)
-        case .found(let topic, let ends): lane.sources.find(topic, ends: ends)
-        case .stopped(let topic, let source): lane.sources.stop(topic, source, &pass)
-        case .replay(let slice, let version): replays.request(slice, version: version, &changes, &lane, &pass)
-        case .wanted: snapshots.request(&lane, &pass)
+        case .accepted(let change): changes.accept(change, &dataflow, &pass)
+        case .found(let topic, let ends): dataflow.sources.find(topic, ends: ends)
+        case .stopped(let topic, let source): dataflow.sources.stop(topic, source, &pass)
+        case .replay(let slice, let version): replays.request(slice, version: version, &changes, &dataflow, &pass)
+        case .wanted: snapshots.request(&dataflow, &pass)
 
         case .damaged:
             snapshots.noteDamage()
             // An erasure asks for this too. Checkpoints may have the erased rows, and so may what backfills have still to write.
-            lane.checkpoints.forgetAll()
-            for id in lane.backfills.keys { lane.backfills[id]?.hasCheckpoints = false }
+            dataflow.checkpoints.forgetAll()
+            for id in dataflow.backfills.keys { dataflow.backfills[id]?.hasCheckpoints = false }
         default: return false
         }
         return true
     }
 
     /// Takes the answer to an effect of a part. Returns a step that has waited for it, and counts now.
-    mutating func take(answer event: EpochDriver.Event, _ lane: inout MainLane, _ pass: inout Pass) -> (
-        LaneID, [StepReport]
+    mutating func take(answer event: EpochDriver.Event, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> (
+        DataflowID, [StepReport]
     )? {
         switch event {
         case .saved(let bytes, let grown):
-            snapshots.saved(bytes: bytes, grown: grown, &lane, &pass)
+            snapshots.saved(bytes: bytes, grown: grown, &dataflow, &pass)
             if changes.awaitsSnapshot { pass.effects.append(.hurry) }
         case .moveNoted: moves.noted(&pass)
         case .checkpointed(let id, let made):
-            guard var backfill: Backfill = lane.backfills[id] else { return nil }
-            lane.checkpoints.written(made, by: &backfill, interval: lane.settings.snapshotInterval ?? 0, now: pass.now)
-            lane.backfills[id] = backfill
-            snapshots.request(&lane, &pass)
+            guard var backfill: Backfill = dataflow.backfills[id] else { return nil }
+            dataflow.checkpoints.written(
+                made, by: &backfill, interval: dataflow.settings.snapshotInterval ?? 0, now: pass.now)
+            dataflow.backfills[id] = backfill
+            snapshots.request(&dataflow, &pass)
             return (id, [])
-        case .sinkOpened(let id, let last): sinks.opened(id, last, changes.queue, lane, &pass)
+        case .sinkOpened(let id, let last): sinks.opened(id, last, changes.queue, dataflow, &pass)
         case .sinkEnded(let id, let ending): sinks.ended(id, ending, &pass)
         case .suspended(let id):
-            if changes.suspended(id, &lane, &pass) { return nil }
+            if changes.suspended(id, &dataflow, &pass) { return nil }
             let reports: [StepReport] = memory.release(id)
-            changes.detachSuspended(&lane, &pass)
-            if id == .main { changes.giveUpSinks(behindLostViews: reports, &lane, pass.fold) }
+            changes.detachSuspended(&dataflow, &pass)
+            if id == .main { changes.giveUpSinks(behindLostViews: reports, &dataflow, pass.controlState) }
             return (id, reports)
         default: preconditionFailure("no part has asked for \(event)")
         }
@@ -98,78 +103,87 @@ struct Pipeline: Sendable {
     }
 
     /// After each event that the driver has asked for.
-    mutating func settle(_ lane: inout MainLane, _ pass: inout Pass) {
-        if sinks.review(changes.queue, lane, &pass) { snapshots.request(&lane, &pass) }
+    mutating func settle(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
+        if sinks.review(changes.queue, dataflow, &pass) { snapshots.request(&dataflow, &pass) }
     }
 
     // MARK: Recovery
 
-    /// Returns the relations that the main lane does not begin with, and where its replay must stop.
-    mutating func open(_ opening: EpochDriver.Opening, _ lane: inout MainLane, _ fold: ControlState) -> (
-        absent: Set<RelationID>, stops: [SinkStop]
-    ) {
-        moves.open(opening, lane, fold)
-        lane.holds = holds.open(opening, fold)
-        failureHolds.read(fold)
-        let written: [RelationID: SinkRecord] = sinks.open(opening, fold)
+    /// Returns the relations that the main dataflow does not begin with, and where its replay must stop.
+    mutating func open(_ opening: EpochDriver.Opening, _ dataflow: inout MainDataflow, _ controlState: ControlState)
+        -> (
+            absent: Set<RelationID>, stops: [SinkStop]
+        )
+    {
+        moves.open(opening, dataflow, controlState)
+        dataflow.holds = holds.open(opening, controlState)
+        failureHolds.read(controlState)
+        let written: [RelationID: SinkRecord] = sinks.open(opening, controlState)
         let absent: Set<RelationID> = changes.open(
             opening, exchanged: sinks.exchanged(written),
-            together: lane.checkpoints.saved.map { Set($0.relations.keys) }, fold)
-        let stops: [SinkStop] = SinkStop.all(written.filter { !absent.contains($0.key) }, in: fold)
-            .reading(ahead: fold.nodes.lookedUpTables, until: opening.last?.frontier ?? Frontier(), fold)
+            together: dataflow.checkpoints.saved.map { Set($0.relations.keys) }, controlState)
+        let stops: [SinkStop] = SinkStop.all(written.filter { !absent.contains($0.key) }, in: controlState)
+            .reading(
+                ahead: controlState.nodes.lookedUpTables, until: opening.last?.frontier ?? Frontier(), controlState)
         return (absent, stops.filter { $0.epoch > opening.snapshot?.manifest.epoch ?? .min })
     }
 
     /// Whether the recovery must run a step even if it has nothing to replay.
     var needsReports: Bool { holds.watched != nil || failureHolds.watched != nil || moves.first != nil }
 
-    /// Between two steps of the recovery, relations can be dropped. Returns whether the main lane does that.
-    mutating func changeWithinReplay(_ lane: inout MainLane, _ pass: inout Pass) -> Bool {
-        changes.dropAny(&lane, &pass)
+    /// Between two steps of the recovery, relations can be dropped. Returns whether the main dataflow does that.
+    mutating func changeWithinReplay(_ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
+        changes.dropAny(&dataflow, &pass)
     }
 
     /// The recovery has ended with these reports. Queries do not see its rows yet.
-    mutating func review(_ recovery: Recovery, _ reports: [StepReport], _ lane: inout MainLane, _ pass: inout Pass) {
-        lane.holds = holds.review(
-            reports, after: nil, lane, partial: [], isSwitching: changes.switches.isUnderway, pass.fold)
-        lane.holds += failureHolds.review(reports, lane, isSwitching: changes.switches.isUnderway, pass.fold)
-        let misled: Set<RelationID> = recovery.misledSinks(lane, pass.fold)
+    mutating func review(
+        _ recovery: Recovery, _ reports: [StepReport], _ dataflow: inout MainDataflow, _ pass: inout Pass
+    ) {
+        dataflow.holds = holds.review(
+            reports, after: nil, dataflow, partial: [], isSwitching: changes.switches.isUnderway, pass.controlState)
+        dataflow.holds += failureHolds.review(
+            reports, dataflow, isSwitching: changes.switches.isUnderway, pass.controlState)
+        let misled: Set<RelationID> = recovery.misledSinks(dataflow, pass.controlState)
         if !misled.isEmpty {
-            let absent: Set<RelationID> = Set(pass.fold.catalog.relations.keys).filter { !lane.has($0) }
-            changes.backfillAgain(misled, detaching: misled, beside: absent, &lane, &pass)
+            let absent: Set<RelationID> = Set(pass.controlState.catalog.relations.keys).filter { !dataflow.has($0) }
+            changes.backfillAgain(misled, detaching: misled, beside: absent, &dataflow, &pass)
         }
-        if changes.switches.hasReleases { lane.isForced = true }
+        if changes.switches.hasReleases { dataflow.isForced = true }
     }
 
-    mutating func begin(from start: SnapshotStart?, _ lane: inout MainLane, _ pass: inout Pass) {
-        snapshots.begin(from: start, &lane, &pass)
-        publish(lane, &pass)
-        changes.finishInherited(&lane, &pass)
+    mutating func begin(from start: SnapshotStart?, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
+        snapshots.begin(from: start, &dataflow, &pass)
+        publish(dataflow, &pass)
+        changes.finishInherited(&dataflow, &pass)
     }
 
     // MARK: Epochs
 
     /// Whether a part needs an epoch even without input.
-    mutating func wantsEpoch(_ lane: MainLane, _ fold: ControlState) -> Bool {
-        let hasOrders: Bool = deadLetters.read(fold, lane.sources.reports)
-        let hasHolds: Bool = failureHolds.isDue(isSwitching: changes.switches.isUnderway, fold)
-        return holds.isDue(fold) || hasHolds || hasOrders
+    mutating func wantsEpoch(_ dataflow: MainDataflow, _ controlState: ControlState) -> Bool {
+        let hasOrders: Bool = deadLetters.read(controlState, dataflow.sources.reports)
+        let hasHolds: Bool = failureHolds.isDue(isSwitching: changes.switches.isUnderway, controlState)
+        return holds.isDue(controlState) || hasHolds || hasOrders
     }
 
-    mutating func clockWentBack(_ lane: inout MainLane, _ pass: inout Pass) {
-        changes.backfillClockReaders(&lane, &pass)
+    mutating func clockWentBack(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
+        changes.backfillClockReaders(&dataflow, &pass)
     }
 
     /// Adds what the parts have to say to the workers, and to later generations.
     mutating func prepare(
-        _ plan: inout StepPlan, _ record: inout EpochRecord, records: Int64, _ lane: inout MainLane, _ pass: Pass
+        _ plan: inout StepPlan, _ record: inout EpochRecord, records: Int64, _ dataflow: inout MainDataflow,
+        _ pass: Pass
     ) {
-        holds.prepare(&plan, &record, pass.fold)
-        changes.prepare(&plan, &record, lane, pass.fold)
+        holds.prepare(&plan, &record, pass.controlState)
+        changes.prepare(&plan, &record, dataflow, pass.controlState)
         deadLetters.prepare(&plan)
-        lane.checkpoints.forgetDropped(pass.fold)
-        if !moves.displacesRows(lane), !lane.checkpoints.isWriting { plan.snapshot = snapshots.order(lane, pass) }
-        if allowsMoves { plan.move = moves.order(records: records, &lane, pass) }
+        dataflow.checkpoints.forgetDropped(pass.controlState)
+        if !moves.displacesRows(dataflow), !dataflow.checkpoints.isWriting {
+            plan.snapshot = snapshots.order(dataflow, pass)
+        }
+        if allowsMoves { plan.move = moves.order(records: records, &dataflow, pass) }
         if plan.move != nil { plan.isSmall = nil }
     }
 
@@ -181,120 +195,135 @@ struct Pipeline: Sendable {
     }
 
     /// Between two steps of a backfill. Returns true if it waits for a checkpoint.
-    func checkpoints(_ id: LaneID, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
-        guard var backfill: Backfill = lane.backfills[id] else { return false }
-        defer { lane.backfills[id] = backfill }
-        return lane.checkpoints.advance(&backfill, isFree: snapshots.epoch == nil && !snapshots.isWanted, lane, &pass)
+    func checkpoints(_ id: DataflowID, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
+        guard var backfill: Backfill = dataflow.backfills[id] else { return false }
+        defer { dataflow.backfills[id] = backfill }
+        return dataflow.checkpoints.advance(
+            &backfill, isFree: snapshots.epoch == nil && !snapshots.isWanted, dataflow, &pass)
     }
 
     /// Adds the limits that every step has. It reads so many `records`.
-    mutating func guardStep(_ plan: inout StepPlan, records: Int64, _ lane: MainLane, _ fold: ControlState) {
-        memory.limit(&plan, fold)
-        timeRules.prepare(&plan, fold)
-        guard plan.lane == .main else { return }
+    mutating func guardStep(
+        _ plan: inout StepPlan, records: Int64, _ dataflow: MainDataflow, _ controlState: ControlState
+    ) {
+        memory.limit(&plan, controlState)
+        timeRules.prepare(&plan, controlState)
+        guard plan.dataflow == .main else { return }
         let canRestore: Bool = !snapshots.isInDoubt
-        plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, lane, fold)
+        plan.viewTime = slowViews.viewTime(records: records, canRestore: canRestore, dataflow, controlState)
         if !sinks.sinks.isEmpty { plan.resumesSinks = true }
         plan.watched = holds.watched
-        failureHolds.read(fold)
+        failureHolds.read(controlState)
         plan.watchedLetters = failureHolds.watched
         if plan.step == 1, let first: MoveOrder = moves.first { plan.move = first }
     }
 
-    /// A lane has done a step, maybe without some views. Returns false if the step does not count yet.
-    mutating func accepts(_ reports: [StepReport], of id: LaneID, _ lane: inout MainLane, _ pass: inout Pass) -> Bool {
+    /// A dataflow has done a step, maybe without some views. Returns false if the step does not count yet.
+    mutating func accepts(
+        _ reports: [StepReport], of id: DataflowID, _ dataflow: inout MainDataflow, _ pass: inout Pass
+    ) -> Bool {
         if id == .main {
-            slowViews.detach(reports, &changes, &lane, &pass)
+            slowViews.detach(reports, &changes, &dataflow, &pass)
             // An earlier driver's record may suspend views that this one runs. Workers stop them at once.
-            if pass.fold.suspended.keys.contains(where: lane.has) { changes.detachSuspended(&lane, &pass) }
+            if pass.controlState.suspended.keys.contains(where: dataflow.has) {
+                changes.detachSuspended(&dataflow, &pass)
+            }
         }
-        replays.review(id, &lane, pass.fold)
-        if memory.holdsBack(reports, of: id, &lane, &pass) { return false }
-        if id == .main { changes.giveUpSinks(behindLostViews: reports, &lane, pass.fold) }
+        replays.review(id, &dataflow, pass.controlState)
+        if memory.holdsBack(reports, of: id, &dataflow, &pass) { return false }
+        if id == .main { changes.giveUpSinks(behindLostViews: reports, &dataflow, pass.controlState) }
         return true
     }
 
     mutating func committed(
-        _ reports: [StepReport], after before: EpochDriver.Committed, _ lane: inout MainLane, _ pass: inout Pass
+        _ reports: [StepReport], after before: EpochDriver.Committed, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) {
         let partial: Set<RelationID> = slices.views
-        if !lane.loans.isEmpty { changes.reviewLoans(&lane, pass) }
-        lane.holds = holds.review(
-            reports, after: before, lane, partial: partial, isSwitching: changes.switches.isUnderway, pass.fold)
-        lane.holds += failureHolds.review(reports, lane, isSwitching: changes.switches.isUnderway, pass.fold)
-        slowViews.committed(lane, pass)
-        snapshots.save(lane, &pass) { unfit }
+        if !dataflow.leases.isEmpty { changes.reviewLeases(&dataflow, pass) }
+        dataflow.holds = holds.review(
+            reports, after: before, dataflow, partial: partial, isSwitching: changes.switches.isUnderway,
+            pass.controlState)
+        dataflow.holds += failureHolds.review(
+            reports, dataflow, isSwitching: changes.switches.isUnderway, pass.controlState)
+        slowViews.committed(dataflow, pass)
+        snapshots.save(dataflow, &pass) { unfit }
         // A snapshot may have waited for the move's step.
-        if moves.displacesRows(lane), snapshots.isWanted { lane.isForced = true }
-        switch moves.committed(reports, &lane, pass)?.action {
+        if moves.displacesRows(dataflow), snapshots.isWanted { dataflow.isForced = true }
+        switch moves.committed(reports, &dataflow, pass)?.action {
         case .pause(let leaving):
-            moves.handOver(snapshots.manifest(lane, pass.fold, unfit: unfit), snapshots, leaving: leaving, lane, &pass)
+            moves.handOver(
+                snapshots.manifest(dataflow, pass.controlState, unfit: unfit), snapshots, leaving: leaving, dataflow,
+                &pass)
         // Until the next snapshot, a failure would make all workers read all their state.
         case .transfer(_, isLast: true): snapshots.noteChange()
         default: break
         }
-        let borrowers: [RelationID] = changes.switches.isUnderway ? Array(lane.loans.keys) : []
-        changes.endReleases(partial: partial.union(borrowers), sinks, &lane, pass.fold)
-        publish(lane, &pass)
-        changes.finishCommitted(but: replays.waitingVersion, &lane, &pass)
+        let borrowers: [RelationID] = changes.switches.isUnderway ? Array(dataflow.leases.keys) : []
+        changes.endReleases(partial: partial.union(borrowers), sinks, &dataflow, pass.controlState)
+        publish(dataflow, &pass)
+        changes.finishCommitted(but: replays.waitingVersion, &dataflow, &pass)
     }
 
     // MARK: Between two epochs
 
-    mutating func change(orWait given: EpochDriver.Wait, _ lane: inout MainLane, _ pass: inout Pass) -> Next {
-        snapshots.review(&lane, &pass)
-        let due: Instant? = moves.review(isFree: allowsMoves, isAmending: !slices.views.isEmpty, &lane, &pass)
+    mutating func change(orWait given: EpochDriver.Wait, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Next {
+        snapshots.review(&dataflow, &pass)
+        let due: Instant? = moves.review(isFree: allowsMoves, isAmending: !slices.views.isEmpty, &dataflow, &pass)
         let wait: EpochDriver.Wait = due.map { $0 <= pass.now } == true ? .none : given.ending(at: due)
-        if moves.displacesRows(lane) { return changes.dropAny(&lane, &pass) ? .changing : .look(wait) }
-        if changes.reverseLoans(sinks, &lane, &pass) {
-            snapshots.noteLoans(now: pass.now)
+        if moves.displacesRows(dataflow) { return changes.dropAny(&dataflow, &pass) ? .changing : .look(wait) }
+        if changes.reverseLeases(sinks, &dataflow, &pass) {
+            snapshots.noteLeases(now: pass.now)
             return .changing
         }
-        replays.begin(&changes, &lane, &pass)
-        guard let slice: Splice = slices.takeDue(&changes, &lane, &pass) else {
+        replays.begin(&changes, &dataflow, &pass)
+        guard let slice: PartialBackfill = slices.takeDue(&changes, &dataflow, &pass) else {
             changes.getsSnapshots = snapshots.isWorking
-            let loanCount: Int = lane.loans.count
-            let next: Next = changes.next(orWait: wait.ending(at: snapshots.postponedUntil), &sinks, &lane, &pass)
-            if lane.loans.count > loanCount { snapshots.noteLoans(now: pass.now) }
-            if changes.awaitsSnapshot, snapshots.epoch == nil, !snapshots.isWanted { snapshots.request(&lane, &pass) }
+            let leaseCount: Int = dataflow.leases.count
+            let next: Next = changes.next(orWait: wait.ending(at: snapshots.postponedUntil), &sinks, &dataflow, &pass)
+            if dataflow.leases.count > leaseCount { snapshots.noteLeases(now: pass.now) }
+            if changes.awaitsSnapshot, snapshots.epoch == nil, !snapshots.isWanted {
+                snapshots.request(&dataflow, &pass)
+            }
             return next
         }
-        pass.effects.append(.command(join(slice, from: .main, &lane), .main))
+        pass.effects.append(.command(join(slice, from: .main, &dataflow), .main))
         return .changing
     }
 
-    /// What the main lane does with a backfill that has ended.
-    mutating func use(_ backfill: Backfill, _ lane: inout MainLane, _ pass: inout Pass) -> EpochDriver.Command {
-        lane.checkpoints.end(backfill)
+    /// What the main dataflow does with a backfill that has ended.
+    mutating func use(_ backfill: Backfill, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> EpochDriver.Command {
+        dataflow.checkpoints.end(backfill)
         switch (backfill.use, backfill.aborted) {
         case (.adopt(let tables), nil):
-            slices.add(backfill, tables: tables, since: lane.clock.epoch + 1)
+            slices.add(backfill, tables: tables, since: dataflow.clock.epoch + 1)
             changes.adopt(backfill)
-            return lane.adopt(backfill, tables: tables)
-        case (.adoptTwins, nil): return lane.adopt(backfill, tables: [])
-        case (.adoptTwins, let reason?): changes.giveUp(twins: backfill, reason)
+            return dataflow.adopt(backfill, tables: tables)
+        case (.adoptEquivalents, nil): return dataflow.adopt(backfill, tables: [])
+        case (.adoptEquivalents, let reason?): changes.giveUp(equivalents: backfill, reason)
         case (.replaceSlice(let views), _):
-            if let slice: Splice = replays.end(backfill, of: views, &changes, &lane, &pass) {
-                return join(slice, from: backfill.lane, &lane)
+            if let slice: PartialBackfill = replays.end(backfill, of: views, &changes, &dataflow, &pass) {
+                return join(slice, from: backfill.dataflow, &dataflow)
             }
-        case (.passOn(let progress), nil): changes.passOn(backfill, progress, pass.fold)
-        case (_, let reason?): changes.giveUp(backfill, reason, &lane, &pass)
+        case (.passOn(let progress), nil): changes.passOn(backfill, progress, pass.controlState)
+        case (_, let reason?): changes.giveUp(backfill, reason, &dataflow, &pass)
         }
-        lane.sources.mayHaveUnread = true
-        return .close(backfill.lane)
+        dataflow.sources.mayHaveUnread = true
+        return .close(backfill.dataflow)
     }
 
-    private mutating func join(_ slice: Splice, from id: LaneID, _ lane: inout MainLane) -> EpochDriver.Command {
-        lane.isForced = true
-        lane.sources.touched = nil
+    private mutating func join(_ slice: PartialBackfill, from id: DataflowID, _ dataflow: inout MainDataflow)
+        -> EpochDriver.Command
+    {
+        dataflow.isForced = true
+        dataflow.sources.touched = nil
         snapshots.noteChange()
         return .joinSlice(slice, from: id)
     }
 
-    /// The main lane has carried out its command.
-    mutating func changed(_ reports: [StepReport], _ lane: inout MainLane, _ pass: inout Pass) {
+    /// The main dataflow has carried out its command.
+    mutating func changed(_ reports: [StepReport], _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         replays.joined(reports)
-        timeRules.mainLaneChanged()
-        changes.changed(&lane, &pass)
+        timeRules.mainDataflowChanged()
+        changes.changed(&dataflow, &pass)
     }
 }

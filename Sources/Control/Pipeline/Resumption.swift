@@ -6,9 +6,9 @@ internal import Log
 /// How relations are built that must go on from where they were: views with state that only a snapshot has, and sinks
 /// that have written something.
 ///
-/// Their lane has copies of all operators between them and the tables. It begins with a snapshot or with the log, and
-/// stops where the last batch of a sink began and ended. Then it either catches up with the main lane, which takes the
-/// relations over, or the sink *departs*: its changes take back all rows of that input, and the next lane adds those of
+/// Their dataflow has copies of all operators between them and the tables. It begins with a snapshot or with the log, and
+/// stops where the last batch of a sink began and ended. Then it either catches up with the main dataflow, which takes the
+/// relations over, or the sink *departs*: its changes take back all rows of that input, and the next dataflow adds those of
 /// the next input. What is left is exactly the difference.
 struct Resumption: Sendable {
     /// In topological order, without those of tables.
@@ -17,7 +17,7 @@ struct Resumption: Sendable {
     var snapshot: SnapshotManifest?
     /// Where batches began and ended, as far as that is not after the snapshot.
     var cuts: [RelationID: [Epoch]] = [:]
-    /// The later ones that the lane has still to reach.
+    /// The later ones that the dataflow has still to reach.
     var stops: [SinkStop] = []
     var departure: Departure?
 
@@ -28,17 +28,17 @@ struct Resumption: Sendable {
         var progress: Progress
     }
 
-    /// How far a sink's lanes have come.
+    /// How far a sink's dataflows have come.
     struct Progress: Hashable, Sendable, Codable {
         /// How many ends of its last batch lie behind them, and the epoch of the last one.
         var pointsPassed: Int
         var cut: Epoch?
-        /// A snapshot has a sink's changes, but not the rows that it has got. So after a lane that began with one, the next
-        /// lane may have to compute the rows of this input at this stop, only to take them back.
-        var owed: Owed?
+        /// A snapshot has a sink's changes, but not the rows that it has got. So after a dataflow that began with one, the next
+        /// dataflow may have to compute the rows of this input at this stop, only to take them back.
+        var owed: PendingOutput?
     }
 
-    struct Owed: Hashable, Sendable, Codable {
+    struct PendingOutput: Hashable, Sendable, Codable {
         let input: SinkInput
         let stop: SinkStop
     }
@@ -46,9 +46,9 @@ struct Resumption: Sendable {
 
 /// Chooses how relations go on.
 struct ResumePlanner {
-    let lane: MainLane
+    let dataflow: MainDataflow
     let badSnapshots: [RelationID: [(epoch: Epoch, reason: String)]]
-    let fold: ControlState
+    let controlState: ControlState
 
     enum Choice {
         /// It is built as if it were new.
@@ -66,7 +66,7 @@ struct ResumePlanner {
         let first: Relation = relations[0]
         let failure: String = badSnapshots[first.id]?.last.map { " (\($0.reason))" } ?? ""
         if let last: SinkRecord = batches[first.id] {
-            if var progress, let owed: Resumption.Owed = progress.owed.take() {
+            if var progress, let owed: Resumption.PendingOutput = progress.owed.take() {
                 let departure = Resumption.Departure(sink: owed.input.nodes.last?.owner ?? first.id, progress: progress)
                 return ([first], .resume(Resumption(nodes: owed.input.nodes, stops: [owed.stop], departure: departure)))
             }
@@ -84,7 +84,7 @@ struct ResumePlanner {
             let ids = Set(relations.map(\.id))
             var group: [Relation] = [first]
             var left: Set<RelationID> = []
-            for relation in fold.catalog.ordered where relation.id != first.id {
+            for relation in controlState.catalog.ordered where relation.id != first.id {
                 if relation.dependencies.contains(where: left.contains) {
                     left.insert(relation.id)
                 } else if ids.contains(relation.id) {
@@ -94,14 +94,14 @@ struct ResumePlanner {
             return group
         }
         guard let snapshot: SnapshotManifest = baseline(of: first) else {
-            guard !failure.isEmpty, let table: RelationID = fold.cutTable(neededFor: [first.id]) else {
+            guard !failure.isEmpty, let table: RelationID = controlState.cutTable(neededFor: [first.id]) else {
                 let plain: [Relation] = group {
                     batches[$1.id] == nil && $1.inheritance == nil && baseline(of: $1) == nil
                 }
                 return (plain, .afresh)
             }
             let problem =
-                "the first records of \"\(fold.catalog.name(of: table))\" were deleted, and no snapshot gives its state"
+                "the first records of \"\(controlState.catalog.name(of: table))\" were deleted, and no snapshot gives its state"
             return ([first], .impossible(problem + failure))
         }
         let all: [Relation] = group {
@@ -113,69 +113,73 @@ struct ResumePlanner {
     /// Whether the snapshot has all state of the relation, or of a former version that does the same.
     private func begins(_ relation: Relation, with snapshot: SnapshotManifest) -> Bool {
         snapshot.keeps(relation)
-            || relation.inheritsAllState && inherits(relation, fold.feeders(of: relation), from: snapshot)
+            || relation.inheritsAllState && inherits(relation, controlState.feeders(of: relation), from: snapshot)
     }
 
-    /// Those that the relation's lane may begin with, the best first.
+    /// Those that the relation's dataflow may begin with, the best first.
     func snapshots(for id: RelationID) -> [SnapshotManifest] {
-        let usable: [SnapshotManifest] = fold.snapshots.reversed().filter { snapshot in
-            snapshot.epoch <= lane.committed.epoch
+        let usable: [SnapshotManifest] = controlState.snapshots.reversed().filter { snapshot in
+            snapshot.epoch <= dataflow.committed.epoch
                 && badSnapshots[id]?.contains { $0.epoch == snapshot.epoch } != true
-                && fold.frontier(of: snapshot).map(lane.committed.frontier.covers) == true
+                && controlState.frontier(of: snapshot).map(dataflow.committed.frontier.covers) == true
         }
-        return usable.filter { !lane.doubtedSnapshots.contains($0.epoch) }
-            + usable.filter { lane.doubtedSnapshots.contains($0.epoch) }
+        return usable.filter { !dataflow.doubtedSnapshots.contains($0.epoch) }
+            + usable.filter { dataflow.doubtedSnapshots.contains($0.epoch) }
     }
 
     /// The snapshot that a relation goes on from. nil to build it as if it were new.
     ///
     /// Views and upsert tables have their rows at hand. Then that is cheaper, and skips whatever came and went since.
     func baseline(of relation: Relation) -> SnapshotManifest? {
-        guard relation.schema == nil, fold.snapshots.contains(where: { fold.begins(relation, with: $0) }) else {
+        guard relation.schema == nil,
+            controlState.snapshots.contains(where: { controlState.begins(relation, with: $0) })
+        else {
             return nil
         }
-        let own: [GraphNode] = fold.nodes(onlyFor: fold.dependents(of: [relation.id])).filter {
+        let own: [GraphNode] = controlState.nodes(onlyFor: controlState.dependents(of: [relation.id])).filter {
             $0.owner == relation.id
         }
-        let isComputable: Bool = fold.cutTable(neededBy: own, fold.catalog) == nil
-        let readsHistory: Bool = GraphInputs(of: own, fold.catalog).tables.contains {
-            fold.catalog[$0]?.schema?.primaryKey.isEmpty == true
+        let isComputable: Bool = controlState.cutTable(neededBy: own, controlState.catalog) == nil
+        let readsHistory: Bool = GraphInputs(of: own, controlState.catalog).tables.contains {
+            controlState.catalog[$0]?.schema?.primaryKey.isEmpty == true
         }
         guard !isComputable || readsHistory || relation.inheritsAllState else { return nil }
-        let nodes = fold.catalog.feeders(of: Set(own.map(\.id)))
+        let nodes = controlState.catalog.feeders(of: Set(own.map(\.id)))
         let usable = snapshots(for: relation.id).filter {
             begins(relation, with: $0) && hasRecords(for: nodes, behind: $0)
                 && (!isComputable || readsHistory || !$0.has(relation))
         }
-        return usable.first { !goesBack(nodes, from: $0.clock, to: lane.time) } ?? (isComputable ? nil : usable.first)
+        return usable.first { !goesBack(nodes, from: $0.clock, to: dataflow.time) }
+            ?? (isComputable ? nil : usable.first)
     }
 
-    /// How relations go on together from a snapshot. nil if one of their sinks needs a lane of its own.
+    /// How relations go on together from a snapshot. nil if one of their sinks needs a dataflow of its own.
     private func resumption(
         of relations: [Relation], _ written: [RelationID: SinkRecord], from snapshot: SnapshotManifest
     )
         -> Resumption?
     {
-        let wanted = Set(relations.flatMap { fold.nodes(of: $0.id).map(\.id) })
-        var way = Resumption(nodes: fold.catalog.feeders(of: wanted), snapshot: snapshot)
+        let wanted = Set(relations.flatMap { controlState.nodes(of: $0.id).map(\.id) })
+        var way = Resumption(nodes: controlState.catalog.feeders(of: wanted), snapshot: snapshot)
         var clock = snapshot.clock
         for stop in SinkStop.all(written.filter { batch in relations.contains { $0.id == batch.key } }) {
             guard stop.epoch > snapshot.epoch else {
                 for sink in stop.sinks { way.cuts[sink, default: []].append(stop.epoch) }
                 continue
             }
-            if goesBack(way.nodes, from: clock, to: stop.clock) || goesBack(way.nodes, from: stop.clock, to: lane.time)
+            if goesBack(way.nodes, from: clock, to: stop.clock)
+                || goesBack(way.nodes, from: stop.clock, to: dataflow.time)
             {
                 return nil
             }
             clock = stop.clock
             way.stops.append(stop)
         }
-        way.stops = way.stops.reading(ahead: way.nodes.lookedUpTables, until: lane.committed.frontier, fold)
+        way.stops = way.stops.reading(ahead: way.nodes.lookedUpTables, until: dataflow.committed.frontier, controlState)
         return hasRecords(for: way.nodes, behind: snapshot) ? way : nil
     }
 
-    /// The next lane of a sink whose last batch is `written`, after those that have passed so many of its ends.
+    /// The next dataflow of a sink whose last batch is `written`, after those that have passed so many of its ends.
     private func choice(for sink: Relation, _ written: SinkRecord, passed: Int?) -> Choice {
         let first: Int64 = sink.history?.id ?? sink.sequence
         var points: [Point] = []
@@ -187,9 +191,9 @@ struct ResumePlanner {
                 Point(epoch: point.epoch, frontier: frontier, clock: point.clock, input: point.input ?? first))
         }
         guard let next = points.dropFirst(passed ?? 0).first else { return .afresh }
-        let inputs = SinkInput.all(of: sink, fold.catalog).filter(hasTables)
+        let inputs = SinkInput.all(of: sink, controlState.catalog).filter(hasTables)
         for snapshot in passed == nil ? snapshots(for: sink.id) : [] {
-            if let way: Resumption = resumption(ofTwin: sink, points, snapshot) { return .resume(way) }
+            if let way: Resumption = resumption(ofEquivalent: sink, points, snapshot) { return .resume(way) }
             guard let sequence = snapshot.input(of: sink), let input = inputs.first(where: { $0.sequence == sequence }),
                 sequence >= next.input,
                 hasRecords(for: input.nodes, behind: snapshot)
@@ -200,36 +204,41 @@ struct ResumePlanner {
             // The input can be computed again, but the sink's last batch may not: it is older than all snapshots, or of an
             // input whose tables were dropped.
             let isFormerGone: Bool = !inputs.contains { $0.sequence == next.input }
-            guard fold.cutTable(neededBy: input.nodes, fold.catalog) == nil,
-                isFormerGone || !fold.cutUpsertTables(among: GraphInputs(of: input.nodes, fold.catalog).tables).isEmpty,
-                let frontier: Frontier = fold.frontier(of: snapshot)
+            guard controlState.cutTable(neededBy: input.nodes, controlState.catalog) == nil,
+                isFormerGone
+                    || !controlState.cutUpsertTables(among: GraphInputs(of: input.nodes, controlState.catalog).tables)
+                        .isEmpty,
+                let frontier: Frontier = controlState.frontier(of: snapshot)
             else { continue }
             var stop: SinkStop =
                 way.stops.last ?? SinkStop(epoch: snapshot.epoch, frontier: frontier, clock: snapshot.clock, sinks: [])
             stop.sinks = []
             way.departure?.seeds = []
-            way.departure?.progress.owed = Resumption.Owed(input: input, stop: stop)
+            way.departure?.progress.owed = Resumption.PendingOutput(input: input, stop: stop)
             return .resume(way)
         }
         guard let input = inputs.first(where: { $0.sequence == next.input }) else {
             return .impossible("the input that it had then, or a table of it, is gone")
         }
-        if let table = fold.cutTable(neededBy: input.nodes, fold.catalog) {
+        if let table = controlState.cutTable(neededBy: input.nodes, controlState.catalog) {
             return .impossible(
-                "the first records of \"\(fold.catalog.name(of: table))\" were deleted, and no snapshot has what came of them"
+                "the first records of \"\(controlState.catalog.name(of: table))\" were deleted, and no snapshot has what came of them"
             )
         }
         return .resume(resumption(of: sink, input, points, passed: passed ?? 0, nil))
     }
 
     /// A sink that gets the same rows as its former version goes on as if it had always had its present input.
-    private func resumption(ofTwin sink: Relation, _ given: [Point], _ snapshot: SnapshotManifest) -> Resumption? {
-        guard let heir: Inheritance = sink.inheritance,
-            let input: SinkInput = SinkInput.all(of: sink, fold.catalog).last,
+    private func resumption(ofEquivalent sink: Relation, _ given: [Point], _ snapshot: SnapshotManifest) -> Resumption?
+    {
+        guard let successor: Inheritance = sink.inheritance,
+            let input: SinkInput = SinkInput.all(of: sink, controlState.catalog).last,
             inherits(sink, input.nodes, from: snapshot), hasRecords(for: input.nodes, behind: snapshot)
         else { return nil }
         var points: [Point] = given
-        for place in points.indices where points[place].input == heir.sequence { points[place].input = sink.sequence }
+        for place in points.indices where points[place].input == successor.sequence {
+            points[place].input = sink.sequence
+        }
         let way: Resumption = resumption(
             of: sink, input, points, passed: points.count { $0.epoch <= snapshot.epoch }, snapshot)
         return way.departure == nil ? way : nil
@@ -259,11 +268,11 @@ struct ResumePlanner {
         let reached: Int = passed + way.stops.count
         let canCatchUp: Bool =
             reached == points.count && input.sequence == sink.sequence
-            && !goesBack(input.nodes, from: clock, to: lane.time)
+            && !goesBack(input.nodes, from: clock, to: dataflow.time)
         // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
         if !canCatchUp || input.seeds(fromTables: []) != nil {
             way.departure = .init(
-                sink: id, seeds: fold.seeds(of: input),
+                sink: id, seeds: controlState.seeds(of: input),
                 progress: .init(pointsPassed: reached, cut: points.prefix(reached).last?.epoch))
         }
         return way
@@ -276,13 +285,13 @@ struct ResumePlanner {
     }
 
     private func hasTables(_ input: SinkInput) -> Bool {
-        Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id)).isSubset(of: fold.nodes.map(\.id))
+        Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id)).isSubset(of: controlState.nodes.map(\.id))
     }
 
     func hasRecords(for nodes: [GraphNode], behind snapshot: SnapshotManifest) -> Bool {
-        let tables = GraphInputs(of: nodes, fold.catalog).tables
+        let tables = GraphInputs(of: nodes, controlState.catalog).tables
         guard let frontier = Frontier(token: snapshot.frontier) else { return false }
-        return fold.orderedTopics.allSatisfy { topic in
+        return controlState.orderedTopics.allSatisfy { topic in
             !topic.tables.contains { tables.contains($0.schema.id) }
                 || topic.trimmed.allSatisfy { frontier[TopicPartition(topic.frontierName, $0.key)] >= $0.value }
         }

@@ -9,7 +9,7 @@ internal import Dataflow
 struct SlowViews: Sendable {
     /// How often in a row a view was too slow, and since when it has kept up again. nil while it is not there.
     private var setbacks: [RelationID: (count: Int, since: Instant?)] = [:]
-    /// The ``MainLane/activeVersion`` at the last look at them.
+    /// The ``MainDataflow/activeVersion`` at the last look at them.
     private var reviewed: Int64 = 0
     private var hasCutTables = ByCatalog<Bool>()
 
@@ -29,26 +29,29 @@ struct SlowViews: Sendable {
     /// How long one view may work on a step.
     ///
     /// Where records are gone, its backfill begins with a snapshot. nil if that would fail: then all take as long as they need.
-    mutating func viewTime(records: Int64, canRestore: Bool, _ lane: MainLane, _ fold: ControlState) -> Int64? {
-        guard canRestore || !hasCutTables(fold, \.hasCutTables) else { return nil }
-        guard records >= Self.manyRecords else { return min(lane.settings.viewTime, Self.viewTimeForFew) }
-        return min(lane.settings.viewTime, max(Self.viewTimeMin, records * Self.viewTimePerRecord))
+    mutating func viewTime(records: Int64, canRestore: Bool, _ dataflow: MainDataflow, _ controlState: ControlState)
+        -> Int64?
+    {
+        guard canRestore || !hasCutTables(controlState, \.hasCutTables) else { return nil }
+        guard records >= Self.manyRecords else { return min(dataflow.settings.viewTime, Self.viewTimeForFew) }
+        return min(dataflow.settings.viewTime, max(Self.viewTimeMin, records * Self.viewTimePerRecord))
     }
 
-    /// The main lane may have done its step without views that would have held it up.
+    /// The main dataflow may have done its step without views that would have held it up.
     mutating func detach(
-        _ reports: [StepReport], _ changes: inout GraphChanges, _ lane: inout MainLane, _ pass: inout Pass
+        _ reports: [StepReport], _ changes: inout GraphChanges, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) {
         let slow = Set(reports.flatMap { $0.slow ?? [] })
         guard !slow.isEmpty else { return }
-        let fold: ControlState = pass.fold
-        let ids: Set<RelationID> = fold.dependents(of: slow.filter { fold.catalog[$0] != nil }).subtracting(fold.idle)
+        let controlState: ControlState = pass.controlState
+        let ids: Set<RelationID> = controlState.dependents(of: slow.filter { controlState.catalog[$0] != nil })
+            .subtracting(controlState.idle)
         // What reads them and is not there yet waits for them.
-        let installed: Set<RelationID> = ids.filter(lane.has)
+        let installed: Set<RelationID> = ids.filter(dataflow.has)
         guard !installed.isEmpty else { return }
         let now: Instant = pass.now
         let pause: Int64 = slow.intersection(installed).map { setBack($0, now) }.max() ?? 0
-        changes.backfillEach(of: installed, detaching: ids, after: pause, &lane, &pass)
+        changes.backfillEach(of: installed, detaching: ids, after: pause, &dataflow, &pass)
         pass.effects.append(.heldUp(by: installed.sorted(), pause: pause))
     }
 
@@ -61,9 +64,11 @@ struct SlowViews: Sendable {
     }
 
     /// Notes which views are back, and forgets those that are dropped or suspended.
-    mutating func committed(_ lane: MainLane, _ pass: Pass) {
-        guard exchange(&reviewed, with: lane.activeVersion) != lane.activeVersion else { return }
-        setbacks = setbacks.filter { pass.fold.catalog[$0.key] != nil && pass.fold.suspended[$0.key] == nil }
-        for (id, setback) in setbacks where setback.since == nil && lane.has(id) { setbacks[id]?.since = pass.now }
+    mutating func committed(_ dataflow: MainDataflow, _ pass: Pass) {
+        guard exchange(&reviewed, with: dataflow.activeVersion) != dataflow.activeVersion else { return }
+        setbacks = setbacks.filter {
+            pass.controlState.catalog[$0.key] != nil && pass.controlState.suspended[$0.key] == nil
+        }
+        for (id, setback) in setbacks where setback.since == nil && dataflow.has(id) { setbacks[id]?.since = pass.now }
     }
 }

@@ -2,7 +2,7 @@ internal import Dataflow
 
 /// Changes that create relations and also drop or rename others (``NameSwitch``).
 ///
-/// The dropped relations stay in the main lane while the new ones are built, and queries read them. One notice says that
+/// The dropped relations stay in the main dataflow while the new ones are built, and queries read them. One notice says that
 /// the names have switched. Only then do they go. In the switch or rollback of a release, names, sinks and subscribers
 /// go to other versions at one epoch.
 struct Switches: Sendable {

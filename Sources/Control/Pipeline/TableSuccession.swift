@@ -2,7 +2,7 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// A new version of a table that keeps the verdicts of its former version, while the main lane has that one.
+/// A new version of a table that keeps the verdicts of its former version, while the main dataflow has that one.
 struct TableSuccession {
     /// Which of the records that the former version has read may have a field for an added column.
     enum AddedFields {
@@ -16,20 +16,21 @@ struct TableSuccession {
     let schema: TableSchema
     let former: TableSchema
     let topic: ControlState.Topic
-    private let lane: MainLane
+    private let dataflow: MainDataflow
     private let sameColumns: [Int?]
 
-    init?(_ table: Relation, _ lane: MainLane, _ fold: ControlState) {
+    init?(_ table: Relation, _ dataflow: MainDataflow, _ controlState: ControlState) {
         guard let schema: TableSchema = table.schema, let same: [Int?] = table.inheritance?.sameColumns,
-            let topic: ControlState.Topic = fold.topics[schema.topic],
+            let topic: ControlState.Topic = controlState.topics[schema.topic],
             let former: TableSchema = topic.tables.first(where: { $0.schema.id == table.inheritance?.from })?.schema,
-            lane.has(former.id), lane.sources.read.contains(topic.frontierName), former.amendments == schema.amendments
+            dataflow.has(former.id), dataflow.sources.read.contains(topic.frontierName),
+            former.amendments == schema.amendments
         else { return nil }
         self.table = table
         self.schema = schema
         self.former = former
         self.topic = topic
-        self.lane = lane
+        self.dataflow = dataflow
         sameColumns = same
     }
 
@@ -64,17 +65,20 @@ struct TableSuccession {
         let retired: [String] = schema.lineage?.retired ?? []
         let names = Set(added.map { schema.columns[$0].name }.filter { !retired.contains($0) }.map { $0.lowercased() })
         guard !names.isEmpty else { return .none }
-        let reports: [SourceReport] = lane.sources.reports.all(of: former.id)
+        let reports: [SourceReport] = dataflow.sources.reports.all(of: former.id)
         let unknown: Set<String> = reports.unknownFields
         // A field that an earlier version had a column for was not unknown.
-        let known: [String] = (former.lineage?.eras ?? []).flatMap { $0.columns.map(\.name) + $0.fields.aliases.keys }
+        let known: [String] = (former.lineage?.schemaVersions ?? []).flatMap {
+            $0.columns.map(\.name) + $0.fields.aliases.keys
+        }
         guard former.countsAllUnknownFields, !unknown.contains(SourceReport.uncountedMark),
             reports.allSatisfy({ ($0.unknownFields?.count ?? 0) <= Self.countedFieldsMax }),
-            names.isDisjoint(with: known.map { $0.drop { $0 == Lineage.Era.unusedMark }.lowercased() })
+            names.isDisjoint(with: known.map { $0.drop { $0 == Lineage.SchemaVersion.unusedMark }.lowercased() })
         else { return .any }
         var earliest: [SourceReport]?
         for name in names.intersection(unknown) {
-            guard let before: [SourceReport] = lane.sources.sightings.reports(of: former.id, before: name) else {
+            guard let before: [SourceReport] = dataflow.sources.newFieldOffsets.reports(of: former.id, before: name)
+            else {
                 return .any
             }
             if before.recordCount < earliest?.recordCount ?? .max { earliest = before }
@@ -97,6 +101,6 @@ extension TableSchema {
     fileprivate var countsAllUnknownFields: Bool {
         rules >= ReadingRules.unambiguous
             || rules >= ReadingRules.lenient && !isArchived
-                && (lineage?.eras ?? []).allSatisfy { $0.countsFields == true }
+                && (lineage?.schemaVersions ?? []).allSatisfy { $0.countsFields == true }
     }
 }

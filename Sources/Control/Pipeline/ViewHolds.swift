@@ -23,7 +23,9 @@ package struct ViewHold: Sendable, Codable, Hashable {
 
     package var isOfDeadLetters: Bool { ruleOwner != nil }
 
-    package var moment: Moment { Moment(epoch: since.epoch, frontier: since.frontier, clock: since.clock) }
+    package var logPosition: LogPosition {
+        LogPosition(epoch: since.epoch, frontier: since.frontier, clock: since.clock)
+    }
 
     package func reason(for id: RelationID, _ catalog: CatalogState) -> String {
         if let ruleOwner { return FailureRule.reason(for: id, behind: ruleOwner, cause: cause, catalog) }
@@ -51,7 +53,7 @@ struct ViewHolds: Sendable {
     private var holds: [ViewHold] = []
     /// nil if there are none.
     private(set) var watched: Set<RelationID>?
-    private var rules: [(id: RelationID, twin: RelationID?, isFormer: Bool, behind: Set<RelationID>)] = []
+    private var rules: [(id: RelationID, equivalent: RelationID?, isFormer: Bool, behind: Set<RelationID>)] = []
     private var checked: Set<RelationID> = []
     private var catalogVersion: Int64?
     /// Whether the catalog has changed since the last review.
@@ -63,8 +65,8 @@ struct ViewHolds: Sendable {
     private static let (heldEpochsMax, heldRecordsMax): (Int64, Int64) = (2_000, 1_000_000)
 
     /// Returns the holds that an earlier generation has recorded.
-    mutating func open(_ opening: EpochDriver.Opening, _ fold: ControlState) -> [ViewHold] {
-        read(fold)
+    mutating func open(_ opening: EpochDriver.Opening, _ controlState: ControlState) -> [ViewHold] {
+        read(controlState)
         checked = opening.last?.holds?.checked ?? []
         holds = (opening.last?.holds?.since ?? [:]).map {
             ViewHold(cause: $0.key, since: $0.value, behind: [], isKept: false)
@@ -75,25 +77,29 @@ struct ViewHolds: Sendable {
         return holds
     }
 
-    private mutating func read(_ fold: ControlState) {
-        guard exchange(&catalogVersion, with: fold.catalogVersion) != fold.catalogVersion else { return }
-        let all: [Relation] = fold.catalog.relations(with: .expectation).filter { $0.expectation?.action == .hold }
+    private mutating func read(_ controlState: ControlState) {
+        guard exchange(&catalogVersion, with: controlState.catalogVersion) != controlState.catalogVersion else {
+            return
+        }
+        let all: [Relation] = controlState.catalog.relations(with: .expectation).filter {
+            $0.expectation?.action == .hold
+        }
         rules = all.map { own in
-            let twin: RelationID? = own.standby?.serving ?? all.last { $0.standby?.serving == own.id }?.id
-            return (own.id, twin, own.standby?.role == .previous, fold.catalog.behind(own))
+            let equivalent: RelationID? = own.inactive?.serving ?? all.last { $0.inactive?.serving == own.id }?.id
+            return (own.id, equivalent, own.inactive?.role == .previous, controlState.catalog.behind(own))
         }
         isOutdated = !holds.isEmpty
         watched = all.isEmpty ? nil : Set(all.map(\.id))
     }
 
     /// Whether the holds need an epoch, to be reviewed.
-    mutating func isDue(_ fold: ControlState) -> Bool {
-        read(fold)
+    mutating func isDue(_ controlState: ControlState) -> Bool {
+        read(controlState)
         return isOutdated
     }
 
-    mutating func prepare(_ plan: inout StepPlan, _ record: inout EpochRecord, _ fold: ControlState) {
-        read(fold)
+    mutating func prepare(_ plan: inout StepPlan, _ record: inout EpochRecord, _ controlState: ControlState) {
+        read(controlState)
         for hold in holds where hold.isKept { plan.forgetBefore = min(plan.forgetBefore, hold.since.epoch) }
         guard watched != nil else { return }
         record.holds = RecordedHolds(
@@ -106,19 +112,20 @@ struct ViewHolds: Sendable {
     ///   - last: the epoch before it. nil after the recovery, where the shards do not have that.
     ///   - partial: views that have only a slice of their rows.
     mutating func review(
-        _ stepReports: [StepReport], after last: EpochDriver.Committed?, _ lane: MainLane, partial: Set<RelationID>,
-        isSwitching: Bool, _ fold: ControlState
+        _ stepReports: [StepReport], after last: EpochDriver.Committed?, _ dataflow: MainDataflow,
+        partial: Set<RelationID>,
+        isSwitching: Bool, _ controlState: ControlState
     ) -> [ViewHold] {
-        read(fold)
+        read(controlState)
         guard watched != nil || !holds.isEmpty else { return [] }
         let violated: Set<RelationID> = Set(stepReports.flatMap { $0.violated ?? [] })
         var next: [ViewHold] = []
-        for (id, twin, isFormer, behind) in rules {
-            let isKnown: Bool = lane.isCommitted(id) && !partial.contains(id)
+        for (id, equivalent, isFormer, behind) in rules {
+            let isKnown: Bool = dataflow.isCommitted(id) && !partial.contains(id)
             let own: ViewHold? = holds.first { $0.cause == id }
-            // A new version goes on with the hold of the old one, since a mending may have left violations.
+            // A new version goes on with the hold of the old one, since a correction may have left violations.
             let isNew: Bool = !checked.contains(id)
-            let known: ViewHold? = own ?? (next + holds).first { isNew && $0.cause == twin }
+            let known: ViewHold? = own ?? (next + holds).first { isNew && $0.cause == equivalent }
             // One that has stopped lets nothing through. In a switch, the former version may have given its state away.
             let isHeld: Bool =
                 isKnown ? violated.contains(id) || isFormer && own != nil && isSwitching : known != nil || !isNew
@@ -130,8 +137,8 @@ struct ViewHolds: Sendable {
                 cause: id, since: since, behind: behind, isKept: known?.isKept ?? (last != nil))
             if hold.isKept, known != nil {
                 hold.isKept =
-                    since.epoch.distance(to: lane.committed.epoch) <= Self.heldEpochsMax
-                    && lane.committed.frontier.total &- since.frontier.total <= Self.heldRecordsMax
+                    since.epoch.distance(to: dataflow.committed.epoch) <= Self.heldEpochsMax
+                    && dataflow.committed.frontier.total &- since.frontier.total <= Self.heldRecordsMax
             }
             next.append(hold)
         }

@@ -5,7 +5,7 @@ package import Log
 
 /// Computes operators again: from a start, up to an end, whole or for a slice. By the law, that gives one result.
 ///
-/// It is a value without I/O, which says what a lane installs and what each of its steps reads. The driver runs it on the
+/// It is a value without I/O, which says what a dataflow installs and what each of its steps reads. The driver runs it on the
 /// workers of the cluster, and ``Replays`` on workers of its own.
 package struct Replay: Sendable {
     package enum Start: Sendable {
@@ -14,19 +14,19 @@ package struct Replay: Sendable {
         /// The state of all operators in a snapshot, and the records behind it.
         case snapshot(SnapshotManifest)
         /// The same as ``log``, but some inputs come from running operators.
-        case state([Supply.Tap], donors: [RelationID: Set<RelationID>]?)
+        case state([ImportPlan.StateImport], donors: [RelationID: Set<RelationID>]?)
     }
 
-    package typealias Slice = LaneSetup.Slice
+    package typealias Slice = DataflowSetup.Slice
 
     /// No snapshot has what came of this table's deleted records.
     package struct Lost: Error {
         package let table: RelationID
     }
 
-    package let lane: LaneID
+    package let dataflow: DataflowID
     package let start: Start
-    package var setup: LaneSetup
+    package var setup: DataflowSetup
     package var cursor: ReplayCursor
     package private(set) var reports = SourceReports()
     /// How many steps have begun.
@@ -35,9 +35,9 @@ package struct Replay: Sendable {
     package private(set) var clock: Int64?
 
     /// Reads the sources of `setup` from their starts.
-    package init(_ setup: LaneSetup, in lane: LaneID) {
+    package init(_ setup: DataflowSetup, in dataflow: DataflowID) {
         self.setup = setup
-        self.lane = lane
+        self.dataflow = dataflow
         start = .log
         cursor = ReplayCursor(from: setup.starts)
         cursor.first = setup.lookedUpTopics
@@ -50,15 +50,17 @@ package struct Replay: Sendable {
     ///   - own: the tables whose rows and dead letters it keeps. They begin empty, unless they inherit rows.
     package init(
         _ nodes: [GraphNode], from start: Start, below limit: Frontier, only slice: Slice = .whole,
-        own: Set<RelationID> = [], avoiding: Set<Epoch> = [], in lane: LaneID, _ fold: ControlState
+        own: Set<RelationID> = [], avoiding: Set<Epoch> = [], in dataflow: DataflowID, _ controlState: ControlState
     ) throws(Lost) {
-        var setup = LaneSetup(nodes: nodes, sources: [], .replay(LaneSetup.Replay(only: slice)))
+        var setup = DataflowSetup(nodes: nodes, sources: [], .replay(DataflowSetup.Replay(only: slice)))
         var position: [TopicPartition: Int64] = [:]
         var tables: Set<RelationID> = []
-        for var topic in fold.topics(readBy: nodes) {
+        for var topic in controlState.topics(readBy: nodes) {
             let read: [ControlState.Topic.Table] = topic.tables
             if case .snapshot(let snapshot) = start {
-                guard let frontier: Frontier = fold.frontier(of: snapshot) else { throw Lost(table: read[0].schema.id) }
+                guard let frontier: Frontier = controlState.frontier(of: snapshot) else {
+                    throw Lost(table: read[0].schema.id)
+                }
                 for partition in topic.partitions {
                     position[partition] = frontier[partition]
                     // A hold may keep records that the control log has given up.
@@ -67,22 +69,26 @@ package struct Replay: Sendable {
                 }
             }
             tables.formUnion(read.map(\.schema.id))
-            setup.sources.append(LaneSetup.Source(topic, tables: read, keeping: own))
+            setup.sources.append(DataflowSetup.Source(topic, tables: read, keeping: own))
         }
-        if case .state(let taps, let donors) = start { setup.replay?.start = .state(taps, donors: donors, rows: nil) }
+        if case .state(let imports, let donors) = start {
+            setup.replay?.start = .state(imports, donors: donors, rows: nil)
+        }
         if case .snapshot(let snapshot) = start {
-            setup.replay?.start = .snapshot(LaneSetup.Baseline(epoch: snapshot.epoch, cuts: [:]))
+            setup.replay?.start = .snapshot(DataflowSetup.Baseline(epoch: snapshot.epoch, cuts: [:]))
         } else {
-            tables.subtract(own.filter { fold.catalog[$0]?.inheritance?.rows == nil })
-            if let table: RelationID = setup.takeRows(of: tables, in: lane, below: limit, avoid: avoiding, fold) {
+            tables.subtract(own.filter { controlState.catalog[$0]?.inheritance?.rows == nil })
+            if let table: RelationID = setup.takeRows(
+                of: tables, in: dataflow, below: limit, avoid: avoiding, controlState)
+            {
                 throw Lost(table: table)
             }
             position = setup.starts
         }
         self.setup = setup
-        self.lane = lane
+        self.dataflow = dataflow
         self.start = start
-        cursor = ReplayCursor(from: position, in: fold.topics(readBy: nodes))
+        cursor = ReplayCursor(from: position, in: controlState.topics(readBy: nodes))
         cursor.first = setup.lookedUpTopics
     }
 
@@ -95,7 +101,7 @@ package struct Replay: Sendable {
         step += 1
         self.clock = clock
         return StepPlan(
-            lane: lane, step: step, epoch: ViewShard.replayEpoch + step,
+            dataflow: dataflow, step: step, epoch: ViewShard.replayEpoch + step,
             bounds: cursor.advance(until: end, readAhead: readAhead ?? end, most: most, now: now),
             watermarks: watermarks, clock: clock, forgetBefore: ViewShard.replayEpoch + step - 1)
     }
@@ -113,7 +119,7 @@ package struct Replay: Sendable {
             throw CoordinationError(.sourceFailed, failure.message)
         }
         reports.take(stepReports)
-        for report in setup.splice == nil ? [] : stepReports.flatMap(\.sources) {
+        for report in setup.partialBackfill == nil ? [] : stepReports.flatMap(\.sources) {
             cursor.pass(to: report.position, in: report.partition)
         }
         cursor.finishStep()
@@ -134,7 +140,7 @@ package struct Replay: Sendable {
     }
 }
 
-extension LaneSetup {
+extension DataflowSetup {
     var lookedUpTopics: Set<String> {
         let tables: Set<RelationID> = nodes.lookedUpTables
         return Set(sources.filter { $0.tables.contains { tables.contains($0.schema.id) } }.map(\.name))

@@ -20,14 +20,14 @@ package struct ReplayStarts: Sendable {
     /// A table whose first records were deleted. nil if the replay can begin with the log.
     package var cutTable: RelationID? { topics.flatMap(\.tables).map(\.schema.id).first(where: state.isCut) }
 
-    /// Whether the replay can go from a snapshot to a moment, if the records between them are there.
-    package func leads(from snapshot: SnapshotManifest, to moment: Moment) -> Bool {
+    /// Whether the replay can go from a snapshot to a log position, if the records between them are there.
+    package func leads(from snapshot: SnapshotManifest, to logPosition: LogPosition) -> Bool {
         guard let frontier: Frontier = state.frontier(of: snapshot),
             relations.allSatisfy({ state.catalog[$0].map(snapshot.has) == true })
         else { return false }
         // Rows that have expired cannot come back.
-        if let clock: Int64 = moment.clock, snapshot.clock ?? .min > clock { return false }
-        return topics.flatMap(\.partitions).allSatisfy { frontier[$0] <= moment.frontier[$0] }
+        if let clock: Int64 = logPosition.clock, snapshot.clock ?? .min > clock { return false }
+        return topics.flatMap(\.partitions).allSatisfy { frontier[$0] <= logPosition.frontier[$0] }
     }
 
     /// The kept snapshots behind which no record was deleted, the oldest first.

@@ -15,21 +15,21 @@ package struct Checkpoint: Hashable, Sendable, Codable {
     package var manifest: SnapshotManifest
     /// No backfill goes on from one that lacks these.
     var purpose: Purpose?
-    var place: Place?
+    var place: Position?
 
     /// What decides a backfill's result, apart from its operators.
     struct Purpose: Hashable, Sendable, Codable {
         /// See ``Activation/slice``.
-        var slice: Splice?
+        var slice: PartialBackfill?
         /// The epochs at which the last batches of its sinks began and ended.
         var written: [Epoch] = []
-        /// How far a sink's lanes have come before this one, and after it.
+        /// How far a sink's dataflows have come before this one, and after it.
         var before: Resumption.Progress?
         var after: Resumption.Progress?
     }
 
     /// Where the backfill began, and how far its sinks are. A new plan might begin with another snapshot.
-    struct Place: Hashable, Sendable, Codable {
+    struct Position: Hashable, Sendable, Codable {
         var origin: Frontier
         var starts: [RelationID: [Int: Int64]]
         var cuts: [RelationID: Epoch]
@@ -48,14 +48,14 @@ extension ControlState {
     }
 }
 
-extension LaneSetup {
-    /// Lets the lane go on behind a checkpoint. Returns what its workers are to read.
-    package mutating func resume(from checkpoint: Checkpoint, _ content: SnapshotContent, in lane: LaneID)
+extension DataflowSetup {
+    /// Lets the dataflow go on behind a checkpoint. Returns what its workers are to read.
+    package mutating func resume(from checkpoint: Checkpoint, _ content: SnapshotContent, in dataflow: DataflowID)
         throws(CoordinationError) -> SnapshotSource
     {
         // Only the driver knows what must be spread behind stand-ins. A departure has none, and places all its rows anew.
         let departs: Bool = copies?.departure != nil
-        var source = try begin(with: checkpoint.manifest, content, in: lane, owners: departs ? [] : content.owners)
+        var source = try begin(with: checkpoint.manifest, content, in: dataflow, owners: departs ? [] : content.owners)
         if departs { source.isSpreadFurther = true }
         source.epoch = ViewShard.replayEpoch
         source.cuts = (checkpoint.place?.cuts ?? [:]).mapValues { [$0] }

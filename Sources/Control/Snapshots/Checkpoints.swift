@@ -10,8 +10,8 @@ struct Checkpoints: Sendable {
     private(set) var saved: [Checkpoint] = []
     /// Set while vnodes wait to move. Backfills that have a checkpoint begin only after that, and so do those of these relations.
     var held: Set<RelationID>?
-    private var writing: (lane: LaneID, began: Instant, isOrdered: Bool)?
-    private var lanes: [LaneID: Schedule] = [:]
+    private var writing: (dataflow: DataflowID, began: Instant, isOrdered: Bool)?
+    private var dataflows: [DataflowID: Schedule] = [:]
 
     private struct Schedule {
         var began: Instant
@@ -20,8 +20,8 @@ struct Checkpoints: Sendable {
         var files: [Epoch] = []
     }
 
-    /// A checkpoint also has the rows that taps have given. If a worker has spent fewer microseconds on each, it saves no time.
-    private static let tappedRowTime: Int64 = 4
+    /// A checkpoint also has the rows that imports have given. If a worker has spent fewer microseconds on each, it saves no time.
+    private static let importedRowTime: Int64 = 4
     /// A backfill works so many times as long as its last checkpoint took. They also get rarer with its age, so their files stay few.
     private static let workShare: Int64 = 10
     /// A move waits so many microseconds for a new backfill, because most are short.
@@ -29,23 +29,23 @@ struct Checkpoints: Sendable {
 
     var isWriting: Bool { writing != nil }
 
-    mutating func open(_ opening: EpochDriver.Opening, _ fold: ControlState) {
+    mutating func open(_ opening: EpochDriver.Opening, _ controlState: ControlState) {
         guard let start: SnapshotStart = opening.snapshot else { return }
         saved = (start.manifest.checkpoints ?? []).filter { start.relations.isDisjoint(with: $0.relations.keys) }
-        forgetDropped(fold)
+        forgetDropped(controlState)
     }
 
-    mutating func forgetDropped(_ fold: ControlState) {
-        saved.removeAll { $0.relations.contains { fold.number(ofBuild: $0.key) != $0.value } }
+    mutating func forgetDropped(_ controlState: ControlState) {
+        saved.removeAll { $0.relations.contains { controlState.number(ofBuild: $0.key) != $0.value } }
     }
 
     mutating func forgetAll() { saved = [] }
 
     mutating func forget(_ names: some Sequence<RelationID>) { saved.removeAll { names.contains(where: $0.builds) } }
 
-    /// A backfill has ended. Its checkpoint stays if it will begin again, or until its sink's next lane has one.
+    /// A backfill has ended. Its checkpoint stays if it will begin again, or until its sink's next dataflow has one.
     mutating func end(_ backfill: Backfill) {
-        lanes[backfill.lane] = nil
+        dataflows[backfill.dataflow] = nil
         switch (backfill.aborted, backfill.use) {
         case (.outdated?, _), (nil, .passOn): break
         default: forget(backfill.names)
@@ -58,7 +58,7 @@ struct Checkpoints: Sendable {
         saved.first { Set($0.relations.keys) == names }
     }
 
-    /// The same change with the slice of its checkpoint, or at that one's lane of a sink.
+    /// The same change with the slice of its checkpoint, or at that one's dataflow of a sink.
     func resuming(_ change: Activation) -> Activation {
         guard case .build(let ids, _) = change.change, change.departed == nil,
             let purpose: Checkpoint.Purpose = checkpoint(of: Set(ids))?.purpose
@@ -70,65 +70,70 @@ struct Checkpoints: Sendable {
     }
 
     /// Lets a backfill go on from its checkpoint, if it has one that fits. Returns false if it must wait for a move.
-    func admit(_ backfill: inout Backfill, _ lane: MainLane, _ fold: ControlState) -> Bool {
-        if lane.settings.snapshotInterval == nil || fold.member(below: WireVersions.moves) != nil {
+    func admit(_ backfill: inout Backfill, _ dataflow: MainDataflow, _ controlState: ControlState) -> Bool {
+        if dataflow.settings.snapshotInterval == nil || controlState.member(below: WireVersions.moves) != nil {
             backfill.hasCheckpoints = false
         }
-        let tapped: [OperatorID] = (backfill.setup.taps ?? []).map { tap in
-            tap.port.flatMap { fold.catalog.node(tap.node)?.inputs[$0] } ?? tap.node
+        let imported: [OperatorID] = (backfill.setup.imports ?? []).map { stateImport in
+            stateImport.port.flatMap { controlState.catalog.node(stateImport.node)?.inputs[$0] } ?? stateImport.node
         }
         if backfill.hasCheckpoints,
-            !StateMove.namesVNodes(tapped, in: fold.catalog.nodes(among: Self.feeders(of: tapped, fold)))
+            !StateMove.namesVNodes(
+                imported, in: controlState.catalog.nodes(among: Self.feeders(of: imported, controlState)))
         {
             backfill.hasCheckpoints = false
         }
-        // The changes that a sink's last lane has left would not move.
+        // The changes that a sink's last dataflow has left would not move.
         guard backfill.setup.inherited == nil else { return true }
         guard backfill.hasCheckpoints, let found: Checkpoint = checkpoint(of: backfill.names),
-            found.purpose == backfill.purpose, let place: Checkpoint.Place = found.place,
-            found.graph == Self.hash(of: backfill.setup, fold), found.manifest.clock ?? .min <= lane.time ?? .max,
+            found.purpose == backfill.purpose, let place: Checkpoint.Position = found.place,
+            found.graph == Self.hash(of: backfill.setup, controlState),
+            found.manifest.clock ?? .min <= dataflow.time ?? .max,
             let frontier = Frontier(token: found.manifest.frontier)
         else { return held?.isDisjoint(with: backfill.names) != false }
         guard held == nil else { return false }
         var spread: Set<OperatorID> = (backfill.setup.spread ?? []).union(found.spread)
-        if found.owners != Self.hashOfOwners(lane) {
-            guard StateMove(fold.nodes).bound.isEmpty else { return true }
+        if found.owners != Self.hashOfOwners(dataflow) {
+            guard StateMove(controlState.nodes).bound.isEmpty else { return true }
             spread.formUnion(
-                StateMove(fold.nodes).spread.intersection(backfill.setup.nodes.filter { !$0.inputs.isEmpty }.map(\.id)))
+                StateMove(controlState.nodes).spread.intersection(
+                    backfill.setup.nodes.filter { !$0.inputs.isEmpty }.map(\.id)))
         }
-        // The rows of a copy must lie where the main lane has them.
-        if spread.intersection(lane.nodes).isSubset(of: lane.spread) {
+        // The rows of a copy must lie where the main dataflow has them.
+        if spread.intersection(dataflow.nodes).isSubset(of: dataflow.spread) {
             backfill.resume(from: found, at: frontier, place, spread: spread)
         }
         return true
     }
 
     /// These nodes, and all that feed them.
-    private static func feeders(of ids: [OperatorID], _ fold: ControlState) -> Set<OperatorID> {
+    private static func feeders(of ids: [OperatorID], _ controlState: ControlState) -> Set<OperatorID> {
         var found: Set<OperatorID> = []
         var open = ids
-        while let id = open.popLast() { if found.insert(id).inserted { open += fold.catalog.node(id)?.inputs ?? [] } }
+        while let id = open.popLast() {
+            if found.insert(id).inserted { open += controlState.catalog.node(id)?.inputs ?? [] }
+        }
         return found
     }
 
-    private static func hash(of setup: LaneSetup, _ fold: ControlState) -> Int64 {
+    private static func hash(of setup: DataflowSetup, _ controlState: ControlState) -> Int64 {
         var hash = StateHash()
         for node in setup.nodes.sorted(by: { $0.id < $1.id }) {
             for id in [node.id] + node.inputs { hash.mix(Int64(id.rawValue)) }
             hash.mix(node.kind.name)
-            hash.mix(fold.catalog[node.owner]?.sequence ?? -1)
+            hash.mix(controlState.catalog[node.owner]?.sequence ?? -1)
         }
         let own: [RelationID] = setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id)
         for id in (own + (setup.copies?.views ?? [])).sorted() { hash.mix(id.rawValue) }
-        for flag in [setup.splice != nil, setup.copies?.departure?.remembersRows == true] {
+        for flag in [setup.partialBackfill != nil, setup.copies?.departure?.remembersRows == true] {
             hash.mix(Int64(flag ? 1 : 0))
         }
         return Int64(hash.value >> 12)
     }
 
-    private static func hashOfOwners(_ lane: MainLane) -> Int64 {
+    private static func hashOfOwners(_ dataflow: MainDataflow) -> Int64 {
         var hash = StateHash()
-        for owner in lane.owners ?? lane.firstOwners { hash.mix(Int64(owner)) }
+        for owner in dataflow.owners ?? dataflow.firstOwners { hash.mix(Int64(owner)) }
         return Int64(hash.value >> 12)
     }
 
@@ -137,31 +142,33 @@ struct Checkpoints: Sendable {
     /// Between two steps of a backfill. Returns true if it must wait for a checkpoint.
     ///
     /// - Parameter isFree: false while a snapshot is written or wanted.
-    mutating func advance(_ backfill: inout Backfill, isFree: Bool, _ lane: MainLane, _ pass: inout Pass) -> Bool {
-        let id = backfill.lane
-        if let own = writing, own.lane == id, own.isOrdered {
+    mutating func advance(_ backfill: inout Backfill, isFree: Bool, _ dataflow: MainDataflow, _ pass: inout Pass)
+        -> Bool
+    {
+        let id = backfill.dataflow
+        if let own = writing, own.dataflow == id, own.isOrdered {
             writing?.isOrdered = false
             pass.effects.append(
                 .checkpoint(
-                    id, draft(of: backfill, lane, pass.fold),
+                    id, draft(of: backfill, dataflow, pass.controlState),
                     SnapshotContent(reports: backfill.reports.all, spread: (backfill.setup.spread ?? []).sorted())))
             return true
         }
         guard backfill.hasCheckpoints, backfill.aborted == nil, !backfill.hasClosed,
-            let interval: Int64 = lane.settings.snapshotInterval
+            let interval: Int64 = dataflow.settings.snapshotInterval
         else { return false }
-        guard var schedule: Schedule = lanes[id] else {
-            lanes[id] = Schedule(began: pass.now, next: pass.now + interval / 2)
+        guard var schedule: Schedule = dataflows[id] else {
+            dataflows[id] = Schedule(began: pass.now, next: pass.now + interval / 2)
             return false
         }
         guard isFree, writing == nil,
             pass.now >= schedule.next || held != nil && pass.now - schedule.began >= Self.shortTime,
-            held != nil || !backfill.hasFewRecordsLeft(to: lane.head)
+            held != nil || !backfill.hasFewRecordsLeft(to: dataflow.head)
         else { return false }
-        let workers = Int64((lane.owners ?? lane.firstOwners).max() ?? 0) + 1
+        let workers = Int64((dataflow.owners ?? dataflow.firstOwners).max() ?? 0) + 1
         guard
             backfill.resumed != nil
-                || (pass.now - schedule.began) * workers >= Self.tappedRowTime * Int64(backfill.tappedRows)
+                || (pass.now - schedule.began) * workers >= Self.importedRowTime * Int64(backfill.importedRows)
         else {
             backfill.hasCheckpoints = false
             return false
@@ -170,22 +177,24 @@ struct Checkpoints: Sendable {
 
         schedule.files.insert(Epoch(plan.step), at: 0)
         plan.snapshot = SnapshotOrder(isWhole: schedule.files.count == 1)
-        lanes[id] = schedule
+        dataflows[id] = schedule
         writing = (id, pass.now, true)
         pass.effects.append(.command(.run(plan), id))
         return true
     }
 
-    private func draft(of backfill: Backfill, _ lane: MainLane, _ fold: ControlState) -> Checkpoint {
-        let files: [Epoch] = lanes[backfill.lane]?.files ?? []
+    private func draft(of backfill: Backfill, _ dataflow: MainDataflow, _ controlState: ControlState) -> Checkpoint {
+        let files: [Epoch] = dataflows[backfill.dataflow]?.files ?? []
         var relations: [RelationID: Int64] = [:]
-        for name in backfill.names { relations[name] = fold.number(ofBuild: name) ?? -1 }
+        for name in backfill.names { relations[name] = controlState.number(ofBuild: name) ?? -1 }
         return Checkpoint(
-            relations: relations, graph: Self.hash(of: backfill.setup, fold), owners: Self.hashOfOwners(lane),
+            relations: relations, graph: Self.hash(of: backfill.setup, controlState),
+            owners: Self.hashOfOwners(dataflow),
             spread: (backfill.setup.spread ?? []).sorted(),
-            progress: backfill.progress(to: lane.head.frontier),
+            progress: backfill.progress(to: dataflow.head.frontier),
             manifest: SnapshotManifest(
-                epoch: files[0], frontier: backfill.position.token, clock: backfill.clock, controlVersion: fold.version,
+                epoch: files[0], frontier: backfill.position.token, clock: backfill.clock,
+                controlVersion: controlState.version,
                 files: files), purpose: backfill.purpose, place: backfill.place)
     }
 
@@ -194,8 +203,8 @@ struct Checkpoints: Sendable {
         let took: Int64 = now - (writing.take()?.began ?? now)
         // Workers may have given up some of its operators.
         guard let made, backfill.hasCheckpoints, backfill.aborted == nil else { return backfill.hasCheckpoints = false }
-        let age: Int64 = now - (lanes[backfill.lane]?.began ?? now)
-        lanes[backfill.lane]?.next = now + max(interval / 2, Self.workShare * took, age / Self.workShare)
+        let age: Int64 = now - (dataflows[backfill.dataflow]?.began ?? now)
+        dataflows[backfill.dataflow]?.next = now + max(interval / 2, Self.workShare * took, age / Self.workShare)
         forget(backfill.names)
         saved.append(made)
         if held != nil { backfill.abort(.outdated) }

@@ -48,14 +48,16 @@ extension ControlState {
 
     /// The same for operators, whose inputs are in `catalog`.
     ///
-    /// - Parameter heirs: relations that take the versions of tables from their former selves.
-    package func cutTable(neededBy nodes: [GraphNode], _ catalog: CatalogState, besides heirs: Set<RelationID> = [])
+    /// - Parameter successors: relations that take the versions of tables from their former selves.
+    package func cutTable(
+        neededBy nodes: [GraphNode], _ catalog: CatalogState, besides successors: Set<RelationID> = []
+    )
         -> RelationID?
     {
         guard orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return nil }
         // A snapshot has the rows of an upsert table, but not its versions. A new lookup begins with the rows of the oldest one.
         // Once a snapshot has the lookup, the oldest one may go, and the lookup could not be built again with the same rows.
-        for node in nodes where !heirs.contains(node.owner) {
+        for node in nodes where !successors.contains(node.owner) {
             guard case .records(let table) = node.kind, isCut(table) else { continue }
             let isNew: Bool = self.catalog[node.owner].map { owner in !snapshots.contains { $0.keeps(owner) } } ?? true
             if !isNew || catalog[table]?.schema?.eventTime != nil || !takesPhases { return table }
@@ -150,16 +152,17 @@ extension ControlState.Topic.Table {
     }
 }
 
-extension LaneSetup {
+extension DataflowSetup {
     /// Lets those of the upsert tables whose first records are gone begin with a snapshot below `frontier`.
     /// Those to `avoid` come last. Returns one of the tables if there is no such snapshot.
     mutating func takeRows(
-        of tables: Set<RelationID>, in lane: LaneID, below frontier: Frontier, avoid: Set<Epoch>, _ fold: ControlState
+        of tables: Set<RelationID>, in dataflow: DataflowID, below frontier: Frontier, avoid: Set<Epoch>,
+        _ controlState: ControlState
     ) -> RelationID? {
-        let tables = fold.cutUpsertTables(among: tables)
+        let tables = controlState.cutUpsertTables(among: tables)
         guard !tables.isEmpty else { return nil }
         let partitions = starts.keys
-        let usable = fold.snapshots(withRowsOf: tables).filter { snapshot in
+        let usable = controlState.snapshots(withRowsOf: tables).filter { snapshot in
             partitions.allSatisfy { snapshot.frontier[$0] <= frontier[$0] }
         }
         let preferred: [Epoch] = usable.map(\.epoch).filter { !avoid.contains($0) }
@@ -167,11 +170,13 @@ extension LaneSetup {
         // The oldest snapshot leaves a lookup the most versions.
         let epoch: Epoch? =
             nodes.lookedUpTables.isDisjoint(with: tables)
-            ? fold.bestSnapshot(among: candidates, for: tables) : candidates.first
+            ? controlState.bestSnapshot(among: candidates, for: tables) : candidates.first
         guard let snapshot = usable.first(where: { $0.epoch == epoch }) else { return tables.min() }
-        var rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, lane: lane)
-        rows.heirs = fold.snapshots.first { $0.epoch == snapshot.epoch }.flatMap { fold.heirs(among: tables, of: $0) }
-        var own: LaneSetup.Replay = replay ?? LaneSetup.Replay()
+        var rows = SnapshotRows(epoch: snapshot.epoch, tables: tables, dataflow: dataflow)
+        rows.successors = controlState.snapshots.first { $0.epoch == snapshot.epoch }.flatMap {
+            controlState.successors(among: tables, of: $0)
+        }
+        var own: DataflowSetup.Replay = replay ?? DataflowSetup.Replay()
         own.start = own.start.with(rows: rows)
         replay = own
         for (place, source) in sources.enumerated() {

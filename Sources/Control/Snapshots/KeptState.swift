@@ -108,7 +108,7 @@ extension ControlState {
         return nil
     }
 
-    /// Those of the relations that a lane can take from a snapshot.
+    /// Those of the relations that a dataflow can take from a snapshot.
     package func resumable(_ names: Set<RelationID>) -> Set<RelationID> {
         names.filter { name in
             guard let relation = catalog[name] else { return false }
@@ -129,16 +129,16 @@ extension SnapshotManifest {
     }
 }
 
-extension LaneSetup {
-    /// Lets the lane go on behind its baseline. Returns what its workers are to read.
+extension DataflowSetup {
+    /// Lets the dataflow go on behind its baseline. Returns what its workers are to read.
     ///
     /// - Parameter owners: per vnode, the number of the worker that has it now.
-    /// - Throws: `sourceFailed` if the state cannot be put where the main lane will look for it.
+    /// - Throws: `sourceFailed` if the state cannot be put where the main dataflow will look for it.
     package mutating func begin(
-        with manifest: SnapshotManifest, _ content: SnapshotContent, in lane: LaneID, owners: [Int32]
+        with manifest: SnapshotManifest, _ content: SnapshotContent, in dataflow: DataflowID, owners: [Int32]
     ) throws(CoordinationError) -> SnapshotSource {
         var content: SnapshotContent = content
-        for (id, heir) in baseline?.heirs ?? [:] { content.add(heir, as: id) }
+        for (id, successor) in baseline?.successors ?? [:] { content.add(successor, as: id) }
         let before = Set(content.spread).intersection(nodes.map(\.id))
         let move = content.owners == owners ? StateMove([]) : StateMove(nodes)
         let needed = before.union(move.spread).subtracting(move.bound.isEmpty ? refilledNodes : [])
@@ -160,21 +160,23 @@ extension LaneSetup {
             epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles,
             cold: manifest.cold,
             cuts: baseline?.cuts ?? [:])
-        (source.lane, source.isSpreadFurther) = (lane, spread ?? [] != before)
-        source.heirs = baseline?.heirs
+        (source.dataflow, source.isSpreadFurther) = (dataflow, spread ?? [] != before)
+        source.successors = baseline?.successors
         return source
     }
 }
 
 extension SnapshotContent {
     /// What it says of a former version also holds for this one.
-    fileprivate mutating func add(_ heir: Inheritance, as id: RelationID) {
-        spread += heir.operators.filter { spread.contains(OperatorID($0.value)) }.keys.map { OperatorID($0) }
+    fileprivate mutating func add(_ successor: Inheritance, as id: RelationID) {
+        spread += successor.operators.filter { spread.contains(OperatorID($0.value)) }.keys.map { OperatorID($0) }
         // A table that has borrowed its rows has judged its records itself.
-        guard heir.rows == nil || !reports.contains(where: { $0.table == id }) else { return }
-        for var report in reports where report.table == heir.from {
+        guard successor.rows == nil || !reports.contains(where: { $0.table == id }) else { return }
+        for var report in reports where report.table == successor.from {
             report.table = id
-            if !heir.keepsTimes, heir.keepsTimeRules != true { (report.highestEventTime, report.origins) = (nil, nil) }
+            if !successor.keepsTimes, successor.keepsTimeRules != true {
+                (report.highestEventTime, report.origins) = (nil, nil)
+            }
             report.isLoaded = nil
             reports.append(report)
         }

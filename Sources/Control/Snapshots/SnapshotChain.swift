@@ -13,8 +13,8 @@ struct SnapshotChain: Hashable, Sendable, Codable {
     /// The same for the next generation.
     ///
     /// - Parameter formers: for each of its workers, the number that it has now. nil if it joins.
-    func handedOver(to formers: [Int?], _ fold: ControlState) -> SnapshotChain {
-        guard let last: SnapshotManifest = fold.snapshots.last, last.epoch == files.first else {
+    func handedOver(to formers: [Int?], _ controlState: ControlState) -> SnapshotChain {
+        guard let last: SnapshotManifest = controlState.snapshots.last, last.epoch == files.first else {
             return SnapshotChain()
         }
         var next = self
@@ -31,7 +31,7 @@ struct SnapshotChain: Hashable, Sendable, Codable {
 
 extension SnapshotChain {
     /// The files of a snapshot that the workers have read, each with the same vnodes as the worker that wrote them.
-    init(continuing manifest: SnapshotManifest, _ fold: ControlState) {
+    init(continuing manifest: SnapshotManifest, _ controlState: ControlState) {
         guard let whole: Int = manifest.wholeBytesBefore, let more: Int = manifest.moreBytesBefore else {
             self.init()
             return
@@ -40,7 +40,7 @@ extension SnapshotChain {
         self = SnapshotChain(
             files: manifest.files, earlier: manifest.earlier ?? [], coldSince: manifest.coldSince,
             wholeBytes: whole + new, moreBytes: more + manifest.bytes - new
-        ).handedOver(to: Array(0..<manifest.workers), fold)
+        ).handedOver(to: Array(0..<manifest.workers), controlState)
     }
 }
 

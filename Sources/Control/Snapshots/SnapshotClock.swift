@@ -59,36 +59,36 @@ package struct SnapshotClock: Sendable {
     var isWorking: Bool { interval != nil && failures == 0 }
 
     /// The workers have the state of the last recorded epoch, and have nothing written yet.
-    mutating func begin(from start: SnapshotStart?, _ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func begin(from start: SnapshotStart?, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         guard let interval else { return }
         (next, nextRewrite) = (pass.now + interval, pass.now + Self.rewriteInterval)
         isDue = start == nil || start?.handover != nil
         chain = start?.handover?.chain ?? SnapshotChain()
         if let start, start.handover == nil, start.hasSameWorkers {
-            chain = SnapshotChain(continuing: start.manifest, pass.fold)
+            chain = SnapshotChain(continuing: start.manifest, pass.controlState)
         }
         // After a long replay, there is one even without input, so that the next start is short.
-        let (reached, restored) = (lane.catchUp.reached, lane.catchUp.restored)
+        let (reached, restored) = (dataflow.catchUp.reached, dataflow.catchUp.restored)
         let replayed: Int64 = reached.offsets.reduce(0) { $0 + $1.value - restored[$1.key] }
-        if replayed > lane.settings.limits.recordsMax { request(&lane, &pass) }
+        if replayed > dataflow.settings.limits.recordsMax { request(&dataflow, &pass) }
     }
 
     /// The next epoch has one, and begins even without input.
-    mutating func request(_ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func request(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
         isWanted = true
 
-        lane.force(&pass)
+        dataflow.force(&pass)
     }
 
     /// Between two epochs. Asks for an epoch if a snapshot has waited for a move long enough.
-    mutating func review(_ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func review(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
         if let end: Instant = postponedUntil, pass.now >= end {
             postponedUntil = nil
-            if isDue { lane.force(&pass) }
+            if isDue { dataflow.force(&pass) }
         }
-        guard let end: Instant = restsUntil, pass.now >= end || pass.fold.move == nil else { return }
+        guard let end: Instant = restsUntil, pass.now >= end || pass.controlState.move == nil else { return }
         restsUntil = nil
-        if isWanted { lane.force(&pass) }
+        if isWanted { dataflow.force(&pass) }
     }
 
     /// State has changed that no replay would bring back.
@@ -96,7 +96,7 @@ package struct SnapshotClock: Sendable {
 
     /// Versions of views have begun to share their state, or have changed places. A snapshot follows a little later, because
     /// writing all of that state would slow the last steps of their release.
-    mutating func noteLoans(now: Instant) {
+    mutating func noteLeases(now: Instant) {
         guard interval != nil else { return }
         isDue = true
         soon = max(soon, now + Self.changeInterval)
@@ -109,10 +109,10 @@ package struct SnapshotClock: Sendable {
     }
 
     /// What the step of the epoch that begins does for a snapshot. nil for nothing.
-    mutating func order(_ lane: MainLane, _ pass: Pass) -> SnapshotOrder? {
-        let (epoch, now) = (lane.clock.epoch, pass.now)
+    mutating func order(_ dataflow: MainDataflow, _ pass: Pass) -> SnapshotOrder? {
+        let (epoch, now) = (dataflow.clock.epoch, pass.now)
         // A start from an older snapshot would have to build new relations again.
-        if (lane.activations.count - activations) * Self.relationsPerChange >= max(lane.activeSince.count, 1) {
+        if (dataflow.activations.count - activations) * Self.relationsPerChange >= max(dataflow.activeSince.count, 1) {
             isDue = true
         }
         if let restsUntil, now < restsUntil { return nil }
@@ -121,10 +121,10 @@ package struct SnapshotClock: Sendable {
         self.epoch = epoch
         began = now
         (isDue, isWanted) = (false, false)
-        activations = lane.activations.count
-        let pause: Int64 = Int64(max(0, lane.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
+        activations = dataflow.activations.count
+        let pause: Int64 = Int64(max(0, dataflow.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
         next = now + (pause + interval << min(failures, Self.delayMost))
-        soon = now + max(Self.changeInterval, Int64(lane.activeSince.count) * Self.pausePerRelation)
+        soon = now + max(Self.changeInterval, Int64(dataflow.activeSince.count) * Self.pausePerRelation)
         // So that at most twice the state is written, and read by a start.
         if chain.files.count >= Self.filesMax || chain.moreBytes > chain.wholeBytes || isDamaged {
             chain = SnapshotChain(coldSince: chain.coldSince)
@@ -140,49 +140,50 @@ package struct SnapshotClock: Sendable {
 
     /// An epoch is committed. If the workers are putting out its state, it is written now.
     ///
-    /// - Parameter unfit: relations whose state is of no use, although the main lane may have some under their names.
-    func save(_ lane: MainLane, _ pass: inout Pass, unfit: () -> Set<RelationID>) {
-        guard epoch == lane.committed.epoch else { return }
-        pass.effects.append(.save(manifest(lane, pass.fold, unfit: unfit()), lane.snapshotContent))
+    /// - Parameter unfit: relations whose state is of no use, although the main dataflow may have some under their names.
+    func save(_ dataflow: MainDataflow, _ pass: inout Pass, unfit: () -> Set<RelationID>) {
+        guard epoch == dataflow.committed.epoch else { return }
+        pass.effects.append(.save(manifest(dataflow, pass.controlState, unfit: unfit()), dataflow.snapshotContent))
     }
 
-    /// What the main lane has at the committed epoch.
-    func manifest(_ lane: MainLane, _ fold: ControlState, unfit: Set<RelationID>) -> SnapshotManifest {
-        let committed = lane.committed
-        let without: [Relation] = fold.catalog.ordered.filter { relation in
-            unfit.contains(relation.id) || !lane.isCommitted(relation.id) || lane.loans[relation.id] != nil
-                || lane.sources.stoppedTables(under: relation.id, fold).contains(where: \.source.isLost)
+    /// What the main dataflow has at the committed epoch.
+    func manifest(_ dataflow: MainDataflow, _ controlState: ControlState, unfit: Set<RelationID>) -> SnapshotManifest {
+        let committed = dataflow.committed
+        let without: [Relation] = controlState.catalog.ordered.filter { relation in
+            unfit.contains(relation.id) || !dataflow.isCommitted(relation.id) || dataflow.leases[relation.id] != nil
+                || dataflow.sources.stoppedTables(under: relation.id, controlState).contains(where: \.source.isLost)
         }
         // A rollback brings these back, and must not look for their changes here.
-        let stopped: [Relation] = fold.catalog.releases.kept.flatMap(\.stoppedSinks).map(\.relation)
+        let stopped: [Relation] = controlState.catalog.releases.kept.flatMap(\.stoppedSinks).map(\.relation)
         var manifest = SnapshotManifest(
             epoch: committed.epoch, frontier: committed.frontier.token, clock: committed.clock,
-            controlVersion: fold.version, without: (without + stopped).map(\.sequence), files: chain.files)
+            controlVersion: controlState.version, without: (without + stopped).map(\.sequence), files: chain.files)
         manifest.coldSince = chain.coldSince
         // Nodes of release 0.6.0 do not read a record with fields that they do not know.
-        if fold.wire >= WireVersions.safeDefaults {
+        if controlState.wire >= WireVersions.safeDefaults {
             manifest.wholeBytesBefore = chain.wholeBytes
             manifest.moreBytesBefore = chain.moreBytes
         }
-        let loans: [RelationID: Inheritance] = StateLoans(lane: lane, fold: fold).inheritances(
-            fromSnapshotThat: manifest.has)
-        if !loans.isEmpty { manifest.loans = loans }
+        let leases: [RelationID: Inheritance] = StateLeases(dataflow: dataflow, controlState: controlState)
+            .inheritances(
+                fromSnapshotThat: manifest.has)
+        if !leases.isEmpty { manifest.loans = leases }
         if !chain.earlier.isEmpty { manifest.earlier = chain.earlier }
-        if !lane.checkpoints.saved.isEmpty { manifest.checkpoints = lane.checkpoints.saved }
+        if !dataflow.checkpoints.saved.isEmpty { manifest.checkpoints = dataflow.checkpoints.saved }
         return manifest
     }
 
     /// The snapshot is in the control log, with so many bytes. nil if it failed: then the next one is whole.
-    mutating func saved(bytes written: Int?, grown: Int, _ lane: inout MainLane, _ pass: inout Pass) {
+    mutating func saved(bytes written: Int?, grown: Int, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         epoch = nil
         // Vnodes move only between two snapshots.
-        if pass.fold.move != nil {
+        if pass.controlState.move != nil {
             next = max(next, pass.now + (interval ?? 0))
             restsUntil = pass.now + (pass.now - began)
             pass.effects.append(.hurry)
         }
         // Somebody has asked for a later one meanwhile.
-        if isWanted { lane.force(&pass) }
+        if isWanted { dataflow.force(&pass) }
         guard let written else {
             failures += 1
             chain = SnapshotChain()

@@ -23,37 +23,41 @@ package struct SnapshotStart: Sendable {
     ///   - isComplete: false if relations may be missing that cannot be built any more, or sinks that then do not go on.
     /// - Throws: ``CoordinationError`` with the reason if everything must be replayed instead, or an older snapshot taken.
     package init(
-        _ manifest: SnapshotManifest, _ content: SnapshotContent, _ fold: ControlState, owners: [Int32], clock: Int64?,
+        _ manifest: SnapshotManifest, _ content: SnapshotContent, _ controlState: ControlState, owners: [Int32],
+        clock: Int64?,
         sinks: [RelationID: SinkRecord] = [:], isComplete: Bool = true
     ) throws(CoordinationError) {
-        guard let frontier = fold.frontier(of: manifest), content.owners.count == owners.count else {
+        guard let frontier = controlState.frontier(of: manifest), content.owners.count == owners.count else {
             throw CoordinationError(.log, "it names no frontier, or no owners")
         }
-        let idle = fold.idle
+        let idle = controlState.idle
         var sinks = sinks
-        for sink in fold.sinks where sink.forgetsUpTo != nil {
+        for sink in controlState.sinks where sink.forgetsUpTo != nil {
             sinks[sink.relation] = sink.written(sinks[sink.relation])
         }
-        var missing = Set(fold.catalog.ordered.filter { !manifest.has($0) }.map(\.id))
+        var missing = Set(controlState.catalog.ordered.filter { !manifest.has($0) }.map(\.id))
         var spread = Set(content.spread)
         // The owners do not show whether the last workers are still there, if these had no vnodes.
         let hadIdleWorkers: Bool = manifest.workers > Int(content.owners.max() ?? 0) + 1
         hasSameWorkers = content.owners == owners && !hadIdleWorkers
         if !hasSameWorkers {
-            let move = StateMove(fold.nodes)
+            let move = StateMove(controlState.nodes)
             spread.formUnion(move.spread)
-            if !move.bound.isEmpty { missing.formUnion(fold.readers { move.bound.contains($0.id) }) }
+            if !move.bound.isEmpty { missing.formUnion(controlState.readers { move.bound.contains($0.id) }) }
         }
         // What expired by a clock that was ahead cannot come back.
-        if let clock, let before = manifest.clock, clock < before { missing.formUnion(fold.clockReaders) }
-        missing = fold.dependents(of: missing)
-        let older = fold.resumable(missing.filter { fold.catalog[$0].map(manifest.has) == false })
-        if isComplete, let table = fold.cutTable(neededFor: missing.subtracting(fold.dependents(of: older))) {
+        if let clock, let before = manifest.clock, clock < before { missing.formUnion(controlState.clockReaders) }
+        missing = controlState.dependents(of: missing)
+        let older = controlState.resumable(missing.filter { controlState.catalog[$0].map(manifest.has) == false })
+        if isComplete,
+            let table = controlState.cutTable(neededFor: missing.subtracting(controlState.dependents(of: older)))
+        {
             throw CoordinationError(
                 .refused,
-                "it lacks relations that read \"\(fold.catalog.name(of: table))\", whose first records were deleted")
+                "it lacks relations that read \"\(controlState.catalog.name(of: table))\", whose first records were deleted"
+            )
         }
-        relations = Set(fold.catalog.relations.keys).subtracting(missing).subtracting(idle)
+        relations = Set(controlState.catalog.relations.keys).subtracting(missing).subtracting(idle)
         (self.manifest, self.frontier, self.spread) = (manifest, frontier, spread)
         reports = content.reports.filter { [relations] in relations.contains($0.table) }
         var cuts: [RelationID: [Epoch]] = [:]
@@ -69,17 +73,19 @@ package struct SnapshotStart: Sendable {
         self.source = source
     }
 
-    package init(_ handover: Handover, _ fold: ControlState, sinks: [RelationID: SinkRecord]) throws(CoordinationError)
+    package init(_ handover: Handover, _ controlState: ControlState, sinks: [RelationID: SinkRecord])
+        throws(CoordinationError)
     {
         try self.init(
-            handover.manifest, handover.content, fold, owners: handover.content.owners, clock: nil, sinks: sinks,
+            handover.manifest, handover.content, controlState, owners: handover.content.owners, clock: nil,
+            sinks: sinks,
             isComplete: false)
         self.handover = handover
         source.isInMemory = true
-        guard let target: Assignment = fold.cluster.move?.target,
-            fold.cluster.assignment?.hasSameOwners(as: target) == false
+        guard let target: Assignment = controlState.cluster.move?.target,
+            controlState.cluster.assignment?.hasSameOwners(as: target) == false
         else { return }
-        spread.formUnion(StateMove(fold.nodes).spread)
+        spread.formUnion(StateMove(controlState.nodes).spread)
         if spread.count > handover.content.spread.count { source.isSpreadFurther = true }
     }
 }

@@ -2,9 +2,9 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// What nodes ask each other for the transactions of their sessions. `holder` is the number of a ``TableTurn``.
+/// What nodes ask each other for the transactions of their sessions. `holder` is the number of a ``TableLock``.
 package enum WriteRequest: Sendable, Equatable, Codable {
-    /// The ticket of each topic whose turn a transaction has.
+    /// The ticket of each topic whose lock a transaction has.
     package typealias Tickets = [String: UInt64]
 
     /// Records for one partition.

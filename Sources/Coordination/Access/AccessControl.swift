@@ -9,21 +9,21 @@ internal import Synchronization
     /// A node that has not read the control log for so long may not know that a right was revoked.
     private nonisolated static let trust: Duration = .seconds(4)
     /// How long a request waits for such a node to read on.
-    private nonisolated static let patience: Duration = .seconds(3)
+    private nonisolated static let timeout: Duration = .seconds(3)
 
     private nonisolated let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private nonisolated let newest: Mutex<(policy: Policy, read: ContinuousClock.Instant)?> = Mutex(nil)
     /// The first policy, and each one with which the first user comes or the last one goes.
     nonisolated let changed: Events<Policy> = Events()
     /// The offset of the last record that changed the policy, and that of the published policy.
     private var (version, known): (Int64, Int64?) = (-1, nil)
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat) {
+    nonisolated init(_ context: NodeContext, control: ControlLog, membership: NodeMembership) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         control.accepted.listen(self) { part, accepted in
             switch accepted.record {
             case .access, .change, .state: part.version = accepted.offset
@@ -56,27 +56,27 @@ internal import Synchronization
     }
 
     nonisolated func waitForCurrent() async throws(CoordinationError) -> Policy {
-        let end: ContinuousClock.Instant = .now + Self.patience
+        let end: ContinuousClock.Instant = .now + Self.timeout
         while true {
             if let current { return current }
             guard .now < end, !Task.isCancelled else {
                 throw CoordinationError(
                     .notReady, "the node cannot read the control log, so it does not know your rights")
             }
-            await Doorbell().wait(atMost: .milliseconds(20))
+            await AsyncSignal().wait(atMost: .milliseconds(20))
         }
     }
 
     /// Appends the operations as one record, and reads it back.
     func change(_ operations: [AccessOperation], history: HistoryLink?) async throws(CoordinationError) {
         let record: ControlRecord = .access(
-            .init(operations: operations, author: seat.own?.incarnation, history: history))
+            .init(operations: operations, author: membership.own?.incarnation, history: history))
         try control.trial(record, at: WallClock.microseconds)
         _ = try await control.decide(record)
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// The last policy that the node has read. nil while it starts.
     package nonisolated var lastPolicy: Policy? { access.last }
 
@@ -87,7 +87,7 @@ extension Coordinator {
     package nonisolated func policy() async throws(CoordinationError) -> Policy { try await access.waitForCurrent() }
 
     /// Learns what other nodes have just changed.
-    package func readAccessNews() async { await control.readNews() }
+    package func readAccessUpdates() async { await control.readUpdates() }
 
     /// `take` is told whether there are users: at the start, and before a change of that takes effect. Call this before
     /// ``run()``.

@@ -53,7 +53,7 @@ package struct AuditEntry: Hashable, Sendable, Codable {
 
     func record(_ entry: AuditEntry) async {
         // A task of its own, so that a client cannot avoid the entry by going away.
-        await Task { await write(entry, to: PlatformTopic.changesAudit) }.value
+        await Task { await write(entry, to: SystemTopic.changesAudit) }.value
     }
 
     func count(_ entry: AuditEntry) {
@@ -64,12 +64,12 @@ package struct AuditEntry: Hashable, Sendable, Codable {
         guard repeats.count < Self.differentMax else { return others += 1 }
         if repeats.isEmpty {
             Task {
-                await Doorbell().wait(atMost: Self.interval)
+                await AsyncSignal().wait(atMost: Self.interval)
                 await writeCounts()
             }
         }
         repeats[entry] = 0
-        Task { await write(entry, to: PlatformTopic.entriesAudit) }
+        Task { await write(entry, to: SystemTopic.entriesAudit) }
     }
 
     /// Ends the interval.
@@ -79,7 +79,7 @@ package struct AuditEntry: Hashable, Sendable, Codable {
             &others, with: 0)
         for (var entry, count) in counts where count > 0 {
             entry.count = count
-            await write(entry, to: PlatformTopic.entriesAudit)
+            await write(entry, to: SystemTopic.entriesAudit)
         }
     }
 
@@ -113,8 +113,8 @@ package struct AuditEntry: Hashable, Sendable, Codable {
         let topics: [TopicDescription] = try await context.once { () async throws(LogError) in
             try await context.log.topics()
         }
-        guard topics.contains(where: { $0.name == PlatformTopic.changesAudit.topic }) else { return [] }
-        for partition in [PlatformTopic.changesAudit, PlatformTopic.entriesAudit] {
+        guard topics.contains(where: { $0.name == SystemTopic.changesAudit.topic }) else { return [] }
+        for partition in [SystemTopic.changesAudit, SystemTopic.entriesAudit] {
             let batches: [RecordBatch] = try await context.once { () async throws(LogError) in
                 try await context.log.last(count, of: partition)
             }

@@ -14,7 +14,7 @@ extension [CatalogOperation] {
             tables.append(table)
         }
         // A rollback brings back the options of the old version.
-        for case .standBy(let id, nil) in self {
+        for case .setInactive(let id, nil) in self {
             if let table: TableSchema = state.catalog[id]?.schema, !table.isArchived { tables.append(table) }
         }
         for table in tables {

@@ -51,7 +51,7 @@ internal import Logging
             state.topics.keys.filter { state.archivingTable(of: $0)?.schema.isArchived == true }
         }
         return (log.index.state.all.values.map { $0.head.topic ?? $0.head.folder + "/" } + archived).map { name in
-            JobOrder(Self.job, of: name, takesTurns: true, Chore { try await self.step(name, log) })
+            JobOrder(Self.job, of: name, isExclusive: true, StatelessJob { try await self.step(name, log) })
         }
     }
 
@@ -117,7 +117,7 @@ internal import Logging
     }
 
     private func delete(_ folder: String, _ tools: TopicArchiver.Tools) async throws {
-        let place: any ArchivePlace = tools.reader.place
+        let place: any ArchiveLocation = tools.reader.place
         for part in ["metadata", "data"] {
             for name in try await place.files.list("\(place.home)/\(folder)/\(part)/").keys {
                 try await place.files.delete(name)

@@ -10,7 +10,7 @@ internal import Log
         let log: ArchivedLog
         let reader: ArchiveReader
         let writer: any LogWriter
-        let thread: OwnThread = OwnThread()
+        let thread: DedicatedThread = DedicatedThread()
 
         func append(_ change: ArchiveIndex.Change) async throws {
             do { try await log.index.append(change, with: writer) } catch { throw LogError(.fenced, error.message) }
@@ -24,9 +24,9 @@ internal import Log
     private let snapshots: Snapshots
     private let iceberg: any ArchiveTable
     /// When files were read back whole, as long as the log has their records.
-    private var checked: [Stretch: ContinuousClock.Instant] = [:]
+    private var checked: [ArchiveSegment: ContinuousClock.Instant] = [:]
     /// Those that are damaged or missing.
-    private var damaged: Set<Stretch> = []
+    private var damaged: Set<ArchiveSegment> = []
     /// The version that other engines see, when that was made sure, and the files that their snapshots have.
     private var shown: (version: Int64, time: ContinuousClock.Instant, files: Set<String>)?
     private var mayHaveLeftovers: Bool = true
@@ -55,20 +55,20 @@ internal import Log
     }
 
     /// One for each partition, with the table as it is now.
-    private func sealings() async throws -> [Sealing] {
+    private func sealings() async throws -> [SegmentArchiver] {
         let (state, old): (ControlState, ArchivedTopic) = (control.state, try archived)
         let head: ArchivedTopic.Head = table.map(old.head.following) ?? old.head
         if head != old.head { try await tools.append(.head(head)) }
         let numbers: [Int] =
-            table == nil ? old.stretches.keys.sorted() : Array(0..<(state.topics[name]?.partitionCount ?? 0))
-        return numbers.map { Sealing(TopicPartition(name, $0), head, state, tools.log, tools.reader) }
+            table == nil ? old.segments.keys.sorted() : Array(0..<(state.topics[name]?.partitionCount ?? 0))
+        return numbers.map { SegmentArchiver(TopicPartition(name, $0), head, state, tools.log, tools.reader) }
     }
 
     /// Writes a few files at most. Returns whether more may be due at once.
     ///
     /// - Parameter committed: only records below it are archived.
     func advance(below committed: Frontier, makesSnapshots: Bool) async throws -> Bool {
-        let (all, version): ([Sealing], Int64) = (try await sealings(), try archived.version)
+        let (all, version): ([SegmentArchiver], Int64) = (try await sealings(), try archived.version)
         var failure: (any Error)?
         // One file that is lost must not stop all else.
         func attempt(_ step: @NodeActor () async throws -> Void) async throws {
@@ -83,7 +83,7 @@ internal import Log
         for own in all {
             let earliest: Int64 = bounds[own.partition]?.earliest ?? 0
             try await attempt {
-                if let bad: Stretch = own.stretches.first(where: damaged.contains),
+                if let bad: ArchiveSegment = own.segments.first(where: damaged.contains),
                     bad.offsets.lowerBound < own.outdated?.offsets.lowerBound ?? .max
                 {
                     try await write(bad.offsets, own)
@@ -101,9 +101,9 @@ internal import Log
         guard let failure else { return try archived.version != version }
         // The log may still have the records of the file that has failed.
         for own in all {
-            for stretch in own.stretches.suffix(64)
-            where stretch.offsets.lowerBound >= bounds[own.partition]?.earliest ?? 0 {
-                try await attempt { try await check(stretch) }
+            for segment in own.segments.suffix(64)
+            where segment.offsets.lowerBound >= bounds[own.partition]?.earliest ?? 0 {
+                try await attempt { try await check(segment) }
             }
         }
         throw failure
@@ -122,43 +122,43 @@ internal import Log
             own.erased = records
             // Nothing else repairs or gives up a file while an erasure is open.
             try await expire(own)
-            for bad in own.stretches where damaged.contains(bad) { try await write(bad.offsets, own) }
-            while let old: Stretch = own.outdated { try await write(old.offsets, own) }
+            for bad in own.segments where damaged.contains(bad) { try await write(bad.offsets, own) }
+            while let old: ArchiveSegment = own.outdated { try await write(old.offsets, own) }
             // The records that a table names have outdated their files.
             let rest: [Range<Int64>] = table?.erased == records ? [] : records.ranges[own.partition.partition] ?? []
-            for old in own.stretches where !rest.overlapping(old.offsets).isEmpty { try await write(old.offsets, own) }
+            for old in own.segments where !rest.overlapping(old.offsets).isEmpty { try await write(old.offsets, own) }
             if emptiesLog, table?.isArchived == true { try await takeFromLog(own) }
         }
         mayHaveLeftovers = true
         try await show(grace: nil)
     }
 
-    private func takeFromLog(_ own: Sealing) async throws {
+    private func takeFromLog(_ own: SegmentArchiver) async throws {
         guard let last: Int64 = own.erased.ranges[own.partition.partition]?.last?.upperBound,
             let earliest: Int64 = try await tools.log.recent.bounds([own.partition])[own.partition]?.earliest,
             earliest < last
         else { return }
         let end: Int64 = max(last, control.state.snapshots.last.flatMap(control.state.frontier)?[own.partition] ?? 0)
-        while case let next = own.stretches.last?.offsets.upperBound ?? earliest, next < end {
+        while case let next = own.segments.last?.offsets.upperBound ?? earliest, next < end {
             try await write(next..<end, own, areNew: true)
         }
-        for stretch in own.stretches where stretch.offsets.overlaps(earliest..<end) { try await check(stretch) }
+        for segment in own.segments where segment.offsets.overlaps(earliest..<end) { try await check(segment) }
         guard try await !holds.all().contains(where: \.isAll) else {
             throw LakeError(.passing, "a backup reads the log")
         }
         try await tools.log.trim(own.partition, below: end)
     }
 
-    private func write(_ offsets: Range<Int64>, _ own: Sealing, areNew: Bool = false) async throws {
+    private func write(_ offsets: Range<Int64>, _ own: SegmentArchiver, areNew: Bool = false) async throws {
         if !areNew { mayHaveLeftovers = true }
         try await tools.append(tools.thread.perform { try await own.write(offsets, all: !areNew) })
         damaged = damaged.filter { $0.partition != own.partition.partition || !$0.offsets.overlaps(offsets) }
     }
 
     /// Verdicts depend on earlier records, so files are written in order.
-    private func seal(_ own: Sealing, inLog: Range<Int64>) async throws {
-        if let old: Stretch = own.outdated { return try await write(old.offsets, own) }
-        let next: Int64 = own.stretches.last?.offsets.upperBound ?? inLog.lowerBound
+    private func seal(_ own: SegmentArchiver, inLog: Range<Int64>) async throws {
+        if let old: ArchiveSegment = own.outdated { return try await write(old.offsets, own) }
+        let next: Int64 = own.segments.last?.offsets.upperBound ?? inLog.lowerBound
         guard let table, table.isArchived, next < inLog.upperBound else { return }
         let due: Int64 = try await tools.log.recent.offset(
             own.partition, atOrAfter: WallClock.microseconds - table.archiveInterval)
@@ -167,21 +167,23 @@ internal import Log
         }
     }
 
-    private func merge(_ own: Sealing) async throws {
+    private func merge(_ own: SegmentArchiver) async throws {
         // A file expires with its newest record, so it must not span much of the retention.
         let since: Int64 = table?.retention.map { WallClock.microseconds - $0 / 8 } ?? .min
-        let young: [Stretch] = own.stretches.suffix(256).reversed().prefix { $0.oldest >= since || $0.oldest == 0 }
-            .reversed()
-        let small: ArraySlice<Stretch> = young.suffix(SmallFiles.due(young.map(\.load)))
-        if let first: Stretch = small.first, let last: Stretch = small.last {
+        let young: [ArchiveSegment] = own.segments.suffix(256).reversed().prefix {
+            $0.oldest >= since || $0.oldest == 0
+        }
+        .reversed()
+        let small: ArraySlice<ArchiveSegment> = young.suffix(SmallFiles.due(young.map(\.load)))
+        if let first: ArchiveSegment = small.first, let last: ArchiveSegment = small.last {
             try await write(first.offsets.lowerBound..<last.offsets.upperBound, own)
         }
     }
 
     /// Gives up the files whose records the control log has let go.
-    private func expire(_ own: Sealing) async throws {
+    private func expire(_ own: SegmentArchiver) async throws {
         let trimmed: Int64 = own.trimmed
-        guard let first: Stretch = own.stretches.first, first.offsets.lowerBound < trimmed else { return }
+        guard let first: ArchiveSegment = own.segments.first, first.offsets.lowerBound < trimmed else { return }
         // A file with newer records, too, is written again, but not after each step of a retention.
         let isOverdue: Bool = table?.retention.map { WallClock.microseconds - first.oldest - $0 > $0 / 4 } != false
         guard first.offsets.upperBound <= trimmed || isOverdue else { return }
@@ -194,40 +196,40 @@ internal import Log
         try await tools.append(.expire(folder: folder, partition: own.partition.partition, below: end))
     }
 
-    private func check(_ stretch: Stretch) async throws {
-        if let time: ContinuousClock.Instant = checked[stretch], .now - time < .seconds(600) { return }
+    private func check(_ segment: ArchiveSegment) async throws {
+        if let time: ContinuousClock.Instant = checked[segment], .now - time < .seconds(600) { return }
         do {
-            try await tools.thread.perform { [tools, folder] in try await tools.reader.check(stretch, in: folder) }
+            try await tools.thread.perform { [tools, folder] in try await tools.reader.check(segment, in: folder) }
         } catch {
-            if LakeError(error).kind != .passing { damaged.insert(stretch) }
+            if LakeError(error).kind != .passing { damaged.insert(segment) }
             throw error
         }
-        checked[stretch] = .now
+        checked[segment] = .now
     }
 
     /// Deletes old records from the log, once their files were read back. A start from the newest snapshot needs none of them.
-    private func trimLog(_ all: [Sealing], _ bounds: [TopicPartition: PartitionBounds], makesSnapshots: Bool)
+    private func trimLog(_ all: [SegmentArchiver], _ bounds: [TopicPartition: PartitionBounds], makesSnapshots: Bool)
         async throws
     {
         guard let table, table.isArchived, let retention: Int64 = table.logRetention else { return }
         let pause: Duration = .microseconds(min(retention / 10, 600_000_000))
         guard .now >= nextTrim || nextTrim > .now + pause else { return }
-        var (below, files): (Frontier, [Stretch]) = (Frontier(), [])
+        var (below, files): (Frontier, [ArchiveSegment]) = (Frontier(), [])
         for own in all {
             let earliest: Int64 = bounds[own.partition]?.earliest ?? 0
-            guard let last: Int64 = own.stretches.last?.offsets.upperBound, last > earliest else { continue }
+            guard let last: Int64 = own.segments.last?.offsets.upperBound, last > earliest else { continue }
             let end: Int64 = min(
                 last, try await tools.log.recent.offset(own.partition, atOrAfter: WallClock.microseconds - retention))
             // The original of a restored log may delete its files at any time.
-            guard end > earliest, own.stretches.allSatisfy({ $0.home == tools.reader.place.home }) else { continue }
-            files += own.stretches.filter { $0.offsets.overlaps(earliest..<end) }
+            guard end > earliest, own.segments.allSatisfy({ $0.home == tools.reader.place.home }) else { continue }
+            files += own.segments.filter { $0.offsets.overlaps(earliest..<end) }
             below[own.partition] = end
         }
         if !below.offsets.isEmpty, try await !holds.all().contains(where: \.isAll) {
             if makesSnapshots, control.state.snapshots.last.flatMap(control.state.frontier)?.covers(below) != true {
                 _ = try await snapshots.make()
             }
-            for stretch in files { try await check(stretch) }
+            for segment in files { try await check(segment) }
             // A backup may have begun meanwhile.
             guard try await !holds.all().contains(where: \.isAll) else { return }
             for (partition, end) in below.offsets { try await tools.log.trim(partition, below: end) }
@@ -241,9 +243,9 @@ internal import Log
     private func show(grace: Int64?) async throws {
         let own: ArchivedTopic = try archived
         if let shown, let grace, shown.version == own.version, .now - shown.time < .microseconds(grace) { return }
-        let all: [Stretch] = Array(own.stretches.values.joined())
+        let all: [ArchiveSegment] = Array(own.segments.values.joined())
         // Files that were written without a table have no rows. A part of the rows must not pass for all.
-        let visible: [Stretch] = all.contains { $0.edition == 0 } ? [] : all.filter { $0.rows > 0 }
+        let visible: [ArchiveSegment] = all.contains { $0.edition == 0 } ? [] : all.filter { $0.rows > 0 }
         let edition: UInt64 = StableJSON.hash([table?.form], table?.amendments ?? [])
         let kept: Set<String> = try await tools.thread.perform { [iceberg, tools, folder] in
             try await iceberg.show(
@@ -257,12 +259,12 @@ internal import Log
         (shown, mayHaveLeftovers) = ((own.version, .now, kept), false)
     }
 
-    private func sweep(_ all: [Stretch], kept: Set<String>, _ head: ArchivedTopic.Head) async throws {
+    private func sweep(_ all: [ArchiveSegment], kept: Set<String>, _ head: ArchivedTopic.Head) async throws {
         let (files, root): (any FileStore, String) = (tools.reader.place.files, "\(tools.reader.place.home)/\(folder)/")
         var left: [String: Int] = try await files.list(root + "data/")
-        let missing: [Stretch] = all.filter { left.removeValue(forKey: root + $0.name) != $0.bytes }
+        let missing: [ArchiveSegment] = all.filter { left.removeValue(forKey: root + $0.name) != $0.bytes }
         // The index may be from an older image of the disk. Then the other files have these records.
-        if let first: Stretch = missing.first {
+        if let first: ArchiveSegment = missing.first {
             damaged.formUnion(missing)
             throw LakeError(
                 .missing,

@@ -11,7 +11,7 @@ package struct BackupNote: Sendable, Codable {
     package var epoch: Int64
     package var bytes: Int
 
-    private static let partition: TopicPartition = TopicPartition(PlatformTopic.prefix + "backups", 0)
+    private static let partition: TopicPartition = TopicPartition(SystemTopic.prefix + "backups", 0)
     private static let keptMax: Int = 100
 
     package init(place: String, number: Int, time: Int64, epoch: Int64, bytes: Int) {
@@ -38,7 +38,7 @@ package struct BackupNote: Sendable, Codable {
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     package func backupNotes() async throws(CoordinationError) -> [BackupNote] {
         do { return try await BackupNote.all(in: context.log) } catch {
             throw CoordinationError(.notReady, "the notes of backups cannot be read: \(error)")

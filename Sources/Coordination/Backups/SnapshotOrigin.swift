@@ -5,10 +5,10 @@ package import Log
 
 /// What a snapshot says of the log that it was made of. That is enough to found a new log.
 ///
-/// As a text, it is a line with the manifest and a line with the folded state. This is a stored format.
+/// As a text, it is a line with the manifest and a line with the compacted state. This is a stored format.
 package struct SnapshotOrigin: Sendable {
     package let manifest: SnapshotManifest
-    private let folded: FoldedState
+    private let folded: CompactedState
 
     /// The line of a state. With many views it is long, so it is kept until the catalog changes.
     struct StateLine: Sendable {
@@ -55,8 +55,8 @@ package struct SnapshotOrigin: Sendable {
     }
 
     /// A new log, and what it lacks. All lists have names, in order.
-    package struct Founding {
-        package var cut: LogCut
+    package struct BootstrapPlan {
+        package var cut: LogImage
         /// Tables that have lost their rows.
         package var emptied: [String]
         /// Views and sinks that the snapshot does not have.
@@ -68,7 +68,7 @@ package struct SnapshotOrigin: Sendable {
     /// The log as if all records that the snapshot covers had been deleted, and no others had come.
     ///
     /// - Parameter content: the snapshot's other text.
-    package func found(content: String, connectors: ConnectorRegistry) throws -> Founding {
+    package func found(content: String, connectors: ConnectorRegistry) throws -> BootstrapPlan {
         let content: SnapshotContent = try ControlCodec.decodeValue(Array(content.utf8))
         guard let frontier = Frontier(token: manifest.frontier) else {
             throw CoordinationError(.log, "it has no frontier")
@@ -84,19 +84,19 @@ package struct SnapshotOrigin: Sendable {
                 offsets[partition] = max(frontier[partition], starts.max() ?? 0)
             }
         }
-        let (now, tick) = (WallClock.microseconds, offsets[PlatformTopic.clock] ?? 0)
+        let (now, tick) = (WallClock.microseconds, offsets[SystemTopic.clock] ?? 0)
         let epoch = EpochRecord(
             epoch: manifest.epoch, frontier: frontier, controlVersion: state.version, generation: 1, term: manifest.term
         )
-        (offsets[PlatformTopic.control], offsets[PlatformTopic.epochs]) = (state.nextOffset, 0)
+        (offsets[SystemTopic.control], offsets[SystemTopic.epochs]) = (state.nextOffset, 0)
         var records: [TopicPartition: ([[UInt8]], Int64)] = [
-            PlatformTopic.control: (try StatePieces.records(of: folded, at: state.nextOffset), now),
+            SystemTopic.control: (try StateChunks.records(of: folded, at: state.nextOffset), now),
             // Its time says how many epochs the lost log can have reached.
-            PlatformTopic.epochs: ([try ControlCodec.encode(epoch)], manifest.time),
+            SystemTopic.epochs: ([try ControlCodec.encode(epoch)], manifest.time),
         ]
         if let clock = manifest.clock, tick > 0 {
-            offsets[PlatformTopic.clock] = tick - 1
-            records[PlatformTopic.clock] = ([Array("\(clock)".utf8)], clock)
+            offsets[SystemTopic.clock] = tick - 1
+            records[SystemTopic.clock] = ([Array("\(clock)".utf8)], clock)
         }
         let emptied = state.orderedTopics.filter(\.plan.origin.isStored).flatMap { topic in
             topic.tables.map(\.schema).filter {
@@ -106,10 +106,10 @@ package struct SnapshotOrigin: Sendable {
         let lacking = state.catalog.ordered.filter {
             $0.isMaintained && !manifest.has($0)
         }
-        return Founding(
-            cut: try LogCut(
+        return BootstrapPlan(
+            cut: try LogImage(
                 beginningAt: offsets, with: records,
-                writers: [PlatformTopic.prefix + "coordinator": manifest.term.rawValue]),
+                writers: [SystemTopic.prefix + "coordinator": manifest.term.rawValue]),
             emptied: emptied.map(\.name).sorted(), lacking: lacking.map(\.name).sorted(),
             stopped: (Array(state.holdableSinks.values) + state.holdableSources.values).sorted())
     }

@@ -7,16 +7,16 @@ extension StartCheck {
     /// The topics of the log that tables read.
     package var storedTopics: Set<String> { Set(state.orderedTopics.filter(\.plan.origin.isStored).map(\.plan.name)) }
 
-    /// Ends the lives of the original's nodes. Otherwise the copy's nodes would call them, and wait for them.
-    package func endLives(in log: any EventLog) async throws {
+    /// Ends the incarnations of the original's nodes. Otherwise the copy's nodes would call them, and wait for them.
+    package func endIncarnations(in log: any EventLog) async throws {
         var records = RecordSet()
-        for life in state.cluster.lives {
-            let leave = ClusterRecord.Leave(author: life.node.incarnation, reason: "this is a copy of its log")
+        for registration in state.cluster.registrations {
+            let leave = ClusterRecord.Leave(author: registration.node.incarnation, reason: "this is a copy of its log")
             records.append(value: try ControlCodec.encode(.cluster(.leave(leave))))
         }
         guard records.count > 0 else { return }
-        _ = try await log.openWriter(PlatformTopic.prefix + "copy").append(
-            [PartitionAppend(partition: PlatformTopic.control, records: records)], idempotency: nil)
+        _ = try await log.openWriter(SystemTopic.prefix + "copy").append(
+            [PartitionAppend(partition: SystemTopic.control, records: records)], idempotency: nil)
     }
 
     /// Leaves out the numbers of all epochs that the original can have reached since: one for each 100 microseconds,
@@ -24,7 +24,7 @@ extension StartCheck {
     package func skipEpochs(in log: any EventLog) async throws {
         guard var (record, time) = last else { return }
         time = max(WallClock.microseconds - time, 0)
-        let writer = try await log.openWriter(PlatformTopic.prefix + "coordinator")
+        let writer = try await log.openWriter(SystemTopic.prefix + "coordinator")
         record.epoch += time / 100 + 1_000_000
         record.term = Term(writer.epoch)
         var epochs = EpochLog()

@@ -13,8 +13,8 @@ package struct StartCheck: Sendable {
     /// The topics whose records it needs. Those of a log in use must be read in this order.
     package static var topics: [(String) -> Bool] {
         [
-            { $0 == PlatformTopic.control.topic }, { $0.hasPrefix(PlatformTopic.prefix + "sink.") },
-            { $0 == PlatformTopic.epochs.topic },
+            { $0 == SystemTopic.control.topic }, { $0.hasPrefix(SystemTopic.prefix + "sink.") },
+            { $0 == SystemTopic.epochs.topic },
         ]
     }
 
@@ -47,15 +47,15 @@ package struct StartCheck: Sendable {
         -> ControlState
     {
         var state = ControlState(connectors)
-        let topic = PlatformTopic.control.topic
-        let records = outline.values(of: PlatformTopic.control)
+        let topic = SystemTopic.control.topic
+        let records = outline.values(of: SystemTopic.control)
         if let earlier, earlier.nextOffset >= records.first?.offset ?? .max {
             state = earlier
         } else {
-            var search: StatePieces.Search = StatePieces.Search()
+            var search: StateChunks.Search = StateChunks.Search()
             for (offset, time, value) in records { search.add(value, offset: offset, time: time) }
-            // Its pieces follow, so what is wrong with it shows below.
-            if let found: StatePieces.Found = search.found() { _ = state.begin(with: found) }
+            // Its chunks follow, so what is wrong with it shows below.
+            if let found: StateChunks.Found = search.found() { _ = state.begin(with: found) }
         }
         for (offset, time, value) in records where offset >= state.nextOffset {
             let isFirstLeft = state.nextOffset == 0 && offset > 0
@@ -76,7 +76,7 @@ package struct StartCheck: Sendable {
     private static func lastEpoch(_ outline: LogOutline) throws(CoordinationError) -> (EpochRecord, Int64)? {
         var log = EpochLog()
         var newest: Int64 = 0
-        for (offset, time, value) in outline.values(of: PlatformTopic.epochs) where try log.read(value, at: offset) {
+        for (offset, time, value) in outline.values(of: SystemTopic.epochs) where try log.read(value, at: offset) {
             newest = time
         }
         try log.checkNewest()

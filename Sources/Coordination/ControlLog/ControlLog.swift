@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// The control log as far as this node has read it. It holds the folded state and appends new records.
+/// The control log as far as this node has read it. It holds the compacted state and appends new records.
 @NodeActor final class ControlLog {
     let context: NodeContext
     private(set) var state: ControlState
@@ -11,8 +11,8 @@ internal import Logging
     private var knownOutdated = OutdatedRelations()
     /// Whether the log was folded up to its end at the start. Later records are news.
     private(set) var isFollowing = false
-    /// Rings when there may be more to read.
-    nonisolated let bell = Doorbell()
+    /// Notified when there may be more to read.
+    nonisolated let signal = AsyncSignal()
     /// Each record that counts, as it is folded. ``state`` is the state after it.
     nonisolated let accepted = Events<Accepted>()
 
@@ -44,32 +44,32 @@ internal import Logging
     /// Creates Dataprism's own topics, opens this node's writer and folds the log. Call it once.
     func open(as name: String = "control") async throws(CoordinationError) {
         guard writer == nil else { return }
-        for partition in [PlatformTopic.control, PlatformTopic.epochs, PlatformTopic.history] {
+        for partition in [SystemTopic.control, SystemTopic.epochs, SystemTopic.history] {
             try await context.createTopic(partition.topic)
         }
-        let id = PlatformTopic.prefix + name + context.writerSuffix
+        let id = SystemTopic.prefix + name + context.writerSuffix
         writer = try await context.retrying { () async throws(LogError) in try await context.log.openAppender(id) }
         try await readOn()
         isFollowing = true
-        await reportTrap()
+        await reportCrash()
     }
 
     /// Says what ended this node's last process, before this one does the same work.
-    private func reportTrap() async {
-        guard let file = context.configuration.trap else { return }
+    private func reportCrash() async {
+        guard let file = context.configuration.crashFile else { return }
         let blame: String? =
-            file.trap.kill.map { "this node's last process was killed during the work of a view: \($0)" }
-            ?? state.blame(forTrapIn: file.trap.relations).map {
+            file.crash.kill.map { "this node's last process was killed during the work of a view: \($0)" }
+            ?? state.blame(forCrashIn: file.crash.relations).map {
                 "a view ended this node's last process. \($0)"
             }
         context.logger.error(
             "\(blame ?? "a fault in Dataprism ended this node's last process; please report it")",
             metadata: [
-                "views": "\(state.catalog.names(of: file.trap.relations).joined(separator: ", "))",
-                "at": "\(file.trap.place)",
+                "views": "\(state.catalog.names(of: file.crash.relations).joined(separator: ", "))",
+                "at": "\(file.crash.place)",
             ])
         do throws(CoordinationError) {
-            _ = try await decide(.trap(file.trap))
+            _ = try await decide(.crash(file.crash))
         } catch {
             context.logger.warning("the fault does not count", metadata: ["reason": "\(error.message)"])
             // If the log has failed, the next process tries again.
@@ -99,11 +99,11 @@ internal import Logging
     /// Appends a control record without waiting for the verdict. If the record is lost, it is appended again later.
     func append(_ value: [UInt8]) async {
         do throws(CoordinationError) {
-            _ = try await append(value, to: PlatformTopic.control)
+            _ = try await append(value, to: SystemTopic.control)
         } catch {
             context.logger.debug("a control record was not appended", metadata: ["error": "\(error)"])
         }
-        bell.ring()
+        signal.notify()
     }
 
     /// Checks whether the record would be accepted now. Returns the state that it would make.
@@ -129,13 +129,13 @@ internal import Logging
     /// The same for a record that is encoded.
     func decide(bytes: [UInt8]) async throws(CoordinationError) -> Int64 {
         func survive() throws(CoordinationError) {
-            if Rehearsal.current?.crashes() == true { throw CoordinationError(.stopped, "the node has crashed") }
+            if SimulationHooks.current?.crashes() == true { throw CoordinationError(.stopped, "the node has crashed") }
         }
         try survive()
-        let offset = try await append(bytes, to: PlatformTopic.control)
+        let offset = try await append(bytes, to: SystemTopic.control)
         try survive()
         try await readOn()
-        bell.ring()
+        signal.notify()
         if let rejection = state.rejections.first(where: { $0.offset == offset }) {
             throw CoordinationError(.conflict, "another change came first: \(rejection.reason)")
         }
@@ -144,10 +144,10 @@ internal import Logging
 
     func trim(below offset: Int64) async {
         do throws(LogError) {
-            try await context.log.trim(PlatformTopic.control, below: offset)
+            try await context.log.trim(SystemTopic.control, below: offset)
             context.logger.info("trimmed the control log", metadata: ["below": "\(offset)"])
         } catch {
-            // The next folded state will trim it.
+            // The next compacted state will trim it.
             context.logger.warning(
                 "the control log was not trimmed", metadata: ["below": "\(offset)", "error": "\(error)"])
         }
@@ -180,10 +180,10 @@ internal import Logging
         }
     }
 
-    /// Skips the history before the newest folded state in pieces.
+    /// Skips the history before the newest compacted state in chunks.
     private func beginWithNewestState() async throws(CoordinationError) {
         // Another call may have begun meanwhile.
-        guard let found: StatePieces.Found = try await findState(), state.nextOffset == 0 else { return }
+        guard let found: StateChunks.Found = try await findState(), state.nextOffset == 0 else { return }
         let before: ControlState = state
         guard state.begin(with: found) == .accepted else { return try checkCatalog() }
         accepted.send(Accepted(record: .state(found.state), offset: found.offset, before: before))
@@ -195,12 +195,12 @@ internal import Logging
         guard let gap = state.gap else { return }
         throw CoordinationError(
             .log,
-            "\(PlatformTopic.control.topic) has relations that this build cannot read (\(gap)): \(ControlCodec.remedy(for: gap))"
+            "\(SystemTopic.control.topic) has relations that this build cannot read (\(gap)): \(ControlCodec.remedy(for: gap))"
         )
     }
 
     /// Reads up to the end, if that can be had.
-    func readNews() async {
+    func readUpdates() async {
         do throws(CoordinationError) {
             try await readOn()
         } catch {
@@ -212,7 +212,7 @@ internal import Logging
     func records(from offset: Int64) async throws(CoordinationError) -> [RecordBatch]? {
         try await context.retrying { () async throws(LogError) -> [RecordBatch]? in
             do throws(LogError) {
-                return try await context.log.read(PlatformTopic.control, from: offset, bytesMax: 1 << 20)
+                return try await context.log.read(SystemTopic.control, from: offset, bytesMax: 1 << 20)
             } catch {
                 guard error.code == .offsetOutOfRange else { throw error }
                 return nil
@@ -220,15 +220,15 @@ internal import Logging
         }
     }
 
-    /// The offset at which the log begins. After the first trim, a folded state is there.
+    /// The offset at which the log begins. After the first trim, a compacted state is there.
     func beginning() async throws(CoordinationError) -> Int64 {
-        try await context.bounds([PlatformTopic.control])[PlatformTopic.control]?.earliest ?? 0
+        try await context.bounds([SystemTopic.control])[SystemTopic.control]?.earliest ?? 0
     }
 
     /// A trimmed log is folded from the state at its beginning. Without one, earlier decisions are lost.
     private func checkBeginning(_ bytes: [UInt8], at offset: Int64) throws(CoordinationError) {
         guard state.nextOffset == 0, offset > 0 else { return }
-        let topic = PlatformTopic.control.topic
+        let topic = SystemTopic.control.topic
         switch ControlCodec.decode(bytes) {
         case .record(.state): return
         case .unknown(let kind, let version):
@@ -241,7 +241,7 @@ internal import Logging
                 .log,
                 "\(topic) begins with a folded state that this build cannot read: run the release that wrote it, or a later one"
             )
-        case .record, .extended, .piece, .malformed: break
+        case .record, .extended, .chunk, .malformed: break
         }
         throw CoordinationError(
             .log,
@@ -253,9 +253,9 @@ internal import Logging
     /// not folded. Or the log has lost records that it has folded. In both cases, it cannot take over another node's
     /// state, because what it has installed depends on each record.
     private func checkContinuation() async throws(CoordinationError) {
-        let topic = PlatformTopic.control.topic
+        let topic = SystemTopic.control.topic
         let next = state.nextOffset
-        guard next > 0, let bounds = try await context.bounds([PlatformTopic.control])[PlatformTopic.control] else {
+        guard next > 0, let bounds = try await context.bounds([SystemTopic.control])[SystemTopic.control] else {
             return
         }
         if next < bounds.earliest {
@@ -286,13 +286,13 @@ internal import Logging
         accepted.send(Accepted(record: record, offset: offset, before: before))
     }
 
-    // MARK: News
+    // MARK: Updates
 
-    /// Logs what a record changed. This node's own join is logged when its life begins.
+    /// Logs what a record changed. This node's own join is logged when its incarnation begins.
     private func tell(_ record: ClusterRecord, before: ClusterState) {
         if case .join(let join) = record, join.directory == context.cluster?.directory { return }
-        guard let news = ClusterNews(record, before: before, after: state.cluster) else { return }
-        context.logger.info("\(news.message)", metadata: news.metadata)
+        guard let entry = ClusterLogMessage(record, before: before, after: state.cluster) else { return }
+        context.logger.info("\(entry.message)", metadata: entry.metadata)
     }
 
     /// Logs why a record does not count. Of records from before the start, only those matter that this build cannot
@@ -301,7 +301,7 @@ internal import Logging
         let level: Logger.Level =
             switch entry {
             case .unknown, .malformed: .warning
-            case .record, .extended, .mark, .piece: isFollowing ? .info : .debug
+            case .record, .extended, .mark, .chunk: isFollowing ? .info : .debug
             }
         context.logger.log(
             level: level, "control record skipped",
@@ -313,7 +313,7 @@ internal import Logging
     /// The history of decisions up to `asOf`, and the state at that point.
     func history(asOf: Int64?) async throws(CoordinationError) -> (entries: [ControlHistory.Entry], state: ControlState)
     {
-        let partition = PlatformTopic.control
+        let partition = SystemTopic.control
         var history = ControlHistory(context.connectors)
         var entries: [ControlHistory.Entry] = []
         let bounds = try await context.bounds([partition])[partition]
@@ -328,7 +328,7 @@ internal import Logging
                 "the control log's newest offset is \((bounds?.end ?? 0) - 1): it has nothing at \(asOf)")
         }
         var next = begin
-        if begin > 0, let found: StatePieces.Found = try await findState(at: begin) {
+        if begin > 0, let found: StateChunks.Found = try await findState(at: begin) {
             entries.append(history.begin(with: found))
             next += 1
         } else if begin > 0, try await beginning() != begin {
@@ -337,7 +337,7 @@ internal import Logging
         let end = min(bounds?.end ?? 0, asOf.map { $0 < .max ? $0 + 1 : .max } ?? .max)
         while next < end {
             let from = next
-            // Trimmed meanwhile. The rest begins with a folded state.
+            // Trimmed meanwhile. The rest begins with a compacted state.
             guard let batches = try await records(from: from) else { return try await self.history(asOf: asOf) }
             guard !batches.isEmpty else { break }
             for batch in batches {
@@ -352,6 +352,6 @@ internal import Logging
             }
             if next == from { break }
         }
-        return (entries.filter { $0.kind != StatePieces.pieceKind }, history.state)
+        return (entries.filter { $0.kind != StateChunks.chunkKind }, history.state)
     }
 }

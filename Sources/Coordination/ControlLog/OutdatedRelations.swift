@@ -21,7 +21,7 @@ struct OutdatedRelations {
         let before: [RelationID: OutdatedRelation] = exchange(&stale, with: [:])
         let found: [OutdatedRelation] = state.reviewsRelations ? state.catalog.outdated.filter(\.isStale) : []
         for own in found { stale[own.relation.id] = own }
-        return found.filter { $0.relation.standby == nil && before[$0.relation.id]?.waitsForOwner != $0.waitsForOwner }
+        return found.filter { $0.relation.inactive == nil && before[$0.relation.id]?.waitsForOwner != $0.waitsForOwner }
     }
 
     /// The stale ones among a relation and all that it reads.
@@ -58,14 +58,14 @@ extension ControlRecord.Change {
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// Whether this node computes the outdated views and sinks again.
     package var correctsResults: Bool { followsTables && control.state.reviewsRelations }
 }
 
 extension CatalogState {
     /// Whether `CORRECT … KEEP ROWS` has kept the plan of the relation, or of one that it reads.
-    package func readsKeptPlan(_ relation: Relation) -> Bool {
+    package func readsCachedPlan(_ relation: Relation) -> Bool {
         let owners = Set(feeders(of: Set([relation.node].compactMap(\.self))).map(\.owner))
         return relations(among: owners).contains { $0.review?.isKept == true }
     }

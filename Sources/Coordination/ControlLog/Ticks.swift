@@ -55,24 +55,24 @@ internal import Logging
     /// Appends a tick. Returns the offset after it.
     func tick() async throws(CoordinationError) -> Int64 {
         if !hasTopic {
-            try await context.createTopic(PlatformTopic.clock.topic)
+            try await context.createTopic(SystemTopic.clock.topic)
             hasTopic = true
         }
         // Every generation begins from an epoch that covers at least what is committed here. Of the ticks below that,
         // it needs only the last one.
-        let committed = served.serving?.frontier[PlatformTopic.clock] ?? 0
+        let committed = served.serving?.frontier[SystemTopic.clock] ?? 0
         let reading = Array(String(WallClock.microseconds).utf8)
         let end =
             try await control.append(
-                reading, to: PlatformTopic.clock, neededFrom: committed - Self.witnesses) + 1
-        generation.bell.ring()
+                reading, to: SystemTopic.clock, neededFrom: committed - Self.witnesses) + 1
+        generation.signal.notify()
         return end
     }
 
     /// Writes and reads a little, so that the end of trouble is noticed even if nobody appends.
     private func probe() async {
         do throws(LogError) {
-            _ = try await context.log.openWriter(PlatformTopic.prefix + "probe")
+            _ = try await context.log.openWriter(SystemTopic.prefix + "probe")
             _ = try await context.log.topics()
         } catch {
             // The log's health has noted the result.
@@ -83,19 +83,19 @@ internal import Logging
     /// Looks for a clock topic of an earlier run.
     func find() async throws(CoordinationError) {
         let topics = try await context.retrying { () async throws(LogError) in try await context.log.topics() }
-        hasTopic = topics.contains { $0.name == PlatformTopic.clock.topic }
+        hasTopic = topics.contains { $0.name == SystemTopic.clock.topic }
     }
 
     /// The time at the last tick below the frontier. nil if there is none, or if it was deleted long ago.
     func time(at frontier: Frontier) async throws(CoordinationError) -> Int64? {
-        let end = frontier[PlatformTopic.clock]
+        let end = frontier[SystemTopic.clock]
         guard end > 0 else { return nil }
         if let last, last.end == end { return last.time }
         let batches = try await context.retrying { () async throws(LogError) -> [RecordBatch] in
-            let bounds = try await context.log.bounds([PlatformTopic.clock])[PlatformTopic.clock]
+            let bounds = try await context.log.bounds([SystemTopic.clock])[SystemTopic.clock]
             guard let bounds, bounds.earliest < end, bounds.end >= end else { return [] }
             return try await context.log.read(
-                PlatformTopic.clock, from: max(bounds.earliest, end - Self.witnesses), bytesMax: 1 << 16)
+                SystemTopic.clock, from: max(bounds.earliest, end - Self.witnesses), bytesMax: 1 << 16)
         }
         var ticks: [Tick] = []
         for batch in batches {

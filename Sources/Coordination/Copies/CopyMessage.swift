@@ -93,7 +93,7 @@ extension ControlState {
     /// nil if there is no other node, or while nodes of an earlier release have work.
     func holderOfCopies(of node: NodeID, in assignment: Assignment) -> NodeID? {
         let nodes: [NodeID] = assignment.nodes
-        let all: [NodeDescription] = nodes.compactMap { cluster.life($0.incarnation)?.description }
+        let all: [NodeDescription] = nodes.compactMap { cluster.registration($0.incarnation)?.description }
         guard all.count == nodes.count, all.allSatisfy({ $0.wire.highest >= WireVersions.safeDefaults }),
             let own: Int = nodes.firstIndex(of: node)
         else { return nil }

@@ -8,37 +8,37 @@ internal import Synchronization
 package final class CopySender: Sendable {
     private let origin: CopyMessage.Origin
     private let holder: NodeID
-    private let seat: ClusterSeat
+    private let membership: ClusterContext
     private let outbox = CopyOutbox()
     /// The number of the last entry that the holder has, and how many more bytes it takes.
     private let delivered = Atomic<Int64>(0)
     private let room = Atomic<Int>(0)
     /// Set from a failed or late delivery until the next one that works.
     private let isBehind = Atomic<Bool>(false)
-    /// Each rings after a delivery.
-    private let stepBell = Doorbell()
-    private let rowsBell = Doorbell()
+    /// Each is notified after a delivery.
+    private let stepSignal = AsyncSignal()
+    private let rowsSignal = AsyncSignal()
 
     /// How long a step waits for the delivery of its changes.
-    private static let stepPatience: Duration = .milliseconds(100)
+    private static let stepTimeout: Duration = .milliseconds(100)
     /// How often it looks for relations without a copy, and asks the holder for its room.
     private static let lookInterval: Duration = .milliseconds(500)
     private static let roomInterval: Duration = .seconds(10)
 
-    init(_ origin: CopyMessage.Origin, to holder: NodeID, _ seat: ClusterSeat) {
+    init(_ origin: CopyMessage.Origin, to holder: NodeID, _ membership: ClusterContext) {
         self.origin = origin
         self.holder = holder
-        self.seat = seat
+        self.membership = membership
     }
 
     /// Returns when the holder has a step's changes, so that it has each epoch before any query asks for that. A holder that is
     /// late holds up one step, and no further ones.
     func awaitDelivery(of reports: [StepReport]) async {
         let needed: Int64 = reports.compactMap(\.copied).max() ?? 0
-        let deadline: ContinuousClock.Instant = .now + Self.stepPatience
+        let deadline: ContinuousClock.Instant = .now + Self.stepTimeout
         while delivered.load(ordering: .acquiring) < needed, !isBehind.load(ordering: .relaxed), !Task.isCancelled {
             guard .now < deadline else { return isBehind.store(true, ordering: .relaxed) }
-            await stepBell.wait(atMost: deadline - .now)
+            await stepSignal.wait(atMost: deadline - .now)
         }
     }
 
@@ -48,7 +48,7 @@ package final class CopySender: Sendable {
     @concurrent func run(_ pool: WorkerPool, beside store: CopyStore) async {
         await withDiscardingTaskGroup { group in
             group.addTask { await self.deliver() }
-            let pause = Doorbell()
+            let pause = AsyncSignal()
             while !Task.isCancelled {
                 await store.giveWay()
                 let began: ContinuousClock.Instant = .now
@@ -58,7 +58,7 @@ package final class CopySender: Sendable {
                     await pause.wait(atMost: Self.lookInterval)
                     continue
                 }
-                await rowsBell.wait(atMost: Self.lookInterval)
+                await rowsSignal.wait(atMost: Self.lookInterval)
                 // The first rows of a copy take a third of the time at most.
                 await pause.wait(atMost: min((.now - began) * 2, Self.lookInterval))
             }
@@ -71,7 +71,7 @@ package final class CopySender: Sendable {
         while !Task.isCancelled {
             let batch: CopyBatch = outbox.take()
             guard !batch.bytes.isEmpty || .now - sentAt >= Self.roomInterval else {
-                await outbox.news.wait(atMost: Self.roomInterval)
+                await outbox.updates.wait(atMost: Self.roomInterval)
                 continue
             }
             sentAt = .now
@@ -79,15 +79,15 @@ package final class CopySender: Sendable {
             room.store(spare ?? 0, ordering: .relaxed)
             if spare != nil { delivered.store(batch.last, ordering: .releasing) } else { outbox.reset() }
             isBehind.store(spare == nil, ordering: .relaxed)
-            stepBell.ring()
-            rowsBell.ring()
-            if spare == nil { await Doorbell().wait(atMost: backoff.next()) }
+            stepSignal.notify()
+            rowsSignal.notify()
+            if spare == nil { await AsyncSignal().wait(atMost: backoff.next()) }
         }
     }
 
     private func send(_ message: CopyMessage) async -> CopyMessage.Receipt {
         do throws(CoordinationError) {
-            return CopyMessage.Receipt(try await seat.fetchRows(message.encoded(), holder, .seconds(10)))
+            return CopyMessage.Receipt(try await membership.fetchRows(message.encoded(), holder, .seconds(10)))
         } catch {
             // Whatever is wrong with the holder shows elsewhere. Its copy begins anew.
             return CopyMessage.Receipt(room: nil)

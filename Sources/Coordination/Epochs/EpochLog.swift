@@ -5,7 +5,7 @@ package import Log
 ///
 /// A record has the offsets that have moved since the epoch before, and 0 for those that are forgotten. Once such records
 /// have cost as much as the frontier, a *whole* one follows. So an epoch costs what it changes, and a reader needs about
-/// twice the frontier. Offsets that one record has no room for go into pieces before it, in the same append.
+/// twice the frontier. Offsets that one record has no room for go into chunks before it, in the same append.
 ///
 /// Records of version 1 are always whole. They are written while a member reads no others.
 package struct EpochLog: Sendable {
@@ -23,8 +23,8 @@ package struct EpochLog: Sendable {
     private var end: Int64 = 0
     /// Of the last epochs, for their average size.
     private var recent: (bytes: Double, epochs: Double) = (0, 0)
-    /// The pieces that were read since the last record.
-    private var pieces: [(offset: Int64, text: String, bytes: Int)] = []
+    /// The chunks that were read since the last record.
+    private var chunks: [(offset: Int64, text: String, bytes: Int)] = []
 
     /// A record costs as much as so many offsets.
     private static let recordCost: Int = 16
@@ -36,7 +36,7 @@ package struct EpochLog: Sendable {
     /// So many stay for `as_of` and for subscribers, as far as they fit into so many bytes.
     private static let (keptMax, keptBytes): (Double, Double) = (10_000, 4 * 1_048_576)
     private static let earlierMax: Int = 8
-    private static let pieceKind: String = "offsets"
+    private static let chunkKind: String = "offsets"
 
     private struct Header: Decodable {
         var version: Int
@@ -47,15 +47,20 @@ package struct EpochLog: Sendable {
         var version: Int = WireVersions.movedOffsets
         var kind: String
         var offsets: String
-        /// Without its frontier. nil in a piece.
+        /// Without its frontier. nil in a chunk.
         var epoch: EpochRecord?
         var isWhole: Bool?
-        /// How many pieces come before it. nil for none.
-        var pieces: Int?
+        /// How many chunks come before it. nil for none.
+        var chunks: Int?
+
+        private enum CodingKeys: String, CodingKey {
+            case version, kind, offsets, epoch, isWhole
+            case chunks = "pieces"
+        }
 
         /// The usual record is spelled out, because the encoder would take a twentieth of a small epoch.
         func encoded() throws(CoordinationError) -> [UInt8] {
-            guard let epoch, pieces == nil, isWhole == nil, epoch.building == nil, epoch.holds == nil else {
+            guard let epoch, chunks == nil, isWhole == nil, epoch.building == nil, epoch.holds == nil else {
                 return try ControlCodec.encodeValue(self)
             }
             let clock: String = epoch.clock.map { #""clock":\#($0),"# } ?? ""
@@ -92,20 +97,20 @@ package struct EpochLog: Sendable {
     package mutating func read(_ bytes: [UInt8], at offset: Int64) throws(CoordinationError) -> Bool {
         end = offset + 1
         guard let stored: Stored = try Self.decode(bytes) else { return false }
-        pieces.append((offset, stored.offsets, bytes.count))
+        chunks.append((offset, stored.offsets, bytes.count))
         guard var record: EpochRecord = stored.epoch else { return false }
-        let own = Array(pieces.suffix((stored.pieces ?? 0) + 1))
-        pieces = []
+        let own = Array(chunks.suffix((stored.chunks ?? 0) + 1))
+        chunks = []
         let isWhole: Bool = stored.isWhole == true
-        guard own.count > stored.pieces ?? 0, isWhole || last != nil else {
+        guard own.count > stored.chunks ?? 0, isWhole || last != nil else {
             lacksStart = true
             return false
         }
         guard last == nil || record.follows(last) else { return false }
         if !isWhole, let last { record.frontier = last.frontier }
         var count: Int = 0
-        for piece in own {
-            guard let moved: [TopicPartition: Int64] = Frontier.offsets(in: piece.text) else {
+        for chunk in own {
+            guard let moved: [TopicPartition: Int64] = Frontier.offsets(in: chunk.text) else {
                 throw CoordinationError(.log, "the record of epoch \(record.epoch) has offsets that cannot be read")
             }
             record.frontier.apply(moved)
@@ -136,7 +141,7 @@ package struct EpochLog: Sendable {
         var wanted: Int = keptMin
         while true {
             let newest = { [wanted] () async throws(LogError) -> [RecordBatch] in
-                try await context.log.last(wanted, of: PlatformTopic.epochs, below: end)
+                try await context.log.last(wanted, of: SystemTopic.epochs, below: end)
             }
             let batches: [RecordBatch] = waits ? try await context.retrying(newest) : try await context.once(newest)
             var log = EpochLog()
@@ -156,7 +161,7 @@ package struct EpochLog: Sendable {
         guard last == nil, lacksStart else { return }
         throw CoordinationError(
             .log,
-            "\(PlatformTopic.epochs.topic) has lost the records that its newest epochs add to; restore a backup")
+            "\(SystemTopic.epochs.topic) has lost the records that its newest epochs add to; restore a backup")
     }
 
     // MARK: Writing
@@ -176,7 +181,7 @@ package struct EpochLog: Sendable {
         // Several go at a time, because each deletion writes pages of its own.
         let neededFrom: Int64 = min(end - Int64(kept), wholeOffset) / 8 * 8
         note(record, moved: isWhole ? nil : moved.count, bytes: records.bytes.count)
-        return PartitionAppend(partition: PlatformTopic.epochs, records: records, neededFrom: neededFrom)
+        return PartitionAppend(partition: SystemTopic.epochs, records: records, neededFrom: neededFrom)
     }
 
     package mutating func stored(at offset: Int64, count: Int) {
@@ -190,13 +195,13 @@ package struct EpochLog: Sendable {
         var records = RecordSet()
         var rest: ArraySlice<(key: TopicPartition, value: Int64)> = Array(offsets)[...]
         while rest.count > offsetsPerRecord {
-            let piece = Stored(kind: pieceKind, offsets: Frontier.text(of: rest.prefix(offsetsPerRecord)))
-            records.append(value: try ControlCodec.encodeValue(piece))
+            let chunk = Stored(kind: chunkKind, offsets: Frontier.text(of: rest.prefix(offsetsPerRecord)))
+            records.append(value: try ControlCodec.encodeValue(chunk))
             rest = rest.dropFirst(offsetsPerRecord)
         }
         var stored = Stored(
             kind: ControlCodec.Kind.epoch.rawValue, offsets: Frontier.text(of: rest), epoch: record,
-            isWhole: isWhole ? true : nil, pieces: records.count > 0 ? records.count : nil)
+            isWhole: isWhole ? true : nil, chunks: records.count > 0 ? records.count : nil)
         stored.epoch?.frontier = Frontier()
         records.append(key: QuickRecord.quickKey, value: try stored.encoded())
         return records

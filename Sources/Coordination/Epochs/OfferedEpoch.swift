@@ -11,7 +11,7 @@ final class OfferedEpoch: Sendable {
         /// With the new record.
         var log: EpochLog
         let recordCount: Int
-        var mark = AppendMark()
+        var mark = AppendCursor()
     }
 
     private final class Draft: Sendable {
@@ -25,7 +25,7 @@ final class OfferedEpoch: Sendable {
     ///   - record: it has the frontier of the last epoch, which covers all input up to `mark`.
     ///   - due: microseconds of the monotonic clock.
     init(
-        _ record: EpochRecord, due: Int64, after log: EpochLog, since mark: AppendMark, by writer: any LogWriter,
+        _ record: EpochRecord, due: Int64, after log: EpochLog, since mark: AppendCursor, by writer: any LogWriter,
         reads: @escaping @Sendable (_ topic: String) -> Bool
     ) {
         offer = AppendOffer(since: mark) {
@@ -34,7 +34,7 @@ final class OfferedEpoch: Sendable {
             let ends = all.filter { reads($0.key.topic) && $0.value > record.frontier[$0.key] }
             let count: Int64 = ends.reduce(0) { $0 + $1.value - record.frontier[$1.key] }
             // A tick must be read first.
-            guard (1...EpochClock.smallRecordsMax).contains(count), ends[PlatformTopic.clock] == nil else { return nil }
+            guard (1...EpochClock.smallRecordsMax).contains(count), ends[SystemTopic.clock] == nil else { return nil }
             var record = record
             var log = log
             record.frontier.apply(ends)

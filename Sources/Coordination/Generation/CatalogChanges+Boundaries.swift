@@ -3,7 +3,7 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-private enum Deciding {
+private enum CurrentChange {
     /// The change that the current task decides.
     @TaskLocal static var change: InputHolds.Change?
 }
@@ -21,7 +21,9 @@ extension CatalogChanges {
     /// - Parameter alwaysHolding: whether no epoch may read beyond the boundary even if a push is not held back.
     func boundary(of name: String, alwaysHolding: Bool = false) async throws(CoordinationError) -> [Int: Int64] {
         guard let topic: ControlState.Topic = state.topics[name] else { return [:] }
-        guard let change: InputHolds.Change = Deciding.change else { preconditionFailure("no change is being decided") }
+        guard let change: InputHolds.Change = CurrentChange.change else {
+            preconditionFailure("no change is being decided")
+        }
         var offsets: [TopicPartition: Int64]
         if generation.runsEpochs, alwaysHolding || hasOtherWriters(topic) {
             var limit: Frontier? = generation.inputHolds.limit(of: topic.frontierName, for: change)
@@ -59,10 +61,10 @@ extension CatalogChanges {
         defer {
             if !generation.inputHolds.isEmpty {
                 generation.inputHolds.endAll(of: change)
-                generation.bell.ring()
+                generation.signal.notify()
             }
         }
-        let result: Result<Int64, CoordinationError> = await Deciding.$change.withValue(change) {
+        let result: Result<Int64, CoordinationError> = await CurrentChange.$change.withValue(change) {
             do throws(CoordinationError) { return .success(try await decide()) } catch { return .failure(error) }
         }
         return try result.get()
@@ -76,7 +78,7 @@ extension CatalogChanges {
         case .renew: generation.inputHolds.renew(request.holder)
         case .end:
             generation.inputHolds.end(request.holder)
-            generation.bell.ring()
+            generation.signal.notify()
         }
     }
 
@@ -115,9 +117,9 @@ extension CatalogChanges {
         async throws(CoordinationError) -> Frontier
     {
         let names: Set<String> = Set(topicsThatWait(with: topics).compactMap { state.topics[$0]?.frontierName })
-        let fixed: Doorbell = generation.inputHolds.begin(holder, topics: names)
+        let fixed: AsyncSignal = generation.inputHolds.begin(holder, topics: names)
         if let change { generation.inputHolds.bind(holder, to: change) }
-        generation.bell.ring()
+        generation.signal.notify()
         let deadline: ContinuousClock.Instant = .now + context.configuration.changeLimit
         while .now < deadline, !Task.isCancelled {
             guard generation.inputHolds.has(holder) else { throw Self.holdHasEnded }
@@ -130,7 +132,7 @@ extension CatalogChanges {
             try served.check()
         }
         generation.inputHolds.end(holder)
-        generation.bell.ring()
+        generation.signal.notify()
         throw CoordinationError(.timeout, "the table's newest records were not read in time; run the statement again")
     }
 

@@ -12,7 +12,7 @@ extension CatalogChanges {
         var ids: Set<RelationID> = []
         for operation in change.operations {
             switch operation {
-            case .alter(let id, _), .standBy(let id, nil): ids.insert(id)
+            case .alter(let id, _), .setInactive(let id, nil): ids.insert(id)
             case .create(let new) where new.relation.schema?.timeRules != nil: ids.insert(new.relation.id)
             default: break
             }
@@ -21,7 +21,7 @@ extension CatalogChanges {
         var after: CatalogState = state.catalog
         for operation in change.operations { after.apply(operation) }
         var added: [CatalogOperation] = []
-        for table in after.relations(among: ids) where table.standby == nil {
+        for table in after.relations(among: ids) where table.inactive == nil {
             guard let schema: TableSchema = table.schema, !schema.followsStatedTimeRule else { continue }
             var rule: TimeRule = schema.statedTimeRule
             rule.starts = try await boundary(of: schema.topic, alwaysHolding: true).filter { $0.value > 0 }

@@ -66,7 +66,7 @@ extension CatalogChanges {
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// Fails if a change with these operations would be refused for the topics of its tables. It changes nothing.
     package func tryTopics(for operations: [CatalogOperation]) async throws(CoordinationError) {
         try await changes.checkTopics(for: operations, isTrial: true)

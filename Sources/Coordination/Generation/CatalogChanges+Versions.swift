@@ -10,24 +10,24 @@ extension CatalogChanges {
     /// before the new version is built, and one before the old version goes.
     func keepHistory(through operations: [CatalogOperation]) async throws(CoordinationError) {
         let dropped: Set<RelationID> = Set(operations.dropped)
-        let heirs: [Relation] = operations.deployments.map(\.relation).filter { $0.inheritance != nil }
-        if heirs.contains(where: { $0.inheritance?.limits != nil }) {
-            try checkStarts(of: heirs)
+        let successors: [Relation] = operations.deployments.map(\.relation).filter { $0.inheritance != nil }
+        if successors.contains(where: { $0.inheritance?.limits != nil }) {
+            try checkStarts(of: successors)
             if dropped.isEmpty { return }
         }
         let hasTrims: Bool = state.orderedTopics.contains { !$0.trimmed.isEmpty }
-        let givers: [RelationID] = heirs.filter {
+        let givers: [RelationID] = successors.filter {
             hasTrims && $0.kind != .sink && $0.schema?.primaryKey.isEmpty != true
         }
         .compactMap(\.inheritance?.from).filter(state.readsCutTable)
-        guard !givers.isEmpty || hasTrims && state.heirWithoutSnapshot(of: dropped) != nil else {
-            // Other heirs ask the driver for a snapshot if they need one. These cannot use a later one.
+        guard !givers.isEmpty || hasTrims && state.successorWithoutSnapshot(of: dropped) != nil else {
+            // Other successors ask the driver for a snapshot if they need one. These cannot use a later one.
             let needsSnapshot: Bool = operations.deployments.contains { new in
                 new.relation.inheritance?.limits != nil
                     || new.relation.kind == .sink && new.relation.inheritance != nil
                         && (hasTrims || new.graph.nodes.contains(where: \.kind.keepsState))
             }
-            if needsSnapshot { await makeSnapshotForTwins() }
+            if needsSnapshot { await makeSnapshotForEquivalents() }
             return
         }
         if let giver: RelationID = givers.first(where: dropped.contains) {
@@ -41,18 +41,19 @@ extension CatalogChanges {
             throw CoordinationError(
                 .refused, "the first records under \"\(giver.name)\" were deleted, and no snapshot has its state")
         }
-        guard let heir: Relation = state.heirWithoutSnapshot(of: dropped) else { return }
+        guard let successor: Relation = state.successorWithoutSnapshot(of: dropped) else { return }
         throw CoordinationError(
             .refused,
-            "\"\(heir.name)\" needs the state of what would be dropped, because the log no longer has the records; wait until it is built, or drop it too"
+            "\"\(successor.name)\" needs the state of what would be dropped, because the log no longer has the records; wait until it is built, or drop it too"
         )
     }
 
     /// A view that changes from now on begins with a snapshot that its client has made. A later one is of no use.
-    private func checkStarts(of heirs: [Relation]) throws(CoordinationError) {
-        for case let heir? in heirs.map(\.inheritance) where heir.limits != nil && state.readsCutTable(heir.from) {
-            guard let giver: Relation = state.catalog[heir.from],
-                !state.snapshots.contains(where: { $0.has(giver) && state.lies($0, at: heir.limits) })
+    private func checkStarts(of successors: [Relation]) throws(CoordinationError) {
+        for case let successor? in successors.map(\.inheritance)
+        where successor.limits != nil && state.readsCutTable(successor.from) {
+            guard let giver: Relation = state.catalog[successor.from],
+                !state.snapshots.contains(where: { $0.has(giver) && state.lies($0, at: successor.limits) })
             else { continue }
             throw CoordinationError(
                 .refused,
@@ -61,8 +62,8 @@ extension CatalogChanges {
         }
     }
 
-    /// With a new snapshot, operators that take the state of their twins have few records to read behind it.
-    private func makeSnapshotForTwins() async {
+    /// With a new snapshot, operators that take the state of their equivalents have few records to read behind it.
+    private func makeSnapshotForEquivalents() async {
         guard context.configuration.snapshots?.interval != nil else { return }
         do throws(CoordinationError) { _ = try await snapshots.make() } catch {
             context.logger.info(
@@ -96,7 +97,7 @@ extension CatalogChanges {
     func noteKeyChanges(in change: inout ControlRecord.Change) async throws(CoordinationError) {
         guard state.member(below: WireVersions.topics) == nil else { return }
         var ids: [RelationID] = change.operations.dropped
-        for case .standBy(let id, nil) in change.operations { ids.append(id) }
+        for case .setInactive(let id, nil) in change.operations { ids.append(id) }
         let relations: [Relation] = ids.compactMap { state.catalog[$0] } + change.operations.deployments.map(\.relation)
         func key(_ table: TableSchema) -> [String] { table.primaryKey.map { table.columns[$0].name } }
         var found: [String: [Int64]] = [:]
@@ -112,10 +113,10 @@ extension CatalogChanges {
         change.wire = max(change.wire, WireVersions.topics)
     }
 
-    func endEras(of change: inout ControlRecord.Change) async throws(CoordinationError) {
+    func endSchemaVersions(of change: inout ControlRecord.Change) async throws(CoordinationError) {
         var bounds: [String: [Int: Range<Int64>]] = [:]
         for table in change.operations.deployments.compactMap(\.relation.schema) {
-            guard table.lineage?.eras.isEmpty == false, bounds[table.topic] == nil else { continue }
+            guard table.lineage?.schemaVersions.isEmpty == false, bounds[table.topic] == nil else { continue }
             let partitions: [TopicPartition] = (0..<change.partitions[table.topic, default: 0]).map {
                 TopicPartition(table.topic, $0)
             }
@@ -123,7 +124,7 @@ extension CatalogChanges {
                 bounds[table.topic, default: [:]][partition.partition] = own.earliest..<own.end
             }
         }
-        if !bounds.isEmpty { change.endEras { bounds[$0] ?? [:] } }
+        if !bounds.isEmpty { change.endSchemaVersions { bounds[$0] ?? [:] } }
     }
 }
 

@@ -8,24 +8,25 @@ internal import Log
 @NodeActor final class CatalogChanges {
     let context: NodeContext
     let control: ControlLog
-    let seat: NodeSeat
+    let membership: NodeMembership
     let generation: CurrentGeneration
     let served: Served
     let snapshots: Snapshots
     private let ticks: Ticks
-    private let outside: OutsideRetention
+    private let outside: ExternalRetention
     /// The callers that wait until a change has taken effect, by its version.
     private var waiters: [Int64: [CheckedContinuation<Result<Void, CoordinationError>, Never>]] = [:]
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        snapshots: Snapshots, ticks: Ticks, outside: OutsideRetention
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
+        served: Served,
+        snapshots: Snapshots, ticks: Ticks, outside: ExternalRetention
     ) {
         self.outside = outside
         self.ticks = ticks
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.served = served
         self.snapshots = snapshots
@@ -68,7 +69,7 @@ internal import Log
     {
         var request: DriverRequest = given
         if case .change(let change) = request, !change.operations.onlyDrop {
-            await News(.epochs, context).wait(atMost: end - .now) { !served.isRecovering }
+            await EventWatch(.epochs, context).wait(atMost: end - .now) { !served.isRecovering }
         }
         // All members must read a table's records alike.
         if case .change(var change) = request, state.member(below: WireVersions.safeDefaults) != nil {
@@ -76,13 +77,14 @@ internal import Log
             request = .change(change)
         }
         guard let cluster = context.cluster, !generation.leads else { return try await decide(request) }
-        guard let driver = seat.gate?.driver else { throw served.catchingUp }
+        guard let driver = membership.gate?.driver else { throw served.catchingUp }
         if case .change(let change) = request, !change.operations.onlyDrop {
             // The call has limits, too, but would not say what to do.
             _ = try ControlCodec.encode(checking: .change(record(of: change)))
             do throws(CoordinationError) { try await checkReads(driver, record(of: change)) } catch {
                 // The driver does not answer, and has not got the change. Another node is about to take its place.
-                guard error.code == .notReady, .now < end, await News(.epochs, context).next(within: .milliseconds(100))
+                guard error.code == .notReady, .now < end,
+                    await EventWatch(.epochs, context).next(within: .milliseconds(100))
                 else { throw error }
                 return try await ask(given, waitingUntil: end)
             }
@@ -139,7 +141,7 @@ internal import Log
         // Drops are also accepted during a replay, because the dropped relation may be what makes it long.
         if !deployments.isEmpty { try checkReady() }
         // The old versions of an amendment must stay until the new ones have taken their state.
-        if request.operations.dropped.contains(where: { state.catalog[$0]?.standby?.role == .previous }) {
+        if request.operations.dropped.contains(where: { state.catalog[$0]?.inactive?.role == .previous }) {
             await awaitEpochs { generation.isSwitching }
         }
         try await request.operations.checkArchives(in: state, context)
@@ -160,7 +162,7 @@ internal import Log
         if !deployments.isEmpty {
             try checkCount(deployments.count - request.operations.dropped.count)
             try await resolveTopics(of: &change)
-            try await endEras(of: &change)
+            try await endSchemaVersions(of: &change)
             keepFormerInputs(in: &change)
             change.leaveOutHistory(in: state)
             try generation.progress.checkReadable(deployments, state)
@@ -182,7 +184,7 @@ internal import Log
         // The clock stands still while no view reads it. The first epoch of a view that does must cover a new tick.
         if deployments.contains(where: \.readsClock) { _ = try await ticks.tick() }
         if !deployments.isEmpty, deployments.allSatisfy({ $0.isBackground == true }) {
-            defer { generation.bell.ring() }
+            defer { generation.signal.notify() }
             return try await control.decide(.change(change))
         }
         let version: Int64 = try await control.decide(.change(change))
@@ -190,7 +192,7 @@ internal import Log
             if error.code == .indefinite, !change.operations.switchVersions, try await awaitOtherDriver(deployments) {
                 return version
             }
-            // A switch has happened, whatever cannot follow it. Its client finds that with `Coordinator.troubles`.
+            // A switch has happened, whatever cannot follow it. Its client finds that with `NodeRuntime.troubles`.
             guard change.operations.switchVersions, [.sourceFailed, .tooLarge].contains(error.code) else { throw error }
             await awaitEpochs { generation.isSwitching }
         }
@@ -210,43 +212,47 @@ internal import Log
 
     /// Waits a while for the epochs that end something.
     private func awaitEpochs(while isUnderway: () -> Bool) async {
-        await News(.epochs, context).wait(atMost: .seconds(30)) { !generation.runsEpochs || !isUnderway() }
+        await EventWatch(.epochs, context).wait(atMost: .seconds(30)) { !generation.runsEpochs || !isUnderway() }
     }
 
     /// How long another node waits for the driver's partial replay.
     private static let replayLimit: Duration = .seconds(86_400)
 
     /// Has the driver build a slice of some views again, wherever it is.
-    func replay(_ splice: Splice, after version: Int64, forwards: Bool = true) async throws(CoordinationError)
-        -> SpliceReport
+    func replay(_ partialBackfill: PartialBackfill, after version: Int64, forwards: Bool = true)
+        async throws(CoordinationError)
+        -> PartialBackfillReport
     {
         guard generation.runsEpochs else {
-            guard forwards, let cluster = context.cluster, let driver = seat.gate?.driver else {
+            guard forwards, let cluster = context.cluster, let driver = membership.gate?.driver else {
                 throw served.catchingUp
             }
             return try await cluster.actors.callPort(of: driver, within: Self.replayLimit, unanswered: .indefinite) {
-                try await $0.replay(splice, after: version)
+                try await $0.replay(partialBackfill, after: version)
             }
         }
         try checkReady()
         try checkVersion(version)
         // All who ask for one record's replay share a run.
-        let views: Set<RelationID> = Set(splice.rests.keys.compactMap { state.catalog.node($0)?.owner })
+        let views: Set<RelationID> = Set(partialBackfill.rests.keys.compactMap { state.catalog.node($0)?.owner })
         let record: ReplayRecord? = state.catalog.releases.replays.first { !views.isDisjoint(with: $0.ids) }
         guard let ticket: Int64 = record.map(PartialReplays.version(of:)) else { throw PartialReplays.discarded }
-        if let report: SpliceReport = generation.report(ofReplay: ticket) { return report }
+        if let report: PartialBackfillReport = generation.report(ofReplay: ticket) { return report }
         let result: Result<Void, CoordinationError> = await withCheckedContinuation { continuation in
             waiters[ticket, default: []].append(continuation)
-            if waiters[ticket]?.count == 1 { generation.requestReplay(splice, version: ticket) }
+            if waiters[ticket]?.count == 1 { generation.requestReplay(partialBackfill, version: ticket) }
         }
-        if let report: SpliceReport = generation.report(ofReplay: ticket), case .success = result { return report }
+        if let report: PartialBackfillReport = generation.report(ofReplay: ticket), case .success = result {
+            return report
+        }
         if case .failure(let error) = result, error.code != .indefinite { throw error }
         throw CoordinationError(.notReady, "the nodes have changed during the replay")
     }
 
     /// Builds suspended views again.
     private func resume(_ views: [RelationID], askedOf: Incarnation?) async throws(CoordinationError) -> Int64 {
-        let record = ControlRecord.resume(.init(views: views, author: seat.own?.incarnation, askedOf: other(askedOf)))
+        let record = ControlRecord.resume(
+            .init(views: views, author: membership.own?.incarnation, askedOf: other(askedOf)))
         let resumed = try control.trial(record)
         if let table = resumed.cutTable(neededFor: Set(views).subtracting(resumed.resumable(Set(views)))) {
             throw CoordinationError(.refused, resumed.cutReason(table))
@@ -259,7 +265,7 @@ internal import Log
     /// The record that makes the change, but for its topics.
     private func record(of request: ChangeRequest) -> ControlRecord.Change {
         var change: ControlRecord.Change = ControlRecord.Change(
-            after: request.after, operations: request.operations, author: seat.own?.incarnation,
+            after: request.after, operations: request.operations, author: membership.own?.incarnation,
             askedOf: other(request.askedOf))
         change.access = request.access
         change.history = request.history
@@ -280,7 +286,9 @@ internal import Log
     }
 
     /// The node that was asked. nil if it is this one.
-    private func other(_ askedOf: Incarnation?) -> Incarnation? { askedOf == seat.own?.incarnation ? nil : askedOf }
+    private func other(_ askedOf: Incarnation?) -> Incarnation? {
+        askedOf == membership.own?.incarnation ? nil : askedOf
+    }
 
     /// Checks that changes can be decided here.
     private func checkReady() throws(CoordinationError) {
@@ -311,8 +319,8 @@ internal import Log
         let dropped: Set<RelationID> = Set(deploy.operations.dropped)
         for deployment in deploy.operations.deployments {
             guard let schema: TableSchema = deployment.relation.schema else { continue }
-            guard !schema.topic.hasPrefix(PlatformTopic.prefix) else {
-                throw CoordinationError(.refused, "topic names that begin with \(PlatformTopic.prefix) are reserved")
+            guard !schema.topic.hasPrefix(SystemTopic.prefix) else {
+                throw CoordinationError(.refused, "topic names that begin with \(SystemTopic.prefix) are reserved")
             }
             if schema.retention != nil, context.configuration.snapshots == nil {
                 throw CoordinationError(
@@ -423,7 +431,7 @@ internal import Log
     private func activation(of version: Int64) async throws(CoordinationError) {
         guard generation.progress.pending.contains(version) else { return }
         if served.phase == .stopped { throw CoordinationError(.stopped, "the node is stopping") }
-        generation.bell.ring()
+        generation.signal.notify()
         let result = await withCheckedContinuation { continuation in
             waiters[version, default: []].append(continuation)
         }
@@ -437,7 +445,7 @@ internal import Log
     private func awaitOtherDriver(_ deployments: [Deployment]) async throws(CoordinationError) -> Bool {
         let ids: [RelationID] = deployments.map(\.relation.id)
         var seen: ContinuousClock.Instant = .now
-        while !ids.isEmpty, served.phase == .ready, seat.pause == nil, .now - seen < Self.silenceMax {
+        while !ids.isEmpty, served.phase == .ready, membership.pause == nil, .now - seen < Self.silenceMax {
             let open: [RelationID] = ids.filter { served.serving?.isActive($0) != true }
             if open.isEmpty { return true }
             guard open.allSatisfy({ state.catalog[$0] != nil && state.suspension(of: $0) == nil }) else { break }

@@ -12,7 +12,7 @@ internal import Synchronization
 @NodeActor final class CurrentGeneration {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     /// nil while this node has no part.
     private(set) var part: Part?
     /// Whether the part's workers are running.
@@ -28,20 +28,20 @@ internal import Synchronization
     private var driver: EpochDriver
     /// The newest generation that was broken off, and why.
     private nonisolated let broken = Mutex<(generation: Generation, reason: String)>((0, ""))
-    /// Rings when there may be something to do between two epochs.
-    nonisolated let bell = Doorbell()
-    /// Rings when this node's part in a generation may be over, or when another one may begin.
-    nonisolated let partBell = Doorbell()
+    /// Notified when there may be something to do between two epochs.
+    nonisolated let signal = AsyncSignal()
+    /// Notified when this node's part in a generation may be over, or when another one may begin.
+    nonisolated let partSignal = AsyncSignal()
     /// Changes of the catalog that have taken effect. With an error, they never will.
     nonisolated let finished = Events<(version: Int64, error: CoordinationError?)>()
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat) {
+    nonisolated init(_ context: NodeContext, control: ControlLog, membership: NodeMembership) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         driver = EpochDriver(generation: 0, settings: context.configuration.driver(isAlone: context.cluster == nil))
         control.accepted.listen(self) { $0.take($1) }
-        seat.events.listen(self) { $0.take($1) }
+        membership.events.listen(self) { $0.take($1) }
     }
 
     /// Whether this node drives the epochs.
@@ -49,13 +49,13 @@ internal import Synchronization
     var runsEpochs: Bool { leads && !isPaused }
     var progress: EpochProgress { driver.progress }
     /// That part of it which appends need.
-    var sourceReports: SourceReports { driver.lane.sources.reports }
+    var sourceReports: SourceReports { driver.dataflow.sources.reports }
     var committed: EpochDriver.Committed { driver.committed }
     /// See ``EpochDriver/finished``.
     var finishedEpoch: EpochDriver.Committed? { driver.finished }
     /// See ``EpochDriver/record(after:_:)``. It is not due before that time.
     var nextRecord: (record: EpochRecord, due: Int64)? {
-        epochLog.last.flatMap { driver.record(after: $0, control.state) }.map { ($0, driver.lane.clock.restsUntil) }
+        epochLog.last.flatMap { driver.record(after: $0, control.state) }.map { ($0, driver.dataflow.clock.restsUntil) }
     }
     /// What other nodes are told of it.
     var notice: CommitNotice { driver.notice(control.state) }
@@ -71,10 +71,12 @@ internal import Synchronization
     func requestWholeSnapshot() { tell(.damaged) }
 
     /// Ends like a change of this version.
-    func requestReplay(_ splice: Splice, version: Int64) { tell(.replay(splice, version: version)) }
+    func requestReplay(_ partialBackfill: PartialBackfill, version: Int64) {
+        tell(.replay(partialBackfill, version: version))
+    }
 
     /// nil unless that replay was the last one of this generation, and has taken effect.
-    func report(ofReplay version: Int64) -> SpliceReport? { progress.report(ofReplay: version) }
+    func report(ofReplay version: Int64) -> PartialBackfillReport? { progress.report(ofReplay: version) }
 
     /// Whether names are on their way to other versions.
     var isSwitching: Bool { progress.isSwitching }
@@ -93,19 +95,19 @@ internal import Synchronization
         broken.withLock { broken in
             if generation > broken.generation { broken = (generation, reason) }
         }
-        partBell.ring()
+        partSignal.notify()
     }
 
     // MARK: Beginning and end
 
     /// nil if this node has no part any more.
     func begin(_ part: Part?) {
-        (self.part, isAtWork, isPaused) = (part, part != nil, part != nil && seat.pause != nil)
+        (self.part, isAtWork, isPaused) = (part, part != nil, part != nil && membership.pause != nil)
         // Changes that waited when the last generation ended belong to this one from its start.
         driver = EpochDriver(
-            generation: part?.generation ?? 0, settings: driver.lane.settings,
+            generation: part?.generation ?? 0, settings: driver.dataflow.settings,
             pending: runsEpochs ? progress.pending : [])
-        context.news.announce(.catalog)
+        context.eventBus.announce(.catalog)
     }
 
     /// The part's workers stop. Its rows stay.
@@ -117,22 +119,22 @@ internal import Synchronization
         return broken.generation == part?.generation ? broken.reason : nil
     }
 
-    private func take(_ event: NodeSeat.Event) {
+    private func take(_ event: NodeMembership.Event) {
         switch event {
         case .ended, .adopted:
             // From now on, nothing of an earlier part is accepted.
-            if let part, part.generation != seat.adopted?.generation { part.exchange?.fence() }
-        case .closed: bell.ring()
+            if let part, part.generation != membership.adopted?.generation { part.exchange?.fence() }
+        case .closed: signal.notify()
         case .read: return
         }
-        partBell.ring()
+        partSignal.notify()
     }
 
     // MARK: The driver
 
     /// Passes on the answer to an effect. The caller carries out the effects that follow.
     func handle(_ event: EpochDriver.Event) -> [EpochDriver.Effect] {
-        driver.handle(event, fold: control.state, now: context.now)
+        driver.handle(event, controlState: control.state, now: context.now)
     }
 
     /// Passes on an event that the driver did not ask for.
@@ -144,12 +146,12 @@ internal import Synchronization
     func announce(_ effect: EpochDriver.Effect) {
         switch effect {
         case .finish(let version, let error): finished.send((version, error))
-        case .hurry: bell.ring()
+        case .hurry: signal.notify()
         case .sourceStopped(let topic, let source):
             context.logger.error(
                 "a source has stopped",
                 metadata: ["topic": "\(topic)", "error": "\(source.message)", "lost": "\(source.isLost)"])
-            context.news.announce(.catalog)
+            context.eventBus.announce(.catalog)
         default: preconditionFailure("only what was asked for is followed by work")
         }
     }
@@ -157,9 +159,9 @@ internal import Synchronization
     private func take(_ accepted: ControlLog.Accepted) {
         let (record, before) = (accepted.record, accepted.before)
         noteEnd(of: record, before)
-        // The log's own news came before the fold had the record. Dead letters may have to go now.
+        // The log's own updates came before the fold had the record. Dead letters may have to go now.
         switch record {
-        case .change, .trim, .cluster(.plan): bell.ring()
+        case .change, .trim, .cluster(.plan): signal.notify()
         default: break
         }
         // The next snapshot cannot add to one that is no longer kept.
@@ -183,7 +185,7 @@ internal import Synchronization
         // Queries read what a change replaces until the new relations have their rows.
         case .change(let change) where change.operations.deployments.isEmpty: names = Set(change.operations.dropped)
         case .suspend(let suspend): names = Set(suspend.views.keys)
-        case .change, .resume, .snapshot, .trim, .trap, .access, .phases, .cluster, .state: return
+        case .change, .resume, .snapshot, .trim, .crash, .access, .phases, .cluster, .state: return
         }
         guard let pool = part?.member.pool else { return }
         // Operators that others share stay, even if these others are still being built.
@@ -196,9 +198,9 @@ internal import Synchronization
     ///
     /// - Throws: `superseded` if this node takes part in another generation.
     func part(_ generation: Generation) throws(CoordinationError) -> Part {
-        guard let part, part.generation == generation, seat.gate?.generation == generation else {
+        guard let part, part.generation == generation, membership.gate?.generation == generation else {
             // The log may already hold what the caller knows.
-            control.bell.ring()
+            control.signal.notify()
             let own = part?.generation ?? 0
             throw CoordinationError(
                 .superseded,
@@ -216,8 +218,8 @@ internal import Synchronization
     }
 
     func checkCommand(of caller: NodeID?, _ generation: Generation) throws(CoordinationError) {
-        if let caller, seat.gate?.judge(generation, commandOf: caller) == .accepted { return }
-        control.bell.ring()
+        if let caller, membership.gate?.judge(generation, commandOf: caller) == .accepted { return }
+        control.signal.notify()
         throw CoordinationError(
             .superseded, "\(caller.map { "\($0)" } ?? "nobody") does not drive generation \(generation)")
     }

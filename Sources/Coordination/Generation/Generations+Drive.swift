@@ -23,7 +23,7 @@ extension Generations {
         case .finish, .hurry: current.announce(effect)
         case .sourceStopped:
             current.announce(effect)
-            sources.outside.news.ring()
+            sources.outside.updates.notify()
         case .buildFailed(let names, let error):
             context.logger.error(
                 "relations cannot be built",
@@ -36,7 +36,7 @@ extension Generations {
             context.logger.warning(
                 "views take too long over their new rows: \(time) they are built again beside the others, and show their last rows until then",
                 metadata: ["views": "\(control.state.catalog.names(of: names).joined(separator: ", "))"])
-        case .unreported(let other): seat.feed(.unreported(other))
+        case .unreported(let other): membership.feed(.unreported(other))
         case .end(let error):
             context.logger.debug("the generation's epochs have ended", metadata: ["reason": "\(error.message)"])
         }
@@ -45,7 +45,7 @@ extension Generations {
 
     /// Carries out an effect that an event answers.
     func carryOut(_ effect: EpochDriver.Effect, _ part: Part) async -> EpochDriver.Event {
-        var lane = LaneID.main
+        var dataflow = DataflowID.main
         do throws(CoordinationError) {
             switch effect {
             case .begin(let other, let delay): return await begin(other, after: delay, part)
@@ -58,16 +58,16 @@ extension Generations {
                 try await append(record)
                 return .recorded
             case .suspend(let record, let target):
-                lane = target
+                dataflow = target
                 try await suspend(record)
-                return .suspended(lane)
+                return .suspended(dataflow)
             case .command(var command, let target):
-                lane = target
+                dataflow = target
                 if case .run(var plan) = command, knowStages(part.remotes) {
                     plan.hasStages = true
                     command = .run(plan)
                 }
-                return .done(lane, try await carryOut(command, lane, part.group))
+                return .done(dataflow, try await carryOut(command, dataflow, part.group))
             case .save(let manifest, let content):
                 return await snapshots.save(manifest, content, part)
             case .checkpoint(let id, let draft, let content):
@@ -83,11 +83,11 @@ extension Generations {
                 preconditionFailure("\(effect) is done at once")
             }
         } catch {
-            return .failed(lane, error)
+            return .failed(dataflow, error)
         }
     }
 
-    private func look(after wait: EpochDriver.Wait) async throws(CoordinationError) -> EpochDriver.Look {
+    private func look(after wait: EpochDriver.Wait) async throws(CoordinationError) -> EpochDriver.InputPoll {
         do throws(CoordinationError) {
             var look = try await sources.look(after: wait, demand: served.gate.demand)
             look.pinned = served.pinned
@@ -101,7 +101,7 @@ extension Generations {
 
     private func knowStages(_ members: [RemoteMember]) -> Bool {
         members.allSatisfy { member in
-            state.cluster.lives.contains {
+            state.cluster.registrations.contains {
                 $0.node == member.node && $0.description.wire.highest >= WireVersions.stages
             }
         }
@@ -109,7 +109,7 @@ extension Generations {
 
     private func suspend(_ record: ControlRecord.Suspend) async throws(CoordinationError) {
         var record = record
-        record.author = seat.own?.incarnation
+        record.author = membership.own?.incarnation
         var backoff = Backoff(first: .milliseconds(20), most: .seconds(2))
         while true {
             do throws(CoordinationError) {
@@ -129,36 +129,37 @@ extension Generations {
     }
 
     private func carryOut(
-        _ command: EpochDriver.Command, _ lane: LaneID, _ group: WorkerGroup
+        _ command: EpochDriver.Command, _ dataflow: DataflowID, _ group: WorkerGroup
     ) async throws(CoordinationError) -> [StepReport] {
         switch command {
         case .run(let plan):
-            if let start: SnapshotSource = checkpoints.removeValue(forKey: lane) {
-                try await group.perform(RestoreLane(source: start))
+            if let start: SnapshotSource = checkpoints.removeValue(forKey: dataflow) {
+                try await group.perform(RestoreDataflow(source: start))
                 context.logger.info("a replay goes on from its checkpoint")
             }
             let byMember: [[StepReport]] = try await group.perform(RunStep(plan: plan))
-            if lane == .main { copied = byMember.map { $0.compactMap(\.copied).max() ?? 0 } }
+            if dataflow == .main { copied = byMember.map { $0.compactMap(\.copied).max() ?? 0 } }
             let reports: [StepReport] = byMember.flatMap { $0 }
             served.appendTimes.read(reports)
             return reports.sorted { $0.worker < $1.worker }
         case .install(var setup, let isNew):
-            if !state.traps.isEmpty { setup.suspects = state.traps.values.joined().compactMap(\.records) }
+            if !state.crashes.isEmpty { setup.suspects = state.crashes.values.joined().compactMap(\.records) }
             setup.looksUpCountedRows = state.wire >= WireVersions.safeDefaults
-            if isNew { try await group.perform(OpenLane(lane: lane)) }
+            if isNew { try await group.perform(OpenDataflow(dataflow: dataflow)) }
             let start: SnapshotSource? =
-                lane == .main
+                dataflow == .main
                 ? nil
                 : try await replays.prepare(
-                    &setup, in: lane, owners: current.progress.owners, from: current.progress.checkpoint(of: lane))
+                    &setup, in: dataflow, owners: current.progress.owners,
+                    from: current.progress.checkpoint(of: dataflow))
             try await sources.open(setup, group)
-            try await install(setup, lane, group)
-            // The main lane waits for the installation of taps, and must not wait for a checkpoint.
-            checkpoints[lane] = current.progress.checkpoint(of: lane) == nil ? nil : start
-            if let start, checkpoints[lane] == nil { try await group.perform(RestoreLane(source: start)) }
+            try await install(setup, dataflow, group)
+            // The main dataflow waits for the installation of imports, and must not wait for a checkpoint.
+            checkpoints[dataflow] = current.progress.checkpoint(of: dataflow) == nil ? nil : start
+            if let start, checkpoints[dataflow] == nil { try await group.perform(RestoreDataflow(source: start)) }
         case .restore(let source):
             do throws(CoordinationError) {
-                try await group.perform(RestoreLane(source: source))
+                try await group.perform(RestoreDataflow(source: source))
             } catch {
                 // If its disk fails to give the files, a single node has nobody to wait for.
                 let isDamage = error.code == .sourceFailed
@@ -173,14 +174,16 @@ extension Generations {
             }
         case .adopt(let nodes, let tables, let from):
             replays.release(from)
-            try await group.perform(AdoptLane(lane: from, nodes: nodes, tables: tables))
-        case .joinSlice(let splice, let from):
+            try await group.perform(AdoptDataflow(dataflow: from, nodes: nodes, tables: tables))
+        case .joinSlice(let partialBackfill, let from):
             replays.release(from)
             do throws(CoordinationError) {
-                let reports: [StepReport] = try await group.perform(SpliceLane(splice: splice, lane: from)).flatMap {
+                let reports: [StepReport] = try await group.perform(
+                    MergeSlice(partialBackfill: partialBackfill, dataflow: from)
+                ).flatMap {
                     $0
                 }
-                let sums: [SpliceReport] = reports.compactMap(\.spliced)
+                let sums: [PartialBackfillReport] = reports.compactMap(\.spliced)
                 context.logger.info(
                     "a slice was joined with the rest",
                     metadata: [
@@ -199,18 +202,20 @@ extension Generations {
             try await sources.close(topics, group)
         case .close(let from):
             replays.release(from)
-            try await group.perform(CloseLane(lane: from))
+            try await group.perform(CloseDataflow(dataflow: from))
         }
         return []
     }
 
     /// If operators cannot be installed, only the relations stop that need them.
-    private func install(_ setup: LaneSetup, _ lane: LaneID, _ group: WorkerGroup) async throws(CoordinationError) {
+    private func install(_ setup: DataflowSetup, _ dataflow: DataflowID, _ group: WorkerGroup)
+        async throws(CoordinationError)
+    {
         do throws(CoordinationError) {
-            try await group.perform(InstallNodes(setup: setup, lane: lane))
+            try await group.perform(InstallNodes(setup: setup, dataflow: dataflow))
         } catch {
             guard error.code == .refused else { throw error }
-            guard lane == .main else { throw CoordinationError(.sourceFailed, error.message) }
+            guard dataflow == .main else { throw CoordinationError(.sourceFailed, error.message) }
             let idle = state.idle
             for node in setup.nodes {
                 guard let fault = state.installError(of: [node]) else { continue }
@@ -249,7 +254,7 @@ extension Generations {
     private func open(_ part: Part) async throws(CoordinationError) -> EpochDriver.Opening {
         try await openEdges(of: part)
         for remote in part.remotes { try await remote.connect() }
-        let cutOff: Set<NodeID> = seat.membersWithoutLog
+        let cutOff: Set<NodeID> = membership.membersWithoutLog
         async let release: Void = appends.releaseOthers(and: cutOff)
         let writer = try await context.openWriter("coordinator")
         do { try await release } catch { throw error as? CoordinationError ?? CoordinationError(.stopped, "\(error)") }
@@ -276,11 +281,11 @@ extension Generations {
 
     /// A view that has ended two processes at the same records would end this generation's, too.
     private func suspendTrapping() async throws(CoordinationError) {
-        for (name, traps) in state.traps.sorted(by: { $0.key < $1.key }) where traps.count > 1 {
+        for (name, crashes) in state.crashes.sorted(by: { $0.key < $1.key }) where crashes.count > 1 {
             guard let sequence = state.catalog[name]?.sequence else { continue }
             let reason =
-                "it has ended a node twice, at \(traps[1].place). "
-                + (traps[1].kill.map { "The node was killed after \($0)" } ?? state.blame(forTrapIn: [name])
+                "it has ended a node twice, at \(crashes[1].place). "
+                + (crashes[1].kill.map { "The node was killed after \($0)" } ?? state.blame(forCrashIn: [name])
                     ?? "That is a fault in Dataprism; please report it")
             try await suspend(ControlRecord.Suspend(views: [name: sequence], epoch: nil, reason: reason))
         }
@@ -302,15 +307,15 @@ extension Generations {
     /// While a sink is under a policy that reads the clock, an epoch with a new tick gets one more tick. The policy then
     /// judges the epoch's rows by a time at which all of them had been written.
     private func withLastTick(_ frontier: Frontier) async -> Frontier {
-        let before: Int64 = current.progress.committed.frontier[PlatformTopic.clock]
+        let before: Int64 = current.progress.committed.frontier[SystemTopic.clock]
         let state: ControlState = control.state
-        guard frontier[PlatformTopic.clock] > before, state.sinks.contains(where: state.hasClockPolicy) else {
+        guard frontier[SystemTopic.clock] > before, state.sinks.contains(where: state.hasClockPolicy) else {
             return frontier
         }
         var extended: Frontier = frontier
-        do throws(CoordinationError) { extended[PlatformTopic.clock] = try await ticks.tick() } catch {
+        do throws(CoordinationError) { extended[SystemTopic.clock] = try await ticks.tick() } catch {
             // The ticks wait for a later epoch, and so does the sink.
-            extended[PlatformTopic.clock] = before
+            extended[SystemTopic.clock] = before
         }
         return extended
     }
@@ -352,7 +357,7 @@ extension Generations {
     }
 }
 
-extension CoordinatorConfiguration {
+extension RuntimeConfiguration {
     func driver(isAlone: Bool) -> EpochDriver.Settings {
         var settings = EpochDriver.Settings(
             limits: EpochClock.Limits(

@@ -8,7 +8,7 @@ extension Generations {
         let now = context.now
         closings = closings.filter { now - $0.value < Self.closingTime }
         closings[name] = now
-        current.partBell.ring()
+        current.partSignal.notify()
     }
 
     /// The nodes that the streams of two recent generations have not reached. Gossip may still get through to them.
@@ -35,7 +35,7 @@ extension Generations {
     /// Logs why a generation ended before this node had read about its end, and returns the reason. It is no failure if
     /// another generation was assigned or a node left.
     func explainEnd(of part: Part, _ error: CoordinationError) async -> String {
-        await control.readNews()
+        await control.readUpdates()
         if let plan = plannedEnd(of: part) {
             context.logger.info(
                 "the workers begin anew", metadata: ["generation": "\(part.generation)", "reason": "\(plan)"])
@@ -51,7 +51,7 @@ extension Generations {
 
     private func plannedEnd(of part: Part) -> String? {
         let newest = control.state.cluster.generation
-        if newest > part.generation { return seat.lastReason ?? "the nodes have changed" }
+        if newest > part.generation { return membership.lastReason ?? "the nodes have changed" }
         let gone = control.state.cluster.assignment?.nodes.first { !control.state.cluster.isCurrent($0) }
         return gone.map { "\($0) has ended" }
     }
@@ -65,19 +65,20 @@ extension Generations {
             let lost = part.placement.members.map(\.name).filter(recent.contains)
             let left = began + Self.closingLimit - now
             guard lost.isEmpty, left > 0, !Task.isCancelled else { return lost }
-            await current.partBell.wait(atMost: .microseconds(left))
+            await current.partSignal.wait(atMost: .microseconds(left))
         }
     }
 
     /// Explains who stopped a single node, if it did not stop by itself.
     func explainTakeover(_ error: CoordinationError) async -> CoordinationError {
         guard error.code == .stopped, !Task.isCancelled else { return error }
-        await control.readNews()
-        guard let life = control.state.cluster.currentLead ?? control.state.cluster.lives.first else {
+        await control.readUpdates()
+        guard let registration = control.state.cluster.currentLead ?? control.state.cluster.registrations.first else {
             return CoordinationError(.stopped, "another process has taken over this log: \(error.message)")
         }
         return CoordinationError(
             .stopped,
-            "a cluster has taken over this log: its node \(life.node) listens on \(life.description.cluster)")
+            "a cluster has taken over this log: its node \(registration.node) listens on \(registration.description.cluster)"
+        )
     }
 }

@@ -9,7 +9,7 @@ internal import Synchronization
 @NodeActor final class Generations {
     let context: NodeContext
     let control: ControlLog
-    let seat: NodeSeat
+    let membership: NodeMembership
     let current: CurrentGeneration
     let served: Served
     let ticks: Ticks
@@ -20,13 +20,13 @@ internal import Synchronization
     let sinks: Sinks
     let changes: CatalogChanges
     let retention: Retention
-    private var board = NoticeBoard([])
+    private var board = NoticeBroadcaster([])
     /// For nodes that have joined since, and get no work.
-    private var lateBoard: NoticeBoard?
+    private var lateBoard: NoticeBroadcaster?
     /// The snapshot that this node cannot get at, and why. Then it can take part in no generation.
     private nonisolated let resignation = Mutex<(epoch: Epoch, error: CoordinationError)?>(nil)
     nonisolated let exchangeCounters = ExchangeCounters()
-    nonisolated let formerWorkers = FormerWorkers()
+    nonisolated let formerWorkers = PreviousWorkers()
     /// When this node's part in the generation began, and how many microseconds it took to catch up. The latter is
     /// known only on the driver.
     private(set) var began = Instant(microseconds: 0)
@@ -35,11 +35,11 @@ internal import Synchronization
     private(set) var lastEnd: (generation: Generation, reason: String)?
     /// The generation has failed for a reason that the next one avoids: a damaged snapshot, or a view that is suspended now.
     var mayBeginAgain = false
-    private var kept: Kept?
+    private var kept: PausedState?
     /// On the driver: see ``CommitNotice/copied``.
     var copied: [Int64] = []
     /// What backfills read before their first step.
-    var checkpoints: [LaneID: SnapshotSource] = [:]
+    var checkpoints: [DataflowID: SnapshotSource] = [:]
     nonisolated let meter: LoadMeter
     /// When connections to other nodes ended recently.
     var closings: [NodeName: Instant] = [:]
@@ -49,14 +49,15 @@ internal import Synchronization
     var failedRestores: [Instant] = []
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, current: CurrentGeneration, served: Served,
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, current: CurrentGeneration,
+        served: Served,
         ticks: Ticks, appends: Appends, snapshots: Snapshots, replays: Replays, sources: Sources, sinks: Sinks,
         changes: CatalogChanges,
         retention: Retention
     ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.current = current
         self.served = served
         self.ticks = ticks
@@ -67,14 +68,14 @@ internal import Synchronization
         self.sinks = sinks
         self.changes = changes
         self.retention = retention
-        meter = LoadMeter(context, control: control, seat: seat, generation: current)
+        meter = LoadMeter(context, control: control, membership: membership, generation: current)
     }
 
     var state: ControlState { control.state }
 
     private enum Outcome: Sendable {
         case background
-        /// Another generation follows, or this life has ended.
+        /// Another generation follows, or this incarnation has ended.
         case over
         /// The generation cannot continue.
         case broken(CoordinationError)
@@ -84,7 +85,7 @@ internal import Synchronization
     /// Takes part in generations until the task is cancelled or something fails for good.
     func run() async throws(CoordinationError) {
         guard context.cluster != nil else {
-            guard state.cluster.lives.isEmpty else {
+            guard state.cluster.registrations.isEmpty else {
                 throw CoordinationError(
                     .refused,
                     "the log belongs to a cluster of several nodes; to join it, run `dataprism node` with "
@@ -99,14 +100,14 @@ internal import Synchronization
                 }
             }
         }
-        while !Task.isCancelled, !seat.hasLeft {
-            guard let assignment = seat.adopted, let own = seat.own, assignment.contains(own) else {
+        while !Task.isCancelled, !membership.hasLeft {
+            guard let assignment = membership.adopted, let own = membership.own, assignment.contains(own) else {
                 // This node has no part any more. Other nodes keep the rows.
                 current.begin(nil)
                 kept = nil
                 formerWorkers.removeAll()
                 changes.abandon()
-                await current.partBell.wait()
+                await current.partSignal.wait()
                 continue
             }
             try await run(try await makePart(assignment, own: own))
@@ -122,7 +123,9 @@ internal import Synchronization
             leads: true, exchange: nil)
     }
 
-    private func localMember(_ placement: Placement, index: Int, kept: Kept? = nil, copySender: CopySender? = nil)
+    private func localMember(
+        _ placement: Placement, index: Int, kept: PausedState? = nil, copySender: CopySender? = nil
+    )
         -> LocalMember
     {
         let memory = context.configuration.memory
@@ -141,7 +144,7 @@ internal import Synchronization
         ) {
             [weak self] epoch, error in
             self?.resignation.withLock { $0 = (epoch, error) }
-            self?.current.partBell.ring()
+            self?.current.partSignal.notify()
         }
     }
 
@@ -150,7 +153,7 @@ internal import Synchronization
         let nodes = assignment.nodes
         let placement = Placement(assignment)
         guard let index = nodes.firstIndex(of: own) else { preconditionFailure("\(own) is not in its assignment") }
-        let left: Kept? = kept.take()
+        let left: PausedState? = kept.take()
         let goesOn: Bool = assignment.isHandedOver && left?.handover.generation == assignment.generation - 1
         let origin = CopyMessage.Origin(
             generation: assignment.generation, place: index, workers: placement.workers(ofMember: index))
@@ -173,7 +176,7 @@ internal import Synchronization
         }
         return Part(
             placement: placement, member: member, group: WorkerGroup(placement: placement, members: members),
-            leads: seat.gate?.driver == own, exchange: exchange)
+            leads: membership.gate?.driver == own, exchange: exchange)
     }
 
     private func run(_ part: Part) async throws(CoordinationError) {
@@ -212,7 +215,7 @@ internal import Synchronization
             if let sender: CopySender = part.member.copySender {
                 group.addTask { await self.keepCopies(of: part, sender) }
             }
-            if seat.pluginPause != nil { group.addTask { await self.untilNoPluginIsLacked() } }
+            if membership.pluginPause != nil { group.addTask { await self.untilNoPluginIsLacked() } }
             group.addTask { await self.untilOver(part) }
             var effects = current.runsEpochs ? current.handle(.begin(with: part.remotes.map(\.node))) : []
             var failure: CoordinationError?
@@ -247,23 +250,23 @@ internal import Synchronization
         guard error.code == .superseded || error.code == .stopped, context.cluster != nil else { throw error }
         let reason = await explainEnd(of: part, error)
         lastEnd = (part.generation, reason)
-        seat.feed(.broke(generation: part.generation, reason: reason))
-        while !Task.isCancelled, seat.adopted?.generation == part.generation, !seat.hasLeft {
-            await current.partBell.wait()
+        membership.feed(.broke(generation: part.generation, reason: reason))
+        while !Task.isCancelled, membership.adopted?.generation == part.generation, !membership.hasLeft {
+            await current.partSignal.wait()
         }
     }
 
     /// Opens the edges from this node's workers to all others.
     func openEdges(of part: Part) async throws(CoordinationError) {
         guard let exchange = part.exchange,
-            seat.adopted?.generation == part.generation
+            membership.adopted?.generation == part.generation
         else { return }
         exchange.open()
     }
 
     /// Copies begin once the generation serves queries, because the rows during its recovery belong to no committed epoch.
     private func keepCopies(of part: Part, _ sender: CopySender) async -> Outcome {
-        let serves: Bool = await News(.epochs, context).wait {
+        let serves: Bool = await EventWatch(.epochs, context).wait {
             served.serving?.group.placement.generation == part.generation
         }
         if serves { await sender.run(part.member.pool, beside: served.copies) }
@@ -272,7 +275,7 @@ internal import Synchronization
 
     /// Tells the driver when a reader on this node waits for an epoch.
     private func passOnDemand(_ part: Part) async -> Outcome {
-        guard let driver = part.remotes.first(where: { $0.node == seat.gate?.driver }) else { return .background }
+        guard let driver = part.remotes.first(where: { $0.node == membership.gate?.driver }) else { return .background }
         while !Task.isCancelled {
             await served.gate.demand.wait()
             if context.pace.isPaced, !Task.isCancelled { await driver.hurry() }
@@ -290,14 +293,18 @@ internal import Synchronization
 
     /// The readers of an external table keep their connection. New ones first check that the topic is still the same.
     private func untilConnectionChanges() async -> Outcome {
-        guard await News(.catalog, context).wait(until: { sources.outside.isOutdated }) else { return .background }
+        guard await EventWatch(.catalog, context).wait(until: { sources.outside.isOutdated }) else {
+            return .background
+        }
         mayBeginAgain = true
         return .broken(CoordinationError(.superseded, "the connection of an external table has changed"))
     }
 
     /// The views that have paused the pipeline are gone or suspended. A new generation runs the others.
     private func untilNoPluginIsLacked() async -> Outcome {
-        guard await News(.catalog, context).wait(until: { seat.lackedPlugins.isEmpty }) else { return .background }
+        guard await EventWatch(.catalog, context).wait(until: { membership.lackedPlugins.isEmpty }) else {
+            return .background
+        }
         mayBeginAgain = true
         return .broken(CoordinationError(.superseded, "no plug-in is lacking any more"))
     }
@@ -307,12 +314,12 @@ internal import Synchronization
         while !Task.isCancelled {
             if let (epoch, error) = resignation.withLock({ $0.take() }) {
                 // It is not this node's fault if the snapshot was deleted meanwhile.
-                await control.readNews()
+                await control.readUpdates()
                 if state.snapshots.contains(where: { $0.epoch == epoch }) { return .broken(error) }
             }
-            guard seat.adopted?.generation == part.generation, !seat.hasLeft else { return .over }
+            guard membership.adopted?.generation == part.generation, !membership.hasLeft else { return .over }
             if let reason = current.breakReason { return .broken(CoordinationError(.superseded, reason)) }
-            await current.partBell.wait()
+            await current.partSignal.wait()
         }
         return .over
     }
@@ -321,20 +328,20 @@ internal import Synchronization
     private func orders() async -> [JobOrder] {
         guard current.progress.isCaughtUp else { return [] }
         return await retention.archiver.orders() + retention.orders + [
-            JobOrder("clean-up", LeftTopics(context: context, control: control, generation: current))
+            JobOrder("clean-up", OrphanedTopics(context: context, control: control, generation: current))
         ]
     }
 
     /// Forgets the previous generation, but not what queries see.
     private func begin(_ part: Part) {
-        if context.cluster == nil { seat.notePlugins() }
+        if context.cluster == nil { membership.notePlugins() }
         current.begin(part)
         (began, recovery, mayBeginAgain) = (context.now, nil, false)
-        board = NoticeBoard(part.leads ? part.remotes + onlookers(part) : [])
+        board = NoticeBroadcaster(part.leads ? part.remotes + onlookers(part) : [])
         copied = []
         served.forgetNotice()
         sources.reset()
-        if let pause = seat.pause {
+        if let pause = membership.pause {
             context.logger.warning("\(pause)")
             formerWorkers.removeAll()
             changes.end(CoordinationError(.indefinite, "the change is in the control log, but \(pause)"))
@@ -352,31 +359,31 @@ internal import Synchronization
 
     /// Nodes that have no part in the generation but still answer queries, such as drained ones.
     private func onlookers(_ part: Part) -> [RemoteMember] {
-        guard let cluster = context.cluster, let assignment = seat.adopted else { return [] }
-        return state.cluster.lives.filter { !assignment.contains($0.node) }.map {
-            RemoteMember(node: $0.node, generation: part.generation, seat: cluster)
+        guard let cluster = context.cluster, let assignment = membership.adopted else { return [] }
+        return state.cluster.registrations.filter { !assignment.contains($0.node) }.map {
+            RemoteMember(node: $0.node, generation: part.generation, membership: cluster)
         }
     }
 
-    /// A node that lacks a plug-in, is on the bench, or whose move waits, has no part. It must hear of epochs too, to answer its clients.
+    /// A node that lacks a plug-in, is on the blocklist, or whose move waits, has no part. It must hear of epochs too, to answer its clients.
     private func tellWaitingNodes(_ part: Part) async -> Outcome {
         var (told, sender): ([NodeID], Task<Void, Never>?) = ([], nil)
         while !Task.isCancelled {
-            let benched: [NodeName] = seat.benched.map(\.name)
-            let late: [NodeID] = state.cluster.lives.filter {
-                (!state.pluginsLacked(by: $0).isEmpty || benched.contains($0.node.name)
+            let blockedNodes: [NodeName] = membership.blockedNodes.map(\.name)
+            let late: [NodeID] = state.cluster.registrations.filter {
+                (!state.pluginsLacked(by: $0).isEmpty || blockedNodes.contains($0.node.name)
                     || state.cluster.move?.obstacle != nil || told.contains($0.node))
-                    && !board.tells($0.node) && $0.node != seat.own
+                    && !board.tells($0.node) && $0.node != membership.own
             }
             .map(\.node)
             if late != told {
-                let next: NoticeBoard = NoticeBoard(
+                let next: NoticeBroadcaster = NoticeBroadcaster(
                     onlookers(part).filter { late.contains($0.node) })
                 if let notice: CommitNotice = board.last { next.post(notice) }
                 sender?.cancel()
                 (told, lateBoard, sender) = (late, next, Task { await next.run() })
             }
-            await Doorbell().wait(atMost: .milliseconds(250))
+            await AsyncSignal().wait(atMost: .milliseconds(250))
         }
         sender?.cancel()
         lateBoard = nil
@@ -387,7 +394,7 @@ internal import Synchronization
         current.endWork()
         if await part.member.hasFailedToRestore { failedRestores.append(context.now) }
         await part.member.close("generation \(part.generation) is over")
-        kept = await part.member.handover.map { Kept(handover: $0, threads: part.member.pool.threads) }
+        kept = await part.member.handover.map { PausedState(handover: $0, threads: part.member.pool.threads) }
         part.exchange?.close()
         for peer in part.exchange?.unreached.withLock({ $0 }) ?? [] { failedStreams.append((peer, context.now)) }
         snapshots.end(CoordinationError(.superseded, "the nodes have changed: ask again"))

@@ -8,23 +8,24 @@ internal import Logging
 @NodeActor final class TopicDeletion {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let served: Served
     private let changes: CatalogChanges
     private let unread: UnreadTopics
 
     /// How long a statement waits until the tables that were just dropped have let go of their topics.
-    private static let patience: Duration = .seconds(10)
+    private static let timeout: Duration = .seconds(10)
     /// So many topics are marked by one record.
     private static let namesMax: Int = 1_000
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, served: Served, changes: CatalogChanges,
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, served: Served,
+        changes: CatalogChanges,
         unread: UnreadTopics
     ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.served = served
         self.changes = changes
         self.unread = unread
@@ -32,7 +33,7 @@ internal import Logging
 
     // MARK: Deciding
 
-    /// See ``Coordinator/dropTopics(_:ifExists:)``.
+    /// See ``NodeRuntime/dropTopics(_:ifExists:)``.
     func drop(_ wanted: [String]?, ifExists: Bool) async throws(CoordinationError) -> [String] {
         guard let log: any StoredLog = context.stored else {
             throw CoordinationError(.refused, "this log keeps its topics")
@@ -81,7 +82,7 @@ internal import Logging
 
     /// The version of a table that an amendment has replaced is dropped a moment later. Until then, it reads the topic.
     private func awaitFormerVersions() async throws(CoordinationError) {
-        let end: ContinuousClock.Instant = .now + Self.patience
+        let end: ContinuousClock.Instant = .now + Self.timeout
         while true {
             try await control.readOn()
             let times: [Int64] = control.state.catalog.releases.all.compactMap(\.keptUntil)
@@ -106,7 +107,7 @@ internal import Logging
                     .refused,
                     "table \"\(state.catalog.name(of: table.id))\" reads topic \"\(name)\"; drop the table first")
             }
-            if name.hasPrefix(PlatformTopic.prefix) {
+            if name.hasPrefix(SystemTopic.prefix) {
                 throw CoordinationError(.refused, "topic \"\(name)\" is Dataprism's own, and cannot be deleted")
             }
             if all.contains(where: { $0.name == name }) {
@@ -127,7 +128,7 @@ internal import Logging
     private func awaitRelease(of names: Set<String>, _ state: ControlState, _ log: any StoredLog)
         async throws(CoordinationError) -> (busy: [String: String], positions: Set<String>)
     {
-        let end: ContinuousClock.Instant = .now + Self.patience
+        let end: ContinuousClock.Instant = .now + Self.timeout
         let running: Set<String> = Set(state.sourceGroups.map { PositionLog.topic(of: $0.id, in: log) })
         var open: [String] = try await context.once { () async throws(LogError) in try await log.topics() }.map(\.name)
             .filter { $0.hasPrefix(PositionLog.topicPrefix) && !running.contains($0) }
@@ -188,7 +189,7 @@ internal import Logging
 
     private func change(_ operation: CatalogOperation, after version: Int64) async throws(CoordinationError) {
         try await changes.ask(
-            .change(ChangeRequest(after: version, operations: [operation], askedOf: seat.own?.incarnation)))
+            .change(ChangeRequest(after: version, operations: [operation], askedOf: membership.own?.incarnation)))
     }
 
     // MARK: Deleting
@@ -203,7 +204,7 @@ internal import Logging
             guard !names.isEmpty else { return hasShrunk }
             try await context.dropArchives(of: names) { name async throws(CoordinationError) in
                 try await context.once { () async throws(LogError) in
-                    try await log.confirmEnd(of: PlatformTopic.control)
+                    try await log.confirmEnd(of: SystemTopic.control)
                 }
                 try await control.readOn()
                 return control.state.catalog.deletedTopics.contains(name)
@@ -212,7 +213,7 @@ internal import Logging
             for name in names { identities[name] = try await identity(of: name, log) }
             let writers: [String] = try await context.once { () async throws(LogError) in try await log.writers() }
             // A name that is still marked now has had no new topic. So this node deletes only the old ones, however late.
-            try await context.once { () async throws(LogError) in try await log.confirmEnd(of: PlatformTopic.control) }
+            try await context.once { () async throws(LogError) in try await log.confirmEnd(of: SystemTopic.control) }
             try await control.readOn()
             let version: Int64 = control.state.catalogVersion
             let marked: Set<String> = control.state.catalog.deletedTopics.intersection(names)
@@ -262,7 +263,7 @@ internal import Logging
             : [
                 JobOrder(
                     "topic deletion", after: .seconds(2),
-                    Chore {
+                    StatelessJob {
                         _ = try await self.finish()
                         return .after(.seconds(2))
                     })
@@ -270,7 +271,7 @@ internal import Logging
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// Deletes topics that no table reads, or with nil all of them. Their positions and idempotency keys go with them.
     /// Returns what to tell the client.
     ///

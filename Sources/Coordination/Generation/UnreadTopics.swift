@@ -22,10 +22,10 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
     private var known: [UnreadTopic] = []
     private var looked: (version: Int64, time: ContinuousClock.Instant)?
     /// Those who wait for the look that is under way. nil if none is.
-    private var waiters: [Doorbell]?
+    private var waiters: [AsyncSignal]?
 
     /// The status must not wait for a log that stands still. It shows the last look then.
-    private static let patience: Duration = .milliseconds(250)
+    private static let timeout: Duration = .milliseconds(250)
     /// Records may be trimmed or appended without a change of the catalog.
     private static let interval: Duration = .seconds(60)
 
@@ -65,7 +65,7 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
                 let records: Int64 = bounds.values.reduce(0) { $0 + $1.end - $1.earliest }
                 var bytes: Int64? = sizes[topic.name].flatMap { $0.records == records ? $0.bytes : nil }
                 if bytes == nil {
-                    let archived: [Int: [Stretch]] = context.archived?.index.state[topic.name]?.stretches ?? [:]
+                    let archived: [Int: [ArchiveSegment]] = context.archived?.index.state[topic.name]?.segments ?? [:]
                     bytes = archived.values.joined().reduce(try await log.bytes(of: topic)) { $0 + Int64($1.bytes) }
                 }
                 found.append(UnreadTopic(topic: topic.name, partitions: count, records: records, bytes: bytes ?? 0))
@@ -83,11 +83,11 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
     func adding(to given: PipelineStatus) async -> PipelineStatus {
         guard control.isFollowing else { return given }
         if looked.map({ $0.version != control.state.catalogVersion || .now - $0.time > Self.interval }) != false {
-            let bell: Doorbell = Doorbell()
+            let signal: AsyncSignal = AsyncSignal()
             if waiters == nil { Task { await look() } }
-            waiters = (waiters ?? []) + [bell]
-            await bell.wait(atMost: Self.patience)
-            waiters?.removeAll { $0 === bell }
+            waiters = (waiters ?? []) + [signal]
+            await signal.wait(atMost: Self.timeout)
+            waiters?.removeAll { $0 === signal }
         }
         var status: PipelineStatus = given
         status.unreadTopics = PipelineStatus.Unread(
@@ -109,11 +109,11 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
         } catch {
             context.logger.debug("unread topics cannot be listed", metadata: ["error": "\(error)"])
         }
-        for waiter in waiters.take() ?? [] { waiter.ring() }
+        for waiter in waiters.take() ?? [] { waiter.notify() }
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// The topics that no table reads, by name.
     package func unreadTopics() async throws(CoordinationError) -> [UnreadTopic] {
         try await control.readOn()

@@ -12,13 +12,13 @@ struct Lineage: Sendable {
         let read: Set<String> = Set(relations.flatMap { state.tables(under: $0) }.map(\.topic))
         topics = read.sorted().compactMap { state.topics[$0] }
         readsClock = !state.clockReaders.isDisjoint(with: relations)
-        names = Set(topics.map(\.frontierName) + (readsClock ? [PlatformTopic.clock.topic] : []))
+        names = Set(topics.map(\.frontierName) + (readsClock ? [SystemTopic.clock.topic] : []))
     }
 
-    /// The part of a moment that matters to these relations.
-    func part(of moment: Moment) -> Moment {
-        Moment(
-            epoch: moment.epoch, frontier: moment.frontier.part(of: names),
-            clock: readsClock ? moment.clock : nil)
+    /// The part of a log position that matters to these relations.
+    func part(of logPosition: LogPosition) -> LogPosition {
+        LogPosition(
+            epoch: logPosition.epoch, frontier: logPosition.frontier.part(of: names),
+            clock: readsClock ? logPosition.clock : nil)
     }
 }

@@ -4,7 +4,7 @@ package import Log
 internal import Logging
 internal import Synchronization
 
-extension Coordinator {
+extension NodeRuntime {
     /// The rows of relations at an earlier point. The epoch of the answer is `.min` for a time.
     ///
     /// - Throws: as a read of the newest rows; `refused` if the point can no longer be read; `conflict` if it is still
@@ -48,8 +48,8 @@ extension Coordinator {
     private var recent: [Replayed] = []
     /// A replay takes as much memory as its views, so one runs at a time.
     private nonisolated let line: WaitingLine = WaitingLine()
-    /// Rings when there is something to release later.
-    private nonisolated let bell: Doorbell = Doorbell()
+    /// Notified when there is something to release later.
+    private nonisolated let signal: AsyncSignal = AsyncSignal()
 
     private struct Pin {
         let lease: PinnedEpoch.Lease
@@ -64,7 +64,7 @@ extension Coordinator {
 
     private struct Replayed {
         let views: Set<RelationID>
-        let moment: Moment
+        let logPosition: LogPosition
         let result: ReplayWorkers
         var used: ContinuousClock.Instant = .now
     }
@@ -101,7 +101,7 @@ extension Coordinator {
     /// Releases what is no longer needed, until the task is cancelled.
     func run() async {
         while !Task.isCancelled {
-            if pins.isEmpty, recent.isEmpty { await bell.wait() } else { await bell.wait(atMost: .seconds(1)) }
+            if pins.isEmpty, recent.isEmpty { await signal.wait() } else { await signal.wait(atMost: .seconds(1)) }
             reviewPins()
             recent.removeAll { .now - $0.used > Self.replayedTime }
         }
@@ -112,14 +112,14 @@ extension Coordinator {
 
     func pin(after: Frontier, needsClock: Bool, timeout: Duration) async throws(CoordinationError) -> PinnedEpoch {
         _ = try await reads.read([], for: nil, after: after, needsClock: needsClock, timeout: timeout)
-        guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }
+        guard let logPosition: LogPosition = served.serving?.logPosition else { throw served.catchingUp }
         let pinned: PinnedEpoch = PinnedEpoch(
-            moment, time: (needsClock ? moment.clock : nil) ?? WallClock.microseconds,
+            logPosition, time: (needsClock ? logPosition.clock : nil) ?? WallClock.microseconds,
             holds: served.serving?.holds ?? [], incomplete: state.catalog.commits.flatMap { $0.created ?? [] })
-        served.pin(moment.epoch)
-        if pins.isEmpty { bell.ring() }
-        pins.append(Pin(lease: pinned.lease, epoch: moment.epoch, records: moment.frontier.total))
-        guard let snapshot: SnapshotManifest = state.snapshots.last(where: { $0.epoch <= moment.epoch }),
+        served.pin(logPosition.epoch)
+        if pins.isEmpty { signal.notify() }
+        pins.append(Pin(lease: pinned.lease, epoch: logPosition.epoch, records: logPosition.frontier.total))
+        guard let snapshot: SnapshotManifest = state.snapshots.last(where: { $0.epoch <= logPosition.epoch }),
             let behind: Frontier = state.frontier(of: snapshot)
         else { return pinned }
         var records: [String: [Int: Int64]] = [:]
@@ -141,7 +141,7 @@ extension Coordinator {
 
     private func reviewPins() {
         guard !pins.isEmpty else { return }
-        let now: Moment? = served.serving?.moment
+        let now: LogPosition? = served.serving?.logPosition
         let records: Int64 = now?.frontier.total ?? 0
         pins = pins.compactMap { pin in
             var pin: Pin = pin
@@ -165,25 +165,26 @@ extension Coordinator {
     ) async throws(CoordinationError) -> ViewRead {
         try served.check()
         await served.awaitBuilds(of: relations, atMost: timeout)
-        let (moment, time): (Moment, Int64) = try await find(point, for: relations, timeout: timeout)
+        let (logPosition, time): (LogPosition, Int64) = try await find(point, for: relations, timeout: timeout)
         guard var past: Serving = served.serving else { throw served.catchingUp }
         let views: [RelationID] = relations.filter(hasShards)
         if let view: RelationID = views.first(where: { !past.isActive($0) }) {
             let reason: String = state.suspension(of: view) ?? "\"\(state.catalog.name(of: view))\" is being built"
             throw CoordinationError(.notReady, reason, progress: served.buildProgress(view))
         }
-        for table in relations where !views.contains(table) { try checkHasRecords(table, at: moment) }
+        for table in relations where !views.contains(table) { try checkHasRecords(table, at: logPosition) }
         let lineage: Lineage = Lineage(of: views, state)
         let hasDeadLetters: Bool = relations.contains { $0.ownerOfDeadLetters != nil }
         // If nothing that they read has changed since, the newest rows are those of then.
-        let isSame: Bool = !hasDeadLetters && lineage.part(of: past.moment).hasInput(of: lineage.part(of: moment))
-        let epoch: Epoch = isSame ? past.epoch : moment.epoch
+        let isSame: Bool =
+            !hasDeadLetters && lineage.part(of: past.logPosition).hasInput(of: lineage.part(of: logPosition))
+        let epoch: Epoch = isSame ? past.epoch : logPosition.epoch
         let owners: [RelationID] = relations.compactMap { $0.ownerOfDeadLetters.map { RelationID($0) } }
         // Shards that began with a snapshot would also answer for the epochs that their replay has merged, and wrongly.
         let isSeen: Bool =
             views.allSatisfy { past.hasSeen(epoch, of: $0) }
             && owners.allSatisfy { (past.activeSince[$0] ?? past.activeSince.values.min() ?? 0) <= epoch }
-        (past.epoch, past.frontier, past.clock) = (epoch, moment.frontier, time)
+        (past.epoch, past.frontier, past.clock) = (epoch, logPosition.frontier, time)
         var read: ViewRead?
         // Shards may still have erased rows in epochs from before the snapshots were replaced.
         let mayShowErased: Bool =
@@ -197,30 +198,32 @@ extension Coordinator {
             }
         }
         if var read {
-            read.epoch = moment.epoch
+            read.epoch = logPosition.epoch
             return read
         }
         if case .pinned(let pinned) = point, !pinned.allowsReplay {
-            throw CoordinationError(.superseded, "the shards no longer have epoch \(moment.epoch)")
+            throw CoordinationError(.superseded, "the shards no longer have epoch \(logPosition.epoch)")
         }
         guard !hasDeadLetters else {
             throw CoordinationError(.refused, "dead letters can only be read as they are now, or were just now")
         }
         if !views.isEmpty {
-            let result: ReplayWorkers = try await replay(Set(views), at: moment)
+            let result: ReplayWorkers = try await replay(Set(views), at: logPosition)
             past.group = await result.group()
             past.epoch = result.epoch
         }
         var replayed: ViewRead = try await reads.read(relations, for: query, at: past)
-        replayed.epoch = moment.epoch
+        replayed.epoch = logPosition.epoch
         return replayed
     }
 
     /// A table that is read from the log shows the records that are left. It must not look as if it had none.
-    private func checkHasRecords(_ id: RelationID, at moment: Moment) throws(CoordinationError) {
+    private func checkHasRecords(_ id: RelationID, at logPosition: LogPosition) throws(CoordinationError) {
         guard state.isCut(id),
             let topic: ControlState.Topic = state.catalog[id]?.schema.flatMap({ state.topics[$0.topic] }),
-            topic.trimmed.contains(where: { moment.frontier[TopicPartition(topic.frontierName, $0.key)] < $0.value })
+            topic.trimmed.contains(where: {
+                logPosition.frontier[TopicPartition(topic.frontierName, $0.key)] < $0.value
+            })
         else { return }
         throw CoordinationError(.refused, "the records that \"\(state.catalog.name(of: id))\" had then were deleted")
     }
@@ -230,75 +233,78 @@ extension Coordinator {
         state.catalog[id].map { $0.hasShards } ?? false
     }
 
-    /// The moment of a point, which a committed epoch covers, and what `now()` is there.
+    /// The log position of a point, which a committed epoch covers, and what `now()` is there.
     private func find(_ point: ReadPoint, for relations: [RelationID], timeout: Duration)
-        async throws(CoordinationError) -> (Moment, Int64)
+        async throws(CoordinationError) -> (LogPosition, Int64)
     {
         switch point {
-        case .pinned(let pinned): return (pinned.moment, pinned.time)
+        case .pinned(let pinned): return (pinned.logPosition, pinned.time)
         case .past(.epoch(let epoch)):
             let end: ContinuousClock.Instant = .now + (context.cluster == nil ? .zero : min(timeout, Self.aheadLimit))
             while let newest: Epoch = served.serving?.epoch, newest < epoch {
                 guard .now < end, !Task.isCancelled else {
                     throw CoordinationError(.conflict, "epoch \(epoch) is still to come; the newest is \(newest)")
                 }
-                await Doorbell().wait(atMost: .milliseconds(5))
+                await AsyncSignal().wait(atMost: .milliseconds(5))
             }
-            let (moment, time): (Moment, Int64) = try await Timeline(context: context, state: state).moment(of: epoch)
-            if moment.clock == nil, moment.frontier[PlatformTopic.clock] > 0, Lineage(of: relations, state).readsClock {
+            let (logPosition, time): (LogPosition, Int64) = try await Timeline(context: context, state: state)
+                .logPosition(of: epoch)
+            if logPosition.clock == nil, logPosition.frontier[SystemTopic.clock] > 0,
+                Lineage(of: relations, state).readsClock
+            {
                 throw CoordinationError(.refused, "an earlier release has not recorded the time of epoch \(epoch)")
             }
-            return (moment, time)
+            return (logPosition, time)
         case .past(.time(let time)):
             let ahead: Duration = .microseconds(time - WallClock.microseconds)
             guard ahead < Self.aheadLimit else {
                 throw CoordinationError(.conflict, "\(TextFormat.string(.timestamptz(time))) is still to come")
             }
-            if ahead > .zero { await Doorbell().wait(atMost: ahead) }
-            let moment: Moment = try await Timeline(context: context, state: state)
-                .moment(at: time, of: Lineage(of: relations, state))
-            guard await served.gate.wait(for: moment.frontier, atMost: timeout) else {
+            if ahead > .zero { await AsyncSignal().wait(atMost: ahead) }
+            let logPosition: LogPosition = try await Timeline(context: context, state: state)
+                .logPosition(at: time, of: Lineage(of: relations, state))
+            guard await served.gate.wait(for: logPosition.frontier, atMost: timeout) else {
                 throw CoordinationError(.timeout, "no committed epoch covered that time within \(timeout)")
             }
-            return (moment, time)
+            return (logPosition, time)
         }
     }
 
-    /// All rows of one view at a committed moment. It may leave out those that `fragment` does.
-    func rows(of view: RelationID, at moment: Moment, through fragment: QueryFragment?, allowsReplay: Bool)
+    /// All rows of one view at a committed log position. It may leave out those that `fragment` does.
+    func rows(of view: RelationID, at logPosition: LogPosition, through fragment: QueryFragment?, allowsReplay: Bool)
         async throws(CoordinationError) -> [Delta]
     {
         // Shards keep a version that a release has dropped for a while. Later generations never had it.
         if let serving: Serving = served.serving,
-            serving.hasSeen(moment.epoch, of: view)
-                || state.catalog[view] == nil && moment.epoch <= serving.epoch
-                    && serving.activeSince.values.contains(where: { $0 <= moment.epoch })
+            serving.hasSeen(logPosition.epoch, of: view)
+                || state.catalog[view] == nil && logPosition.epoch <= serving.epoch
+                    && serving.activeSince.values.contains(where: { $0 <= logPosition.epoch })
         {
             do throws(CoordinationError) {
                 if let fragment,
                     case .success(let rows) = try await serving.group.rows(
-                        .views, of: view, asOf: moment.epoch, through: fragment)
+                        .views, of: view, asOf: logPosition.epoch, through: fragment)
                 {
                     return rows
                 }
-                return try await serving.group.rows(.views, of: view, asOf: moment.epoch)
+                return try await serving.group.rows(.views, of: view, asOf: logPosition.epoch)
             } catch {
                 guard error.code == .superseded else { throw error }
             }
         }
         guard allowsReplay else {
-            throw CoordinationError(.superseded, "the shards no longer have epoch \(moment.epoch)")
+            throw CoordinationError(.superseded, "the shards no longer have epoch \(logPosition.epoch)")
         }
-        let result: ReplayWorkers = try await replay([view], at: moment)
+        let result: ReplayWorkers = try await replay([view], at: logPosition)
         let tables: [TableSchema] = Lineage(of: [view], state).topics.flatMap(\.tables).map(\.schema)
-        if let table: TableSchema = tables.first(where: { wasErased($0, after: moment) }) {
+        if let table: TableSchema = tables.first(where: { wasErased($0, after: logPosition) }) {
             throw CoordinationError(.refused, "rows of \"\(state.catalog.name(of: table.id))\" were erased since then")
         }
         return try await result.group().rows(.views, of: view, asOf: result.epoch)
     }
 
     /// Whether a replay may lack rows that a table had. One without a key gets a new version instead.
-    private func wasErased(_ table: TableSchema, after moment: Moment) -> Bool {
+    private func wasErased(_ table: TableSchema, after logPosition: LogPosition) -> Bool {
         guard !table.primaryKey.isEmpty, let topic: String = state.topics[table.topic]?.frontierName else {
             return false
         }
@@ -309,25 +315,27 @@ extension Coordinator {
             return true
         }
         return table.erased.ranges.contains { partition, ranges in
-            let end: Int64 = moment.frontier[TopicPartition(topic, partition)]
+            let end: Int64 = logPosition.frontier[TopicPartition(topic, partition)]
             return ranges.first?.lowerBound ?? end < end && ranges.last?.upperBound ?? end > end
         }
     }
 
     // MARK: Replays
 
-    private func replay(_ views: Set<RelationID>, at whole: Moment) async throws(CoordinationError) -> ReplayWorkers {
+    private func replay(_ views: Set<RelationID>, at whole: LogPosition) async throws(CoordinationError)
+        -> ReplayWorkers
+    {
         let lineage: Lineage = Lineage(of: Array(views), state)
-        let moment: Moment = lineage.part(of: whole)
-        if let result: ReplayWorkers = known(views, at: moment, lineage) { return result }
+        let logPosition: LogPosition = lineage.part(of: whole)
+        if let result: ReplayWorkers = known(views, at: logPosition, lineage) { return result }
         return try await line.serve { () async throws(CoordinationError) -> ReplayWorkers in
-            try await compute(views, at: moment, lineage)
+            try await compute(views, at: logPosition, lineage)
         }
     }
 
-    private func known(_ views: Set<RelationID>, at moment: Moment, _ lineage: Lineage) -> ReplayWorkers? {
+    private func known(_ views: Set<RelationID>, at logPosition: LogPosition, _ lineage: Lineage) -> ReplayWorkers? {
         let place: Int? = recent.lastIndex {
-            $0.views.isSuperset(of: views) && lineage.part(of: $0.moment).hasInput(of: moment)
+            $0.views.isSuperset(of: views) && lineage.part(of: $0.logPosition).hasInput(of: logPosition)
         }
         guard let place else { return nil }
         var found: Replayed = recent.remove(at: place)
@@ -336,10 +344,10 @@ extension Coordinator {
         return found.result
     }
 
-    private func compute(_ views: Set<RelationID>, at moment: Moment, _ lineage: Lineage)
+    private func compute(_ views: Set<RelationID>, at logPosition: LogPosition, _ lineage: Lineage)
         async throws(CoordinationError) -> ReplayWorkers
     {
-        if let result: ReplayWorkers = known(views, at: moment, lineage) { return result }
+        if let result: ReplayWorkers = known(views, at: logPosition, lineage) { return result }
         if let gone: RelationID = views.first(where: { !hasShards($0) }) {
             throw CoordinationError(.relationUnknown, "\"\(gone.label)\" no longer exists")
         }
@@ -348,25 +356,27 @@ extension Coordinator {
         {
             recent.removeFirst()
         }
-        let result: ReplayWorkers = try await run(views, until: moment)
-        recent.append(Replayed(views: views, moment: moment, result: result))
-        bell.ring()
+        let result: ReplayWorkers = try await run(views, until: logPosition)
+        recent.append(Replayed(views: views, logPosition: logPosition, result: result))
+        signal.notify()
         return result
     }
 
     /// Tries the newest snapshot that fits, then older ones, and then the log alone.
-    private func run(_ views: Set<RelationID>, until moment: Moment) async throws(CoordinationError) -> ReplayWorkers {
+    private func run(_ views: Set<RelationID>, until logPosition: LogPosition) async throws(CoordinationError)
+        -> ReplayWorkers
+    {
         let starts = ReplayStarts(of: views, state)
         let pinned: Set<SnapshotManifest> = Set(pins.compactMap(\.held?.manifest))
         let names: String = state.catalog.names(of: views).joined(separator: ", ")
         var use = Replays.Use(reader: "a query", subject: "the earlier rows of \(names)")
         var failure: CoordinationError?
         for snapshot in pinned.union(starts.snapshots).sorted(by: { $0.epoch > $1.epoch })
-        where starts.leads(from: snapshot, to: moment) {
+        where starts.leads(from: snapshot, to: logPosition) {
             use.isHeld = pinned.contains(snapshot)
             do throws(CoordinationError) {
                 return try await replays.run(
-                    starts.nodes, from: .snapshot(snapshot), until: moment, own: views, for: use)
+                    starts.nodes, from: .snapshot(snapshot), until: logPosition, own: views, for: use)
             } catch {
                 if error.code == .tooLarge || Task.isCancelled { throw error }
                 // A snapshot that was given up just now is no fault.
@@ -386,6 +396,6 @@ extension Coordinator {
                 )
         }
         use.isHeld = false
-        return try await replays.run(starts.nodes, from: .log, until: moment, own: views, for: use)
+        return try await replays.run(starts.nodes, from: .log, until: logPosition, own: views, for: use)
     }
 }

@@ -18,35 +18,35 @@ package struct ResumeTokens: Sendable {
 
     /// What a token says.
     private enum Reading {
-        case moment(Moment)
-        /// The hash is that of the moment's input.
+        case logPosition(LogPosition)
+        /// The hash is that of the log position's input.
         case epoch(Epoch, clock: Int64?, hash: Substring)
     }
 
     /// The most bytes of a token's offsets.
     private static let offsetBytesMax: Int = 160
 
-    /// - Parameter heir: for a version that was dropped, a later one that reads the same topics.
-    init(for view: Relation, like heir: RelationID? = nil, _ state: ControlState) {
-        lineage = Lineage(of: [state.catalog[view.id] == nil ? heir ?? view.id : view.id], state)
+    /// - Parameter successor: for a version that was dropped, a later one that reads the same topics.
+    init(for view: Relation, like successor: RelationID? = nil, _ state: ControlState) {
+        lineage = Lineage(of: [state.catalog[view.id] == nil ? successor ?? view.id : view.id], state)
         let created: [String] = lineage.topics.map { "\($0.createdTime)" }.sorted()
         identity = "\(view.id.rawValue) \(view.sequence) \(created)".fnv1a(from: String.fnvBasis)
-        partitions = [PlatformTopic.clock] + lineage.topics.flatMap(\.partitions)
+        partitions = [SystemTopic.clock] + lineage.topics.flatMap(\.partitions)
         format = state.member(below: WireVersions.filteredTokens) == nil ? "s3" : "s2"
     }
 
-    package func token(of moment: Moment) -> String {
-        let part: Moment = lineage.part(of: moment)
+    package func token(of logPosition: LogPosition) -> String {
+        let part: LogPosition = lineage.part(of: logPosition)
         let offsets: String = offsets(of: part.frontier) ?? hash(of: part.frontier)
         return signed("\(format).\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
     }
 
     /// The epoch of a token, and whether the view has had no input between that and `now`. nil unless it is a token of this view.
-    package func place(of token: String, now: Moment) -> (epoch: Epoch, isCurrent: Bool)? {
-        let part: Moment = lineage.part(of: now)
+    package func place(of token: String, now: LogPosition) -> (epoch: Epoch, isCurrent: Bool)? {
+        let part: LogPosition = lineage.part(of: now)
         switch read(token) {
         case nil: return nil
-        case .moment(let moment): return (moment.epoch, moment.hasInput(of: part))
+        case .logPosition(let logPosition): return (logPosition.epoch, logPosition.hasInput(of: part))
         case .epoch(let epoch, let clock, let known):
             return (epoch, clock == part.clock && known == hash(of: part.frontier))
         }
@@ -61,7 +61,7 @@ package struct ResumeTokens: Sendable {
 
     /// Of the offsets that matter to the view.
     private func hash(of frontier: Frontier) -> String {
-        let own: Frontier = lineage.part(of: Moment(epoch: 0, frontier: frontier)).frontier
+        let own: Frontier = lineage.part(of: LogPosition(epoch: 0, frontier: frontier)).frontier
         // The sum does not depend on the order.
         let sum: UInt64 = own.offsets.reduce(0) { $0 &+ "\($1.value) \($1.key)".fnv1a(from: identity) }
         return "_" + String(sum, radix: 36)
@@ -89,7 +89,7 @@ package struct ResumeTokens: Sendable {
             frontier = Frontier(Dictionary(uniqueKeysWithValues: zip(partitions, offsets)))
         }
         return frontier.map {
-            .moment(lineage.part(of: Moment(epoch: Epoch(number), frontier: $0, clock: Int64(fields[2]))))
+            .logPosition(lineage.part(of: LogPosition(epoch: Epoch(number), frontier: $0, clock: Int64(fields[2]))))
         }
     }
 

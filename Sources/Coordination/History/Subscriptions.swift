@@ -24,9 +24,9 @@ package struct EpochChanges: Sendable {
 }
 
 /// What live queries need of a node.
-extension Coordinator {
-    /// Rings at each commit, and at each record of the control log.
-    package nonisolated var commitBell: Doorbell { subscriptions.bell }
+extension NodeRuntime {
+    /// Notified at each commit, and at each record of the control log.
+    package nonisolated var commitSignal: AsyncSignal { subscriptions.signal }
 
     /// nil for a client that may do everything.
     package func tokenSigner(for rights: Rights?) async throws(CoordinationError) -> TokenSigner? {
@@ -52,7 +52,7 @@ extension Coordinator {
         async throws(CoordinationError) -> EpochChanges
     {
         var found: EpochChanges = try await subscriptions.changes(of: relations, after: former, upTo: end)
-        let point: (Epoch, Frontier) = (found.pin.moment.epoch, found.pin.frontier)
+        let point: (Epoch, Frontier) = (found.pin.logPosition.epoch, found.pin.frontier)
         found.stopped.formUnion(relations.filter { !reads.connectors.stoppedTables(under: $0, at: point).isEmpty })
         return found
     }
@@ -98,13 +98,15 @@ extension Coordinator {
         try await subscriptions.keptEpoch(epoch, of: relations)
     }
 
-    /// The rows of a query's relation at a moment. It may leave out those that the query does not show.
+    /// The rows of a query's relation at a log position. It may leave out those that the query does not show.
     ///
-    /// - Parameter heir: a version that may have replaced the relation.
-    package func rows(for query: RowByRowQuery, at moment: Moment, allowsReplay: Bool, heir: RelationID? = nil)
+    /// - Parameter successor: a version that may have replaced the relation.
+    package func rows(
+        for query: RowByRowQuery, at logPosition: LogPosition, allowsReplay: Bool, successor: RelationID? = nil
+    )
         async throws(CoordinationError) -> [Delta]
     {
-        try await subscriptions.rows(for: query, at: moment, allowsReplay: allowsReplay, heir: heir)
+        try await subscriptions.rows(for: query, at: logPosition, allowsReplay: allowsReplay, successor: successor)
     }
 }
 
@@ -112,31 +114,32 @@ extension Coordinator {
 @NodeActor final class Subscriptions {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generation: CurrentGeneration
     private let served: Served
     private let past: PastReads
     fileprivate let key: TokenKey
-    fileprivate nonisolated let bell = Doorbell()
+    fileprivate nonisolated let signal = AsyncSignal()
     private var pins: [(lease: PinnedEpoch.Lease, epoch: Epoch)] = []
     private var knownTokens: (catalogVersion: Int64?, byRelation: [RelationID: ResumeTokens]) = (nil, [:])
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
+        served: Served,
         past: PastReads
     ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.served = served
         self.past = past
         key = TokenKey(context, control: control)
         served.committed.listen(self) { part, _ in
             part.releasePins()
-            part.bell.ring()
+            part.signal.notify()
         }
-        control.accepted.listen(self) { part, _ in part.bell.ring() }
+        control.accepted.listen(self) { part, _ in part.signal.notify() }
     }
 
     private var state: ControlState { control.state }
@@ -162,9 +165,9 @@ extension Coordinator {
     {
         let serving: Serving = try serving()
         var result: EpochChanges = end ?? EpochChanges(pin: pin(serving), catalog: served.catalog)
-        guard let from: Moment = former?.moment else { return result }
-        let upTo: Moment = result.pin.moment
-        var hasNews = false
+        guard let from: LogPosition = former?.logPosition else { return result }
+        let upTo: LogPosition = result.pin.logPosition
+        var hasUpdates = false
         for id in relations {
             let relation: Relation
             do { relation = try current(id, serving) } catch {
@@ -175,7 +178,7 @@ extension Coordinator {
             guard from.epoch < upTo.epoch, !lineage.part(of: upTo).hasInput(of: lineage.part(of: from)) else {
                 continue
             }
-            hasNews = true
+            hasUpdates = true
             do throws(CoordinationError) {
                 let rows: [Delta]? =
                     relation.hasShards ? try await keptChanges(of: id, after: from.epoch, upTo: upTo.epoch) : nil
@@ -185,7 +188,7 @@ extension Coordinator {
             }
         }
         // Another node may have revoked a right before these rows were written.
-        if hasNews, context.cluster != nil, state.access.hasUsers { try await control.readOn() }
+        if hasUpdates, context.cluster != nil, state.access.hasUsers { try await control.readOn() }
         return result
     }
 
@@ -193,7 +196,7 @@ extension Coordinator {
         -> [RelationID]
     {
         var serving: Serving = try serving()
-        serving.epoch = pin.moment.epoch
+        serving.epoch = pin.logPosition.epoch
         var lacking: [RelationID] = []
         for view in views {
             for source in state.catalog.sourcesOfMissingRows(in: view) where lacking.last != view {
@@ -225,23 +228,29 @@ extension Coordinator {
         guard context.cluster != nil, let serving: Serving = served.serving, serving.holds.isEmpty,
             relations.allSatisfy({ serving.hasSeen(epoch, of: $0) })
         else { return nil }
-        let (moment, time): (Moment, Int64) = try await Timeline(context: context, state: state).moment(of: epoch)
-        return PinnedEpoch(moment, time: time, allowsReplay: false)
+        let (logPosition, time): (LogPosition, Int64) = try await Timeline(context: context, state: state).logPosition(
+            of: epoch)
+        return PinnedEpoch(logPosition, time: time, allowsReplay: false)
     }
 
-    fileprivate func rows(for query: RowByRowQuery, at moment: Moment, allowsReplay: Bool, heir: RelationID?)
+    fileprivate func rows(
+        for query: RowByRowQuery, at logPosition: LogPosition, allowsReplay: Bool, successor: RelationID?
+    )
         async throws(CoordinationError) -> [Delta]
     {
         let fragment: QueryFragment? = query.fragment(
             indexes: state.catalog[query.relation]?.keptIndexes.map(\.keys) ?? [])
         do throws(CoordinationError) {
-            return try await past.rows(of: query.relation, at: moment, through: fragment, allowsReplay: allowsReplay)
+            return try await past.rows(
+                of: query.relation, at: logPosition, through: fragment, allowsReplay: allowsReplay)
         } catch {
-            guard error.code == .relationUnknown, let heir, state.catalog.isReplanned(query.relation, as: heir) else {
+            guard error.code == .relationUnknown, let successor,
+                state.catalog.isReplanned(query.relation, as: successor)
+            else {
                 throw error
             }
             // `REPLAN` keeps no former version, but the new plan gives the same rows at every moment.
-            return try await past.rows(of: heir, at: moment, through: nil, allowsReplay: allowsReplay)
+            return try await past.rows(of: successor, at: logPosition, through: nil, allowsReplay: allowsReplay)
         }
     }
 
@@ -249,7 +258,7 @@ extension Coordinator {
 
     private func serving() throws(CoordinationError) -> Serving {
         try served.check()
-        guard seat.holdsLease, let serving: Serving = served.serving else {
+        guard membership.holdsLease, let serving: Serving = served.serving else {
             throw CoordinationError(.notReady, "this node has lost touch with the control log")
         }
         return serving
@@ -278,7 +287,7 @@ extension Coordinator {
     private func tokens(of relation: Relation) -> ResumeTokens {
         if knownTokens.catalogVersion != state.catalogVersion { knownTokens = (state.catalogVersion, [:]) }
         if let known: ResumeTokens = knownTokens.byRelation[relation.id] { return known }
-        // A version that a release has dropped serves until the switch takes effect. Its heir reads the same topics.
+        // A version that a release has dropped serves until the switch takes effect. Its successor reads the same topics.
         let made = ResumeTokens(for: relation, like: state.catalog[named: relation.name]?.id, state)
         knownTokens.byRelation[relation.id] = made
         return made
@@ -289,7 +298,8 @@ extension Coordinator {
     /// It also keeps the epochs at which expectations hold views, for the comparison at the end of a hold.
     private func pin(_ serving: Serving) -> PinnedEpoch {
         releasePins()
-        let pin = PinnedEpoch(serving.moment, time: WallClock.microseconds, holds: serving.holds, allowsReplay: false)
+        let pin = PinnedEpoch(
+            serving.logPosition, time: WallClock.microseconds, holds: serving.holds, allowsReplay: false)
         let epoch: Epoch =
             serving.holds.filter { $0.isKept && !$0.isOfDeadLetters }.map(\.since.epoch).min() ?? serving.epoch
         served.pin(epoch)

@@ -7,10 +7,10 @@ struct Timeline: Sendable {
     let context: NodeContext
     let state: ControlState
 
-    /// The moment of an epoch, and when it began.
+    /// The log position of an epoch, and when it began.
     ///
     /// - Throws: `refused` if neither its record nor a snapshot of it is kept.
-    func moment(of epoch: Epoch) async throws(CoordinationError) -> (moment: Moment, time: Int64) {
+    func logPosition(of epoch: Epoch) async throws(CoordinationError) -> (logPosition: LogPosition, time: Int64) {
         let bounds: PartitionBounds = try await bounds()
         var (low, high): (Int64, Int64) = (bounds.earliest, bounds.end)
         var oldest: Epoch?
@@ -26,7 +26,7 @@ struct Timeline: Sendable {
                     break
                 }
                 let frontier: Frontier = try await valid(record.frontier, of: record.controlVersion, at: found.time)
-                return (Moment(epoch: epoch, frontier: frontier, clock: record.clock), found.time)
+                return (LogPosition(epoch: epoch, frontier: frontier, clock: record.clock), found.time)
             }
             if found.epoch < epoch { low = middle + 1 } else { (high, oldest) = (middle, found.epoch) }
         }
@@ -34,7 +34,7 @@ struct Timeline: Sendable {
             let stored: Frontier = Frontier(token: snapshot.frontier)
         {
             let frontier: Frontier = try await valid(stored, of: snapshot.controlVersion, at: snapshot.time)
-            return (Moment(epoch: epoch, frontier: frontier, clock: snapshot.clock), snapshot.time)
+            return (LogPosition(epoch: epoch, frontier: frontier, clock: snapshot.clock), snapshot.time)
         }
         throw CoordinationError(
             .refused,
@@ -63,7 +63,7 @@ struct Timeline: Sendable {
     /// The records of these topics that were appended up to a time.
     ///
     /// - Throws: `refused` if that is no longer known.
-    func moment(at time: Int64, of lineage: Lineage) async throws(CoordinationError) -> Moment {
+    func logPosition(at time: Int64, of lineage: Lineage) async throws(CoordinationError) -> LogPosition {
         var frontier: Frontier = Frontier()
         for topic in lineage.topics {
             // Only epochs say how far a file or a topic of others was read.
@@ -91,14 +91,14 @@ struct Timeline: Sendable {
                 )
             }
         }
-        return Moment(epoch: .min, frontier: frontier, clock: time)
+        return LogPosition(epoch: .min, frontier: frontier, clock: time)
     }
 
     /// The frontier of the last epoch that began up to a time.
     private func epoch(at time: Int64, for topic: ControlState.Topic) async throws(CoordinationError) -> Frontier {
         guard time >= topic.createdTime else { return Frontier() }
         let end: Int64 = try await context.once { () async throws(LogError) in
-            try await context.log.offset(PlatformTopic.epochs, atOrAfter: time + 1)
+            try await context.log.offset(SystemTopic.epochs, atOrAfter: time + 1)
         }
         if let record: EpochRecord = try await last(below: end) { return record.frontier }
         if try await bounds().earliest == 0 { return Frontier() }
@@ -124,16 +124,16 @@ struct Timeline: Sendable {
 
     private func bounds() async throws(CoordinationError) -> PartitionBounds {
         let all: [TopicPartition: PartitionBounds] = try await context.once { () async throws(LogError) in
-            try await context.log.bounds([PlatformTopic.epochs])
+            try await context.log.bounds([SystemTopic.epochs])
         }
-        return all[PlatformTopic.epochs] ?? PartitionBounds(earliest: 0, end: 0)
+        return all[SystemTopic.epochs] ?? PartitionBounds(earliest: 0, end: 0)
     }
 
     /// The first epoch from an offset on. nil if there is none, or if it was deleted just now.
     private func record(from offset: Int64) async throws(CoordinationError) -> Found? {
         let batches: [RecordBatch]
         do throws(LogError) {
-            batches = try await context.log.read(PlatformTopic.epochs, from: offset, bytesMax: 1)
+            batches = try await context.log.read(SystemTopic.epochs, from: offset, bytesMax: 1)
         } catch {
             if error.code == .offsetOutOfRange { return nil }
             throw CoordinationError(error)

@@ -53,12 +53,12 @@ package struct TokenSigner: Sendable {
     func signer(for rights: Rights?) async throws(CoordinationError) -> TokenSigner? {
         guard let rights, !rights.mayDoAll else { return nil }
         if key == nil {
-            try await context.createTopic(PlatformTopic.tokenKey.topic)
+            try await context.createTopic(SystemTopic.tokenKey.topic)
             key = try await firstRecord() ?? key
         }
         if key == nil {
             let random: [UInt8] = (0..<32).map { _ in UInt8.random(in: .min ... .max) }
-            _ = try await control.append(random, to: PlatformTopic.tokenKey)
+            _ = try await control.append(random, to: SystemTopic.tokenKey)
             key = try await firstRecord()
         }
         guard let key else { throw CoordinationError(.notReady, "the key for tokens is not in the log yet; try again") }
@@ -67,7 +67,7 @@ package struct TokenSigner: Sendable {
 
     private func firstRecord() async throws(CoordinationError) -> [UInt8]? {
         let batches: [RecordBatch] = try await context.retrying { () async throws(LogError) in
-            try await context.log.last(Self.recordsMax, of: PlatformTopic.tokenKey)
+            try await context.log.last(Self.recordsMax, of: SystemTopic.tokenKey)
         }
         return batches.first?.records.records.first?.value
     }

@@ -3,19 +3,19 @@ package import Dataflow
 internal import Log
 internal import Logging
 
-extension Coordinator {
+extension NodeRuntime {
     /// Computes a materialized view or a table with a key anew, and compares its rows at one epoch. Compares a source or
     /// a sink with its other side.
     ///
     /// - Throws: `timeout` if the task is cancelled.
     package func verify(_ id: RelationID, repairs: Bool = false) async throws(CoordinationError) -> Verification {
-        guard let relation: Relation = control.state.catalog[id], relation.kind == .sink || hasCounterpart(relation)
+        guard let relation: Relation = control.state.catalog[id], relation.kind == .sink || hasRemoteSide(relation)
         else {
             return try await verifications.verify(id)
         }
         let replayed: Verification? = relation.hasShards ? try await verifications.verify(id) : nil
         if let replayed, replayed.result == .differs { return replayed }
-        var found: Verification = await compareWithCounterpart(relation, repairs: repairs, orElse: replayed)
+        var found: Verification = await compareWithRemote(relation, repairs: repairs, orElse: replayed)
         guard !Task.isCancelled else { throw CoordinationError(.timeout, "nobody waits for the comparison any more") }
         if let replayed, let note: String = replayed.note {
             found.note = (found.note.map { $0 + "; " } ?? "") + note
@@ -45,11 +45,11 @@ extension Coordinator {
     private var running: [RelationID: Verification] = [:]
     /// Of sources and sinks with their other sides.
     private var compared: [RelationID: Verification] = [:]
-    /// A replay takes memory and processors, so one runs at a time.
+    /// A replay takes memory and CPUs, so one runs at a time.
     private nonisolated let line: WaitingLine = WaitingLine()
 
     /// How many vnodes one turn in the background compares.
-    private static var turnVNodes: Int { VNode.count / 16 }
+    private static var vnodesPerRound: Int { VNode.count / 16 }
     /// How often a comparison begins again because the cluster or its snapshots have changed.
     private static let triesMax: Int = 4
 
@@ -125,7 +125,7 @@ extension Coordinator {
             guard let id: RelationID = open.last else { return .after(interval) }
             var next: Verification = found ?? Verification(view: owner.state.catalog.name(of: id))
             try await owner.compare(
-                id, next.vnodes..<min(next.vnodes + Verifications.turnVNodes, VNode.count), into: &next)
+                id, next.vnodes..<min(next.vnodes + Verifications.vnodesPerRound, VNode.count), into: &next)
             let isDone: Bool = next.result == .unchecked || next.vnodes >= VNode.count
             if isDone || next.differingRows > found?.differingRows ?? 0 { _ = owner.finish(id, next) }
             found = isDone ? nil : next
@@ -178,7 +178,7 @@ extension Coordinator {
                     width /= 2
                 } else if [.superseded, .relationUnknown].contains(error.code), tries < Self.triesMax {
                     tries += 1
-                    await Doorbell().wait(atMost: .milliseconds(250 * tries))
+                    await AsyncSignal().wait(atMost: .milliseconds(250 * tries))
                 } else {
                     (found.result, found.note) = (.unchecked, error.message)
                     return
@@ -188,10 +188,10 @@ extension Coordinator {
     }
 
     /// nil if the view must be computed whole. So it is if it begins with a snapshot, which has all vnodes.
-    private func cut(of id: RelationID, _ vnodes: Range<Int>) -> VNodeCut? {
+    private func cut(of id: RelationID, _ vnodes: Range<Int>) -> VNodeSlice? {
         guard vnodes.count < VNode.count, let node: OperatorID = state.catalog[id]?.node, !state.readsCutTable(id)
         else { return nil }
-        return VNodeCut(state.feeders { $0.id == node }, output: node, vnodes: vnodes)
+        return VNodeSlice(state.feeders { $0.id == node }, output: node, vnodes: vnodes)
     }
 
     private func compare(_ id: RelationID, _ vnodes: Range<Int>, after before: Verification)
@@ -204,11 +204,11 @@ extension Coordinator {
         guard serving.hasSeen(serving.epoch, of: id) else {
             throw CoordinationError(.notReady, state.suspension(of: id) ?? "it is being built")
         }
-        let cut: VNodeCut? = cut(of: id, vnodes)
+        let cut: VNodeSlice? = cut(of: id, vnodes)
         running[id] = before
         defer { running[id] = nil }
-        let room: MemoryBudget.Share = context.configuration.memory.share(.queries)
-        defer { room.set(0) }
+        let reservation: MemoryBudget.Share = context.configuration.memory.share(.queries)
+        defer { reservation.set(0) }
         // The served rows come first, so that no shard has to keep their epoch for long.
         served.pin(serving.epoch)
         let own: [Delta]
@@ -217,13 +217,13 @@ extension Coordinator {
             own = try await Self.rows(of: id, types, cut?.rows, in: serving.group, asOf: serving.epoch)
         }
         // The comparison needs as much again.
-        guard room.set(2 * own.reduce(0) { $0 + $1.byteCount }) else {
-            throw CoordinationError(.tooLarge, room.refusal("comparing the rows of \(relation.name)"))
+        guard reservation.set(2 * own.reduce(0) { $0 + $1.byteCount }) else {
+            throw CoordinationError(.tooLarge, reservation.refusal("comparing the rows of \(relation.name)"))
         }
         var found: Verification = before
         PluginPurity.beginCheck()
         defer { PluginPurity.endCheck() }
-        let result: ReplayWorkers = try await replay(id, only: cut, until: serving.moment, noting: &found)
+        let result: ReplayWorkers = try await replay(id, only: cut, until: serving.logPosition, noting: &found)
         let computed: [Delta] = try await Self.rows(of: id, types, cut?.rows, in: result.group(), asOf: result.epoch)
         found = await Self.comparing(own, computed, types, of: relation, found)
         (found.epoch, found.vnodes) = (serving.epoch, cut == nil ? VNode.count : vnodes.upperBound)
@@ -254,7 +254,9 @@ extension Coordinator {
     }
 
     /// From the log alone. If that lacks records, from the oldest snapshot, because the least is then taken on trust.
-    private func replay(_ id: RelationID, only cut: VNodeCut?, until moment: Moment, noting found: inout Verification)
+    private func replay(
+        _ id: RelationID, only cut: VNodeSlice?, until logPosition: LogPosition, noting found: inout Verification
+    )
         async throws(CoordinationError) -> ReplayWorkers
     {
         let starts = ReplayStarts(of: [id], state)
@@ -263,14 +265,15 @@ extension Coordinator {
         if let table: RelationID = starts.cutTable {
             guard cut == nil else { throw CoordinationError(.superseded, "records were deleted meanwhile") }
             let reason: String = "the first records of \"\(state.catalog.name(of: table))\" were deleted"
-            guard let first: SnapshotManifest = starts.snapshots.first(where: { starts.leads(from: $0, to: moment) })
+            guard
+                let first: SnapshotManifest = starts.snapshots.first(where: { starts.leads(from: $0, to: logPosition) })
             else { throw CoordinationError(.refused, "\(reason), and no snapshot has the view yet") }
             start = .snapshot(first)
             found.snapshot = first.epoch
             found.note = "\(reason), so the snapshot of epoch \(first.epoch) was taken on trust"
         }
         return try await replays.run(
-            starts.nodes, from: start, until: moment, only: cut.map(Replay.Slice.vnodes) ?? .whole, own: [id],
+            starts.nodes, from: start, until: logPosition, only: cut.map(Replay.Slice.vnodes) ?? .whole, own: [id],
             for: Replays.Use(reader: "VERIFY", subject: "the earlier rows of \(found.view)")
         ) { running[id]?.progress = $0 }
     }

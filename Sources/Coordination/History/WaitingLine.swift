@@ -3,23 +3,23 @@ internal import Synchronization
 
 /// Lets one task work at a time, in the order in which they came.
 final class WaitingLine: Sendable {
-    private let line: Mutex<[Doorbell]> = Mutex([])
+    private let line: Mutex<[AsyncSignal]> = Mutex([])
 
     func serve<Value: Sendable>(
         _ work: () async throws(CoordinationError) -> Value
     ) async throws(CoordinationError) -> Value {
-        let bell: Doorbell = Doorbell()
-        line.withLock { $0.append(bell) }
+        let signal: AsyncSignal = AsyncSignal()
+        line.withLock { $0.append(signal) }
         defer {
-            let first: Doorbell? = line.withLock { line in
-                line.removeAll { $0 === bell }
+            let first: AsyncSignal? = line.withLock { line in
+                line.removeAll { $0 === signal }
                 return line.first
             }
-            first?.ring()
+            first?.notify()
         }
-        while line.withLock({ $0.first !== bell }) {
+        while line.withLock({ $0.first !== signal }) {
             guard !Task.isCancelled else { throw CoordinationError(.timeout, "nobody waits for the rows any more") }
-            await bell.wait()
+            await signal.wait()
         }
         return try await work()
     }

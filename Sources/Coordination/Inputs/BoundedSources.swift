@@ -9,7 +9,7 @@ internal import Logging
     let control: ControlLog
     let generation: CurrentGeneration
     let served: Served
-    let outside: OutsideTopics
+    let outside: ExternalTopics
     let connectors: SourceTasks
 
     private var state: ControlState { control.state }

@@ -32,7 +32,7 @@ package struct CoveredPositions: Hashable, Sendable {
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// The positions that the epoch with this frontier covers, for the sources under `relations`. Calls for the same
     /// frontier and sources share their work. Pass the result through ``CoveredPositions/shown(to:)`` for each client.
     package nonisolated func positions(coveredBy frontier: Frontier, under relations: [RelationID]) async

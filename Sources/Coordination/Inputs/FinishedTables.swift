@@ -55,7 +55,7 @@ struct FinishedTables {
     static func readsFilesOnce(_ id: RelationID, _ state: ControlState) -> Bool {
         guard let table: TableSchema = state.catalog[id]?.schema, table.readsFilesOnce else { return false }
         return state.topics[table.topic]?.tables.contains {
-            $0.schema.followsFiles && state.catalog[$0.schema.id]?.standby == nil
+            $0.schema.followsFiles && state.catalog[$0.schema.id]?.inactive == nil
         } != true
     }
 

@@ -59,12 +59,12 @@ private struct QuietPartitions {
     /// Each partition's watermark at the last look, and for how many looks its own records have not moved it.
     private var seen: [(watermark: Int64, looks: Int64)] = []
 
-    /// - Parameter patience: after so many looks, a partition is quiet.
+    /// - Parameter timeout: after so many looks, a partition is quiet.
     /// - Returns: the time that all others have reached, and the partitions that are behind it.
-    mutating func look(at watermarks: [Int64], patience: Int64) -> (time: Int64, partitions: [Int]) {
+    mutating func look(at watermarks: [Int64], timeout: Int64) -> (time: Int64, partitions: [Int]) {
         if seen.count != watermarks.count { seen = watermarks.map { _ in (.min, 0) } }
         seen = zip(seen, watermarks).map { $1 > $0.watermark ? ($1, 0) : ($0.watermark, $0.looks + 1) }
-        let time: Int64 = seen.filter { $0.looks < patience }.map(\.watermark).min() ?? watermarks.max() ?? .min
+        let time: Int64 = seen.filter { $0.looks < timeout }.map(\.watermark).min() ?? watermarks.max() ?? .min
         for partition in seen.indices { seen[partition].watermark = max(seen[partition].watermark, time) }
         return (time, watermarks.indices.filter { watermarks[$0] < time })
     }
@@ -106,7 +106,7 @@ private struct QuietPartitions {
             let tables: [TableSchema] = topic.tables.map(\.schema).filter {
                 $0.lateTime != nil && isJudgedByOwnTimes($0, topic)
             }
-            for same in Dictionary(grouping: tables, by: RecordMark.column).values { await raise(same, topic) }
+            for same in Dictionary(grouping: tables, by: RecordMarker.column).values { await raise(same, topic) }
         }
         let partners = partnersOfTables(control.state, FinishedTables.partners)
         finished.keep(only: partners)
@@ -145,7 +145,7 @@ private struct QuietPartitions {
         guard let floor: Floor = read.compactMap({ Floor($0, passesIdle: passesIdle) }).min(by: { $0.time < $1.time }),
             passesIdle || floor != known[id]?.appended
         else { return }
-        let mark: RecordMark = .floor(column: RecordMark.column(of: tables[0]), time: floor.time)
+        let mark: RecordMarker = .floor(column: RecordMarker.column(of: tables[0]), time: floor.time)
         if await append(mark, to: floor.partitions, of: topic) { known[id]?.appended = floor }
     }
 
@@ -158,11 +158,11 @@ private struct QuietPartitions {
             return quiet[table.id] = nil
         }
         // There is a look each second.
-        let patience: Int64 = table.options["idle_timeout"] == nil ? 1 : max(1, table.idleTimeout / 1_000_000)
+        let timeout: Int64 = table.options["idle_timeout"] == nil ? 1 : max(1, table.idleTimeout / 1_000_000)
         let (time, behind): (Int64, [Int]) = quiet[table.id, default: QuietPartitions()].look(
-            at: read.map { $0.watermark ?? .min }, patience: patience)
+            at: read.map { $0.watermark ?? .min }, timeout: timeout)
         guard !behind.isEmpty else { return }
-        _ = await append(.reach(column: RecordMark.column(of: table), time: time), to: behind, of: topic)
+        _ = await append(.reach(column: RecordMarker.column(of: table), time: time), to: behind, of: topic)
     }
 
     /// Lets a table that has finished follow the tables that it is combined with.
@@ -192,14 +192,14 @@ private struct QuietPartitions {
         guard table.eventTime != nil, let topic = control.state.topics[table.topic], topic.plan.origin.isStored,
             isJudgedByOwnTimes(table, topic)
         else { return false }
-        let column: UInt64 = RecordMark.column(of: table)
-        let mark: RecordMark =
+        let column: UInt64 = RecordMarker.column(of: table)
+        let mark: RecordMarker =
             table.primaryKey.isEmpty ? .floor(column: column, time: time) : .reach(column: column, time: time)
         return await append(mark, to: Array(0..<topic.partitionCount), of: topic)
     }
 
     /// Returns whether it was appended.
-    private func append(_ mark: RecordMark, to partitions: [Int], of topic: ControlState.Topic) async -> Bool {
+    private func append(_ mark: RecordMarker, to partitions: [Int], of topic: ControlState.Topic) async -> Bool {
         // A mark can make the rows late that a COMMIT has just judged, so it waits as a push does.
         await gates.enter(topic.plan.name)
         var end: Frontier?

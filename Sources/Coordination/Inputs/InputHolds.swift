@@ -24,7 +24,7 @@ struct InputHolds {
         var expires: ContinuousClock.Instant
         /// The change that is being made under it. Until that ends, the hold lasts even if its holder goes.
         var change: Change?
-        let fixed = Doorbell()
+        let fixed = AsyncSignal()
     }
 
     /// How long a hold lasts without a word from its holder.
@@ -46,8 +46,8 @@ struct InputHolds {
 
     func limit(of holder: UInt64) -> Frontier? { holds[holder]?.limit }
 
-    /// The returned bell rings when the limit is fixed.
-    mutating func begin(_ holder: UInt64, topics: Set<String>) -> Doorbell {
+    /// The returned signal is notified when the limit is fixed.
+    mutating func begin(_ holder: UInt64, topics: Set<String>) -> AsyncSignal {
         let hold = Hold(topics: topics, expires: .now + Self.lease)
         holds[holder] = hold
         return hold.fixed
@@ -88,7 +88,7 @@ struct InputHolds {
         for holder in new {
             guard let hold: Hold = holds[holder] else { continue }
             holds[holder]?.limit = covered.merging(Frontier(ends)).part(of: hold.topics)
-            hold.fixed.ring()
+            hold.fixed.notify()
         }
     }
 }

@@ -12,7 +12,7 @@ internal import Reading
 @NodeActor struct PhaseWriter {
     let context: NodeContext
     let control: ControlLog
-    let seat: NodeSeat
+    let membership: NodeMembership
     let appends: Appends
     let tasks: SourceTasks
 
@@ -45,18 +45,18 @@ internal import Reading
         }
     }
 
-    private func unwrittenPhases(of task: SourceTasks.OwnPhases) -> [String: SourcePhase] {
+    private func unwrittenPhases(of task: SourceTasks.LocalPhases) -> [String: SourcePhase] {
         task.phases.byTopic.filter { topic, phase in
             !phase.isComplete && control.state.topics[topic]?.phase(ofTask: task.index) != phase
         }
     }
 
-    private func write(_ task: SourceTasks.OwnPhases) async throws(CoordinationError) {
+    private func write(_ task: SourceTasks.LocalPhases) async throws(CoordinationError) {
         var steps: [ControlRecord.Phases.Step] = []
         for member in task.group.members {
             guard let phase: SourcePhase = task.phases.byTopic[member.schema.topic],
                 let topic: ControlState.Topic = control.state.topics[member.schema.topic],
-                topic.createdVersion == member.createdVersion, isNews(phase, of: task, in: topic)
+                topic.createdVersion == member.createdVersion, isChange(phase, of: task, in: topic)
             else { continue }
             let ends: [Int64]? = phase.isComplete ? try await ends(of: topic, forTask: task.index) : nil
             steps.append(ControlRecord.Phases.Step(topic, phase: phase, ends: ends))
@@ -65,7 +65,7 @@ internal import Reading
         for start in stride(from: 0, to: steps.count, by: Self.stepsMax) {
             let record = ControlRecord.Phases(
                 task: task.index, of: task.group.taskCount, steps: Array(steps[start...].prefix(Self.stepsMax)),
-                author: seat.own?.incarnation)
+                author: membership.own?.incarnation)
             offset = try await control.decide(.phases(record))
         }
         // The task waits to append the later changes of its other tables.
@@ -74,7 +74,8 @@ internal import Reading
         }
     }
 
-    private func isNews(_ phase: SourcePhase, of task: SourceTasks.OwnPhases, in topic: ControlState.Topic) -> Bool {
+    private func isChange(_ phase: SourcePhase, of task: SourceTasks.LocalPhases, in topic: ControlState.Topic) -> Bool
+    {
         let written: SourcePhase = topic.phase(ofTask: task.index)
         if task.index == 0, phase.isComplete, topic.awaitsFirstLoad {
             return (1..<task.group.taskCount).allSatisfy { topic.phase(ofTask: $0).isComplete }
@@ -103,11 +104,12 @@ internal import Reading
     private func waitUntilMembersHave(_ offset: Int64) async {
         let end: ContinuousClock.Instant = .now + Self.spreadTimeMax
         while .now < end, !Task.isCancelled, context.cluster != nil,
-            control.state.cluster.lives.contains(where: { life in
-                life.node != seat.own && seat.membership?[life.node.name]?.vitals.controlVersion ?? -1 < offset
+            control.state.cluster.registrations.contains(where: { registration in
+                registration.node != membership.own
+                    && membership.gossip?[registration.node.name]?.vitals.controlVersion ?? -1 < offset
             })
         {
-            await Doorbell().wait(atMost: .milliseconds(20))
+            await AsyncSignal().wait(atMost: .milliseconds(20))
         }
     }
 }

@@ -31,7 +31,7 @@ struct PositionedSources: Sendable {
     /// The ids of the sources that a client means by a name: that of a connection, or of a table.
     private var named: [String: Set<String>] = [:]
     /// The forms of positions that the sources with each name understand. nil stands for any name.
-    private var forms: [String?: Set<OutsidePosition.Form>] = [:]
+    private var forms: [String?: Set<ExternalPosition.Form>] = [:]
 
     init(_ state: ControlState, _ connectors: ConnectorRegistry) {
         func source(_ id: String, _ table: TableSchema) -> Source? {
@@ -79,7 +79,7 @@ struct PositionedSources: Sendable {
     /// What a reader of these tables waits for at each of their sources.
     func goals(of wanted: WantedWrites, for tables: [TableSchema]) throws(WaitFailure) -> [(Use, SourceGoal)] {
         let uses = uses(of: tables)
-        var positions: [String: [OutsidePosition]] = [:]
+        var positions: [String: [ExternalPosition]] = [:]
         for item in wanted.positions {
             let form = item.position.form
             guard forms[item.name]?.contains(form) == true else { throw .noSource(form, name: item.name) }

@@ -29,15 +29,16 @@ package struct SourceRequest: Hashable, Sendable, Codable {
 @NodeActor final class SourcePositions {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let served: Served
     private let tasks: SourceTasks
     private var index = ByCatalog<PositionedSources>()
     /// For external tables, by their topics' names in frontiers. They have no task, so each node asks for itself.
     private var questions: [String: SourceQuestions] = [:]
     /// The last question about an epoch's position, by topics.
-    private var marks: [[String]: (frontier: Frontier, time: ContinuousClock.Instant, mark: Task<SourceMark?, Never>)] =
-        [:]
+    private var marks:
+        [[String]: (frontier: Frontier, time: ContinuousClock.Instant, mark: Task<SourceOffsets?, Never>)] =
+            [:]
 
     /// How often a reader asks a task that is not ready, and looks whether a task has moved.
     private static let retryInterval = Duration.milliseconds(50)
@@ -45,10 +46,12 @@ package struct SourceRequest: Hashable, Sendable, Codable {
     private static let markTime = Duration.seconds(1)
     private static let callTimeMax = Duration.seconds(3_600)
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, served: Served, tasks: SourceTasks) {
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, served: Served, tasks: SourceTasks
+    ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.served = served
         self.tasks = tasks
         served.relationsChanged.listen(self) { positions, _ in positions.forgetDropped() }
@@ -111,7 +114,7 @@ package struct SourceRequest: Hashable, Sendable, Codable {
             guard case .obstacle(let obstacle) = answer else { return .failure(.noEpoch) }
             // A try that the deadline has cut short says less than the one before it.
             if .now < deadline || last == nil || obstacle.kind != .unanswered { last = obstacle }
-            if !obstacle.isFinal { await Doorbell().wait(atMost: min(Self.retryInterval, deadline - .now)) }
+            if !obstacle.isFinal { await AsyncSignal().wait(atMost: min(Self.retryInterval, deadline - .now)) }
             if obstacle.isFinal || .now >= deadline || Task.isCancelled {
                 let reason = last ?? obstacle
                 let table = use.tables.first { $0.topic == reason.topic } ?? use.tables[0]
@@ -165,17 +168,17 @@ package struct SourceRequest: Hashable, Sendable, Codable {
         return covered
     }
 
-    private func mark(coveredBy frontier: Frontier, _ use: PositionedSources.Use) async -> SourceMark? {
+    private func mark(coveredBy frontier: Frontier, _ use: PositionedSources.Use) async -> SourceOffsets? {
         if let topic = use.source.external {
             guard let outside = topic.plan.origin.outside as? any PositionedTopic else { return nil }
-            return SourceMark(offsets: zip(outside.starts, topic.partitions).map { UInt64($0 + frontier[$1]) })
+            return SourceOffsets(offsets: zip(outside.starts, topic.partitions).map { UInt64($0 + frontier[$1]) })
         }
         let topics = use.topics
         if let known = marks[topics], known.frontier == frontier, .now < known.time + Self.markTime {
             return await known.mark.value
         }
-        let asking = Task { () -> SourceMark? in
-            var joined: SourceMark?
+        let asking = Task { () -> SourceOffsets? in
+            var joined: SourceOffsets?
             for task in 0..<use.source.taskCount {
                 let question = SourceQuestion.mark(coveredBy: frontier.part(of: topics))
                 guard case .mark(var mark) = await ask(question, use, task: task, within: Self.markTime) else {
@@ -211,7 +214,7 @@ package struct SourceRequest: Hashable, Sendable, Codable {
         guard let actors = context.cluster?.actors else { return await answer(request) }
         let name = group.name(ofTask: task)
         guard let node = node(running: name) else { return .obstacle(SourceObstacle(.starting)) }
-        guard node != seat.own else { return await answer(request) }
+        guard node != membership.own else { return await answer(request) }
         return await withTaskGroup(of: SourceAnswer.self) { calls in
             calls.addTask {
                 do throws(CoordinationError) {
@@ -223,7 +226,7 @@ package struct SourceRequest: Hashable, Sendable, Codable {
             // A frozen node never answers, but loses its tasks.
             calls.addTask {
                 repeat {
-                    await Doorbell().wait(atMost: Self.retryInterval)
+                    await AsyncSignal().wait(atMost: Self.retryInterval)
                 } while await self.node(running: name) == node && !Task.isCancelled
                 return .obstacle(SourceObstacle(.starting))
             }
@@ -242,7 +245,7 @@ package struct SourceRequest: Hashable, Sendable, Codable {
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// Waits until this node serves an epoch that has the wanted writes to the tables under `relations`, and returns it.
     package nonisolated func epoch(
         covering wanted: WantedWrites, under relations: [RelationID], until deadline: ContinuousClock.Instant

@@ -8,7 +8,7 @@ internal import Logging
 @NodeActor final class SourceTasks {
     let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generation: CurrentGeneration
     private let served: Served
     private var tasks: [Key: Placed] = [:]
@@ -23,14 +23,14 @@ internal import Logging
     var holds: Holds
     /// The positions that this node has looked at, by source.
     private var watched: [String: PositionLog] = [:]
-    private let aides: SourceAides
+    private let auxiliaryTasks: AuxiliaryTasks
     /// The sources that copy tables, and whose tasks run on other nodes.
     private var elsewhere: [SourceGroup] = []
     var newTableProblems: [String] = []
-    /// Rings when other connectors must run.
-    private nonisolated let bell = Doorbell()
-    /// Rings when the phases of this node's tasks may differ from those in the control log.
-    nonisolated let phasesChanged = Doorbell()
+    /// Notified when other connectors must run.
+    private nonisolated let signal = AsyncSignal()
+    /// Notified when the phases of this node's tasks may differ from those in the control log.
+    nonisolated let phasesChanged = AsyncSignal()
     var completeness = Completeness()
 
     /// From here on, the status warns. PostgreSQL keeps about so much anyway.
@@ -58,16 +58,17 @@ internal import Logging
     }
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
+        served: Served
     ) {
-        (self.context, aides) = (context, SourceAides(context))
+        (self.context, auxiliaryTasks) = (context, AuxiliaryTasks(context))
         holds = context.configuration.holds
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.served = served
         served.relationsChanged.listen(self) { connectors, _ in connectors.update() }
-        seat.events.listen(self) { connectors, event in
+        membership.events.listen(self) { connectors, event in
             if event == .adopted || event == .read || event == .ended { connectors.update() }
         }
         control.accepted.listen(self) { connectors, accepted in
@@ -78,7 +79,7 @@ internal import Logging
                 connectors.noteChange()
             case .phases, .state:
                 connectors.completeness.noteChange()
-                connectors.phasesChanged.ring()
+                connectors.phasesChanged.notify()
             default: break
             }
         }
@@ -102,7 +103,7 @@ internal import Logging
 
     private func noteChange() {
         isOutdated = true
-        bell.ring()
+        signal.notify()
     }
 
     /// Why an operator must let a source begin. nil if nobody need.
@@ -123,7 +124,7 @@ internal import Logging
     func update() {
         (isOutdated, elsewhere) = (false, [])
         var wanted: [Key: Placed] = [:]
-        let own: Set<String>? = seat.ownTasks
+        let own: Set<String>? = membership.ownTasks
         for var group in state.sourceGroups {
             for place in group.members.indices {
                 group.members[place].schema = state.withUse(group.members[place].schema)
@@ -172,8 +173,8 @@ internal import Logging
         }
         tasks = wanted
         noteFailures()
-        bell.ring()
-        phasesChanged.ring()
+        signal.notify()
+        phasesChanged.notify()
     }
 
     private func connector(_ key: Key, _ start: SourceStart) -> Connector {
@@ -207,7 +208,7 @@ internal import Logging
     // MARK: Phases
 
     /// What one of this node's tasks says about its tables.
-    struct OwnPhases {
+    struct LocalPhases {
         let group: SourceGroup
         let index: Int
         /// nil while the task is paused or held.
@@ -215,8 +216,8 @@ internal import Logging
         let phases: TaskPhases
     }
 
-    func ownPhases() async -> [OwnPhases] {
-        var found: [OwnPhases] = []
+    func ownPhases() async -> [LocalPhases] {
+        var found: [LocalPhases] = []
         for (key, task) in tasks {
             guard let first: SourceGroup.Member = task.group.members.first else { continue }
             let topics: [String] = task.group.members.map(\.schema.topic)
@@ -227,7 +228,7 @@ internal import Logging
             } else {
                 for topic in topics { phases.byTopic[topic] = .stopped }
             }
-            found.append(OwnPhases(group: task.group, index: key.index, connector: task.connector, phases: phases))
+            found.append(LocalPhases(group: task.group, index: key.index, connector: task.connector, phases: phases))
         }
         return found
     }
@@ -327,10 +328,10 @@ internal import Logging
                 for release in state.catalog.releases.pending where release.digest == table.topic {
                     status.notes = (status.notes ?? []) + [release.note ?? ""]
                 }
-                if let bytes: Int64 = aides.heldBytes[key.source] {
+                if let bytes: Int64 = auxiliaryTasks.heldBytes[key.source] {
                     status.behind = SourceLag(microseconds: status.behind?.microseconds, heldBytes: bytes)
                 }
-                (status.node, status.task) = (seat.own?.name.text, task.group.taskCount > 1 ? key.index : nil)
+                (status.node, status.task) = (membership.own?.name.text, task.group.taskCount > 1 ? key.index : nil)
                 found[table.id, default: []].append(status)
             }
         }
@@ -341,14 +342,14 @@ internal import Logging
         group.members.first.map { context.connectors.copiesTables($0.schema) } == true
     }
 
-    private func jobsOfAides() async -> [SourceAides.Job] {
-        var jobs: [SourceAides.Job] = []
-        if let name: String = seat.own?.name.text {
-            jobs = elsewhere.map { SourceAides.Job(group: $0, helper: name) }
+    private func jobsOfAuxiliaryTasks() async -> [AuxiliaryTasks.Job] {
+        var jobs: [AuxiliaryTasks.Job] = []
+        if let name: String = membership.own?.name.text {
+            jobs = elsewhere.map { AuxiliaryTasks.Job(group: $0, helper: name) }
         }
         for task in tasks.values where copiesTables(task.group) && !holds.isDrill {
             if await task.connector?.status.isFailing != false {
-                jobs.append(SourceAides.Job(group: task.group, helper: nil))
+                jobs.append(AuxiliaryTasks.Job(group: task.group, helper: nil))
             }
         }
         return jobs
@@ -381,7 +382,7 @@ internal import Logging
     /// server's disk.
     func warnings() async -> [String] {
         var found: [String] = newTableProblems + state.catalog.releases.pending.compactMap(\.note)
-        for (source, bytes) in aides.heldBytes where bytes >= Self.heldBytesMax {
+        for (source, bytes) in auxiliaryTasks.heldBytes where bytes >= Self.heldBytesMax {
             found.append(
                 "the source \"\(state.name(ofTask: source))\" does not read, so its server keeps \(bytes >> 20) MiB of its log, and more with each write: resume or drop the sources of its connection"
             )
@@ -400,7 +401,7 @@ internal import Logging
     /// Runs the connectors, each in its own task, until the task is cancelled.
     func run() async {
         await withDiscardingTaskGroup { group in
-            group.addTask { await self.aides.run { await self.jobsOfAides() } }
+            group.addTask { await self.auxiliaryTasks.run { await self.jobsOfAuxiliaryTasks() } }
             while !Task.isCancelled {
                 if isOutdated { update() }
                 for (key, task) in tasks where !task.hasBegun {
@@ -412,8 +413,8 @@ internal import Logging
                         await self.end(connector, key)
                     }
                 }
-                context.news.announce(.status)
-                await bell.wait()
+                context.eventBus.announce(.status)
+                await signal.wait()
             }
         }
     }
@@ -428,7 +429,7 @@ internal import Logging
         if tasks[key]?.connector === connector, tasks[key]?.failure == nil, left.remove(key.source) != nil {
             isOutdated = true
         }
-        bell.ring()
+        signal.notify()
     }
 
     /// The version of the last look, and the topics that were looked at since their source last had tables.

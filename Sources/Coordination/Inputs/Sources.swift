@@ -9,10 +9,10 @@ internal import Log
     private let control: ControlLog
     private let generation: CurrentGeneration
     private let ticks: Ticks
-    let outside: OutsideTopics
+    let outside: ExternalTopics
     private var followed = Followed()
     /// Where the log was at the last look.
-    private var mark = AppendMark()
+    private var mark = AppendCursor()
     /// The ends of stored partitions, as far as no committed epoch is known to cover them.
     private var ahead: [TopicPartition: Int64] = [:]
 
@@ -27,7 +27,7 @@ internal import Log
         /// The stored ones whose ends are not known yet.
         var new: Set<String> = []
 
-        /// A topic's ends are asked for again when this changes. Deleted records are not among the log's news.
+        /// A topic's ends are asked for again when this changes. Deleted records are not among the log's updates.
         struct Stored: Equatable {
             var partitionCount: Int = 1
             var createdVersion: Int64 = 0
@@ -39,7 +39,7 @@ internal import Log
             (catalogVersion, names, self.hasClock) = (state.catalogVersion, read, hasClock)
             let before: [String: Stored] = exchange(&stored, with: [:])
             stored.reserveCapacity(read.count + 1)
-            if hasClock { stored[PlatformTopic.clock.topic] = Stored() }
+            if hasClock { stored[SystemTopic.clock.topic] = Stored() }
             virtual = []
             for topic in state.orderedTopics where read.contains(topic.frontierName) {
                 if topic.plan.origin.isStored {
@@ -63,7 +63,7 @@ internal import Log
         self.control = control
         self.generation = generation
         self.ticks = ticks
-        outside = OutsideTopics(context, control: control, generation: generation)
+        outside = ExternalTopics(context, control: control, generation: generation)
     }
 
     private var state: ControlState { control.state }
@@ -72,11 +72,11 @@ internal import Log
     /// A generation begins, and has nothing open.
     func reset() {
         outside.reset()
-        (followed, mark, ahead) = (Followed(), AppendMark(), [:])
+        (followed, mark, ahead) = (Followed(), AppendCursor(), [:])
     }
 
     /// Opens the topics that the setup reads, unless they are open.
-    func open(_ setup: LaneSetup, _ group: WorkerGroup) async throws(CoordinationError) {
+    func open(_ setup: DataflowSetup, _ group: WorkerGroup) async throws(CoordinationError) {
         try await outside.open(setup, group)
     }
 
@@ -84,27 +84,29 @@ internal import Log
         try await outside.close(topics, group)
     }
 
-    /// Waits until there may be more to read, and finds it. `demand` rings when a reader waits for an epoch.
+    /// Waits until there may be more to read, and finds it. `demand` is notified when a reader waits for an epoch.
     ///
     /// - Throws: `indefinite` if it is unknown whether the log has a record of the next epoch.
-    func look(after wait: EpochDriver.Wait, demand: Doorbell) async throws(CoordinationError) -> EpochDriver.Look {
+    func look(after wait: EpochDriver.Wait, demand: AsyncSignal) async throws(CoordinationError)
+        -> EpochDriver.InputPoll
+    {
         if generation.epochWriter != nil { try await outside.recordMemos() }
         var offered: OfferedEpoch?
         switch wait {
         case .none: break
         case .rest(let time): await demand.wait(atMost: .microseconds(max(1, time - context.now)))
-        case .news:
+        case .updates:
             offered = offerEpoch()
             // A hold whose holder has gone must be found to have ended.
             if let wait = outside.wait ?? (generation.inputHolds.isEmpty ? nil : .seconds(1)) {
-                await generation.bell.wait(atMost: wait)
+                await generation.signal.wait(atMost: wait)
             } else {
-                await generation.bell.wait()
+                await generation.signal.wait()
             }
         case .until(let time):
             offered = offerEpoch()
             let limit = Duration.microseconds(max(1, time - context.now))
-            await generation.bell.wait(atMost: min(outside.wait ?? limit, limit))
+            await generation.signal.wait(atMost: min(outside.wait ?? limit, limit))
         }
         guard let recorded = try await offered?.withdraw() else {
             let newHolds: [UInt64] = generation.inputHolds.unfixed
@@ -116,11 +118,11 @@ internal import Log
                 let covered: Frontier = epochs.begun.frontier
                 generation.inputHolds.apply(to: &ends, covered: covered, fixing: newHolds)
             }
-            return EpochDriver.Look(ends: ends, paced: paced)
+            return EpochDriver.InputPoll(ends: ends, paced: paced)
         }
         mark = recorded.mark
         generation.epochLog = recorded.log
-        var look = EpochDriver.Look(ends: recorded.ends)
+        var look = EpochDriver.InputPoll(ends: recorded.ends)
         look.isRecorded = true
         return look
     }
@@ -166,15 +168,15 @@ internal import Log
                 && stopped[partition.topic] == nil
         }
         guard !followed.stored.isEmpty else { return }
-        // The news come after the ends of new topics, so that both together are one cut.
+        // The updates come after the ends of new topics, so that both together are one cut.
         if !new.isEmpty, new.count < followed.stored.count {
             ahead.merge(try await ends(stored: followed.partitions(of: new))) { $1 }
         }
-        let news = try await context.retrying { [mark] () async throws(LogError) in
+        let endOffsets = try await context.retrying { [mark] () async throws(LogError) in
             try await context.log.ends(since: mark)
         }
-        mark = news.mark
-        guard let ends: [TopicPartition: Int64] = news.ends, new.count < followed.stored.count else {
+        mark = endOffsets.mark
+        guard let ends: [TopicPartition: Int64] = endOffsets.ends, new.count < followed.stored.count else {
             return ahead = try await ends(stored: followed.partitions(of: followed.stored.keys))
         }
         for (partition, end) in ends where followed.stored[partition.topic] != nil && stopped[partition.topic] == nil {
@@ -199,7 +201,7 @@ internal import Log
     /// Stops the sources whose topics have lost their records. Returns false if there are none.
     private func stopMissing(_ partitions: [TopicPartition]) async -> Bool {
         var hasStopped = false
-        for (name, own) in Dictionary(grouping: partitions, by: \.topic) where !name.hasPrefix(PlatformTopic.prefix) {
+        for (name, own) in Dictionary(grouping: partitions, by: \.topic) where !name.hasPrefix(SystemTopic.prefix) {
             do throws(LogError) {
                 _ = try await context.log.bounds(own)
             } catch {

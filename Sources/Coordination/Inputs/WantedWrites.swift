@@ -7,7 +7,7 @@ package struct WantedWrites: Sendable {
     /// A position, and the connection or source that the client has named for it.
     package struct Position: Sendable {
         var name: String?
-        var position: OutsidePosition
+        var position: ExternalPosition
     }
 
     /// What the tokens of pushes and answers ask for.
@@ -26,7 +26,7 @@ package struct WantedWrites: Sendable {
             frontier = frontier.merging(token)
             return true
         }
-        guard let found = OutsidePosition.list(in: value) else { return false }
+        guard let found = ExternalPosition.list(in: value) else { return false }
         let name = cut.map { text[..<$0].split(whereSeparator: \.isWhitespace).joined(separator: " ") }
         positions += found.map { Position(name: name, position: $0) }
         return true
@@ -36,7 +36,7 @@ package struct WantedWrites: Sendable {
 /// Why a reader does not get the writes that it waits for.
 package enum WaitFailure: Error, Sendable {
     /// No source understands a position of this form, or none that has this name.
-    case noSource(OutsidePosition.Form, name: String?)
+    case noSource(ExternalPosition.Form, name: String?)
     /// A position without a name could belong to the servers of several of these tables.
     case ambiguous([(table: RelationID, name: String)])
     case source(RelationID, SourceObstacle)

@@ -48,16 +48,16 @@ extension Measures {
     }
 }
 
-extension Coordinator {
-    /// nil ends the reports of this asker.
-    package func report(_ calls: Measures.Calls?, by asker: ObjectIdentifier) {
+extension NodeRuntime {
+    /// nil ends the reports of this caller.
+    package func report(_ calls: Measures.Calls?, by caller: ObjectIdentifier) {
         // The reason may have an argument, which no erasure could take out of the output.
-        if let calls, calls.isDown, reports.calls[asker]?.isDown != true {
+        if let calls, calls.isDown, reports.calls[caller]?.isDown != true {
             context.logger.warning(
                 "a recorded function gets no answers, and its rows wait; dataprism.calls says why",
                 metadata: ["function": "\(control.state.catalog.name(of: calls.function))"])
         }
-        reports.calls[asker] = calls
+        reports.calls[caller] = calls
     }
 
     /// A copy that only tests a backup must not reach other systems.

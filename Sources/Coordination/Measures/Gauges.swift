@@ -15,14 +15,14 @@ struct Gauges {
         var connectors: [RelationID: ConnectorStatus]
         var paces: [RelationID: SinkReach]
         var isAlone: Bool
-        /// The views that were too slow for the main lane.
+        /// The views that were too slow for the main dataflow.
         var setAside: Set<RelationID>
     }
 
     /// As of the last sample, and without ages.
     private(set) var measures: Measures = Measures()
     private(set) var history: [RelationID: History] = [:]
-    private(set) var wiring: Wiring = Wiring()
+    private(set) var dependencies: RelationDependencies = RelationDependencies()
     private(set) var watches: [RelationID: TableWatch] = [:]
     /// The time of the last sample, and of the last point of the history.
     private(set) var time: Int64?
@@ -51,7 +51,7 @@ struct Gauges {
 
     mutating func follow(_ state: ControlState) {
         guard catalogVersion != state.catalogVersion else { return }
-        (catalogVersion, wiring) = (state.catalogVersion, Wiring(state.catalog))
+        (catalogVersion, dependencies) = (state.catalogVersion, RelationDependencies(state.catalog))
         let catalog: CatalogState = state.catalog
         let topics: Set<String> = Set(state.orderedTopics.map(\.frontierName))
         history = history.filter { catalog[$0.key] != nil }
@@ -79,11 +79,12 @@ struct Gauges {
         let (records, totals) = takeTables(all, sample, bytesRead, state)
         for relation in state.catalog.ordered where !relation.isInlined { complete(relation, all, sample, state) }
         measures.skew = Skew(
-            measures, wiring, owners: sample.epochs.owners.isEmpty ? sample.placement.owners : sample.epochs.owners,
+            measures, dependencies,
+            owners: sample.epochs.owners.isEmpty ? sample.placement.owners : sample.epochs.owners,
             records: records)
         // Records that are not processed at all say nothing about their cost.
         let covered: Double = totals.covered > 0 ? totals.covered : .infinity
-        let due: Set<OperatorID> = Set(sample.setAside.flatMap { wiring.own[$0] ?? [] })
+        let due: Set<OperatorID> = Set(sample.setAside.flatMap { dependencies.own[$0] ?? [] })
         let work: Double = measures.operators.reduce(0) {
             $0 + ($1.value.place == .main || due.contains($1.key) ? $1.value.busy : 0)
         }
@@ -98,13 +99,13 @@ struct Gauges {
     private mutating func takeOperators(_ all: MemberFacts, _ sample: Sample) {
         var loads: [OperatorID: Measures.Load] = [:]
         // A view that was too slow has no operators for a while. Their last figures tell why.
-        for (id, var load) in measures.operators where wiring.nodes[id] != nil {
+        for (id, var load) in measures.operators where dependencies.nodes[id] != nil {
             (load.place, load.entries, load.bytes) = (.gone, 0, 0)
             loads[id] = load
         }
         var trends: [OperatorID: Trend] = [:]
         let aside: [OperatorID: OperatorStatistics] = (all.aside ?? [:]).filter { all.operators[$0.key] == nil }
-        for (place, parts) in [(Measures.Load.Place.main, all.operators), (.aside, aside)] {
+        for (place, parts) in [(Measures.Load.Location.main, all.operators), (.aside, aside)] {
             for (id, part) in parts {
                 var trend: Trend = operators.removeValue(forKey: id) ?? Trend(zeroAt: workers.isEmpty ? nil : time)
                 trend.note(
@@ -219,7 +220,7 @@ struct Gauges {
     }
 
     private mutating func complete(_ relation: Relation, _ all: MemberFacts, _ sample: Sample, _ state: ControlState) {
-        let (id, own): (RelationID, [OperatorID]) = (relation.id, wiring.own[relation.id] ?? [])
+        let (id, own): (RelationID, [OperatorID]) = (relation.id, dependencies.own[relation.id] ?? [])
         var flow: Measures.Flow = measures.flows[id] ?? Measures.Flow()
         let last: SIMD4<Double>? = relation.node.flatMap { operators[$0]?.rates }
         flow.busy = last.map { _ in own.reduce(0) { $0 + (operators[$1]?.rates?[0] ?? 0) } }
@@ -229,9 +230,9 @@ struct Gauges {
         }
         flow.nodeMemory = memories.max()
         let rowBytes: Int = (relation.kind == .sink ? all.backlogs?[id] : all.views[id] ?? all.tables?[id])?.bytes ?? 0
-        flow.memory = rowBytes + wiring.share(of: id) { (all.operators[$0] ?? all.aside?[$0])?.stateBytes }
+        flow.memory = rowBytes + dependencies.share(of: id) { (all.operators[$0] ?? all.aside?[$0])?.stateBytes }
         let files: [Int?] = own.map { (all.operators[$0] ?? all.aside?[$0])?.diskBytes } + [all.views[id]?.diskBytes]
-        let shared: Int = wiring.share(of: id) { (all.operators[$0] ?? all.aside?[$0])?.diskBytes }
+        let shared: Int = dependencies.share(of: id) { (all.operators[$0] ?? all.aside?[$0])?.diskBytes }
         flow.disk = files.allSatisfy { $0 == nil } ? nil : shared + (all.views[id]?.diskBytes ?? 0)
         flow.rows = (all.views[id] ?? all.tables?[id])?.rows
         if let rows: Int = flow.rows {
@@ -256,10 +257,12 @@ struct Gauges {
                 rates.flatMap { $0[2] > 0 ? $0[1] / $0[2] : nil }
                 ?? pace.flatMap { $0.seconds > 0 ? Double($0.rows) / $0.seconds : nil }
         case .materializedView, .expectation, .view, .function, .type, .sequence:
-            flow.rowsIn = last.map { _ in (wiring.inputs[id] ?? []).reduce(0) { $0 + (operators[$1]?.rates?[2] ?? 0) } }
+            flow.rowsIn = last.map { _ in
+                (dependencies.inputs[id] ?? []).reduce(0) { $0 + (operators[$1]?.rates?[2] ?? 0) }
+            }
             flow.rowsOut = last?[1]
             flow.failedRows = (all.backlogs?[id]?.rows).flatMap { $0 > 0 ? $0 : nil }
-            let lags: [(String, Int64)] = (wiring.tables[id] ?? []).map {
+            let lags: [(String, Int64)] = (dependencies.tables[id] ?? []).map {
                 (state.catalog[$0]?.schema?.topic ?? "", measures.flows[$0]?.lag ?? 0)
             }
             flow.lag = Dictionary(lags, uniquingKeysWith: max).values.reduce(0, +)

@@ -22,7 +22,7 @@ package struct Measures: Sendable, Hashable, Codable {
         package var refused: Double?
         /// The records that wait in the log. For a sink, its changes.
         package var lag: Int64?
-        /// The processors that its operators keep busy. Shared ones count for each reader. In `memory`, they are divided.
+        /// The CPUs that its operators keep busy. Shared ones count for each reader. In `memory`, they are divided.
         package var busy: Double?
         package var memory: Int?
         /// The most of it that lies on one node.
@@ -69,14 +69,14 @@ package struct Measures: Sendable, Hashable, Codable {
     }
 
     package struct Load: Sendable, Hashable, Codable {
-        package enum Place: String, Sendable, Hashable, Codable {
+        package enum Location: String, Sendable, Hashable, Codable {
             case main, aside
             /// It is not installed now. The figures are its last ones.
             case gone
         }
 
-        package var place: Place
-        /// In processors.
+        package var place: Location
+        /// In CPUs.
         package var busy: Double
         package var rowsIn: Double
         package var rowsOut: Double
@@ -102,7 +102,7 @@ package struct Measures: Sendable, Hashable, Codable {
         /// The bytes of its views, and of its backlogs.
         package var memory: Int
         package var backlogs: Int
-        package var room: MemberFacts.Room?
+        package var room: MemberFacts.Budget?
         /// The bytes of its state on disk.
         package var disk: Int?
     }
@@ -124,7 +124,7 @@ package struct Measures: Sendable, Hashable, Codable {
     }
 
     package struct Capacity: Sendable, Hashable, Codable {
-        /// The processors that the operators would take if they kept up.
+        /// The CPUs that the operators would take if they kept up.
         package var demand: Double
         /// Of what views may use.
         package var memoryShare: Double
@@ -141,7 +141,7 @@ package struct Measures: Sendable, Hashable, Codable {
     package var nodes: [Node] = []
     package var anomalies: [Anomaly] = []
     /// By table. nil unless operators were asked for.
-    package var laggards: [RelationID: Laggard]?
+    package var laggards: [RelationID: Straggler]?
     package var history: [RelationID: History] = [:]
     /// nil from an earlier build.
     package var calls: [Calls]?
@@ -166,7 +166,7 @@ package struct Measures: Sendable, Hashable, Codable {
 
 extension MemberFacts {
     /// What a node may keep, in bytes.
-    package struct Room: Sendable, Hashable, Codable {
+    package struct Budget: Sendable, Hashable, Codable {
         /// In memory.
         package var views: Int
         package var backlogsInMemory: Int?

@@ -8,13 +8,13 @@ internal import Synchronization
 
 /// What the node remembers between two looks at the ages of records.
 struct AgeMemory {
-    struct Place: Hashable {
+    struct Location: Hashable {
         let partition: TopicPartition
         let offset: Int64
     }
 
     /// The append times that the last look had to read from the log.
-    var times: [Place: Int64] = [:]
+    var times: [Location: Int64] = [:]
     /// For each table with a source: when that was last seen at work, and since when it has not been. Of the monotonic clock.
     var sources: [RelationID: (worked: Int64, failed: Int64?)] = [:]
     /// How many calls of the log are under way.
@@ -32,7 +32,7 @@ extension Reports {
     /// Fetching the counters costs too. So there are at least so many microseconds for each operator on each node.
     private static let operatorPause: Int64 = 5_000
     /// An answer must not wait for a log that stands still, and calls must not pile up at it.
-    private static let (logPatience, callsMax): (Duration, Int) = (.milliseconds(500), 8)
+    private static let (logTimeout, callsMax): (Duration, Int) = (.milliseconds(500), 8)
 
     private var now: Int64 { context.now.microseconds }
 
@@ -61,7 +61,7 @@ extension Reports {
         guard now - own.last.time >= max(pause, min(fetching, Trend.window / 2)) else { return next }
         let work: Int64 = await sample(part)
         own.last = (now, work)
-        context.news.announce(.status)
+        context.eventBus.announce(.status)
         return next
     }
 
@@ -90,7 +90,7 @@ extension Reports {
 
     /// From the node that drives the epochs. If that cannot be reached, only what this node can find out.
     func driversMeasures(_ wanted: Measures.Wanted) async -> Measures {
-        guard let cluster = context.cluster, let driver = seat.gate?.driver, !generation.leads else {
+        guard let cluster = context.cluster, let driver = membership.gate?.driver, !generation.leads else {
             return await measures(wanted)
         }
         do throws(CoordinationError) {
@@ -173,20 +173,20 @@ extension Reports {
     private func addAges(
         to found: inout Measures, _ ends: [TopicPartition: Int64], _ reaches: [RelationID: SinkReach]
     ) async {
-        let (serving, state, wiring, clock) = (served.serving, state, gauges.wiring, WallClock.microseconds)
+        let (serving, state, dependencies, clock) = (served.serving, state, gauges.dependencies, WallClock.microseconds)
         var topics: [RelationID: ControlState.Topic] = [:]
         for topic in state.orderedTopics { for table in topic.tables { topics[table.schema.id] = topic } }
         /// The first record of each partition under a relation that lies beyond a frontier.
-        func lacking(_ id: RelationID, _ frontier: Frontier) -> [(AgeMemory.Place, ControlState.Topic)] {
-            (wiring.tables[id] ?? []).compactMap { topics[$0] }.flatMap { topic in
+        func lacking(_ id: RelationID, _ frontier: Frontier) -> [(AgeMemory.Location, ControlState.Topic)] {
+            (dependencies.tables[id] ?? []).compactMap { topics[$0] }.flatMap { topic in
                 topic.partitions.compactMap { partition in
                     let offset: Int64 = max(frontier[partition], topic.trimmed[partition.partition] ?? 0)
                     return ends[partition] ?? 0 > offset
-                        ? (AgeMemory.Place(partition: partition, offset: offset), topic) : nil
+                        ? (AgeMemory.Location(partition: partition, offset: offset), topic) : nil
                 }
             }
         }
-        var places: [RelationID: [(AgeMemory.Place, ControlState.Topic)]] = [:]
+        var places: [RelationID: [(AgeMemory.Location, ControlState.Topic)]] = [:]
         if let serving { for id in topics.keys { places[id] = lacking(id, serving.frontier) } }
         for (id, stale) in serving?.stale ?? [:] {
             places[id] = lacking(id, stale.frontier)
@@ -194,12 +194,12 @@ extension Reports {
         // The oldest hold of a relation comes last.
         for hold in (serving?.holds ?? []).sorted(by: { $0.since.epoch > $1.since.epoch }) {
             for id in hold.behind where state.catalog[id]?.schema == nil && state.catalog[id]?.isInlined != true {
-                if serving?.stale[id] == nil { places[id] = lacking(id, hold.moment.frontier) }
+                if serving?.stale[id] == nil { places[id] = lacking(id, hold.logPosition.frontier) }
                 found.flows[id, default: Measures.Flow()].heldBy = hold.cause
             }
         }
         for (id, reach) in reaches { places[id] = reach.frontier.map { lacking(id, $0) } ?? places[id] }
-        let times: [AgeMemory.Place: Int64] = await appendTimes(of: places.values.flatMap { $0 })
+        let times: [AgeMemory.Location: Int64] = await appendTimes(of: places.values.flatMap { $0 })
         func age(_ id: RelationID) -> Int64? {
             places[id].map { $0.reduce(0) { max($0, clock - (times[$1.0] ?? clock)) } }
         }
@@ -225,7 +225,7 @@ extension Reports {
             let id: RelationID = relation.id
             var flow: Measures.Flow = found.flows[id] ?? Measures.Flow()
             var (outside, newest): (Int64, Int64) = (outage, .min)
-            for table in wiring.tables[id] ?? [] {
+            for table in dependencies.tables[id] ?? [] {
                 guard let input: Measures.Flow = found.flows[table] else { continue }
                 flow.uncovered = max(flow.uncovered ?? 0, input.uncovered ?? 0)
                 flow.slowest = max(flow.slowest ?? 0, input.slowest ?? 0)
@@ -234,7 +234,7 @@ extension Reports {
                 (flow.latency, newest) = (max(period > newest ? 0 : flow.latency ?? 0, input.latency ?? 0), period)
             }
             let suspension: String? = idle.contains(id) ? state.suspension(of: id) : nil
-            flow.failure = suspension ?? epochs.lostReason(id, state) ?? seat.pause.map { _ in paused }
+            flow.failure = suspension ?? epochs.lostReason(id, state) ?? membership.pause.map { _ in paused }
             let isKept: Bool = serving?.isActive(id) == true && serving?.stale[id] == nil && flow.failure == nil
             if !isKept, flow.failure == nil, serving != nil { flow.isAside = true }
             var own: Int64? = age(id) ?? (isKept ? 0 : nil)
@@ -244,7 +244,7 @@ extension Reports {
                 flow.latency = reaches[id]?.delay.map { $0 + (flow.latency ?? 0) }
             }
             if relation.kind != .sink, let lacked = places[id] {
-                let firsts: Set<AgeMemory.Place> = Set(lacked.map(\.0))
+                let firsts: Set<AgeMemory.Location> = Set(lacked.map(\.0))
                 flow.lag = firsts.reduce(0) { $0 + (ends[$1.partition] ?? $1.offset) - $1.offset }
             }
             if !isKept || flow.heldBy != nil { flow.latency = nil }
@@ -256,9 +256,10 @@ extension Reports {
 
     /// When these records were appended. The last epochs know most of them. Those of the log are read, and for the others
     /// it counts when a sample first saw them.
-    private func appendTimes(of places: [(AgeMemory.Place, ControlState.Topic)]) async -> [AgeMemory.Place: Int64] {
-        var (times, read): ([AgeMemory.Place: Int64], [AgeMemory.Place: Int64]) = ([:], [:])
-        var missing: Set<AgeMemory.Place> = []
+    private func appendTimes(of places: [(AgeMemory.Location, ControlState.Topic)]) async -> [AgeMemory.Location: Int64]
+    {
+        var (times, read): ([AgeMemory.Location: Int64], [AgeMemory.Location: Int64]) = ([:], [:])
+        var missing: Set<AgeMemory.Location> = []
         for (place, topic) in places where times[place] == nil {
             if let computed = topic.plan.origin.computed {
                 times[place] = topic.createdTime + computed.age(of: place.offset, in: place.partition.partition)
@@ -315,14 +316,14 @@ extension Reports {
     private func askLog<Value: Sendable>(_ call: @escaping @NodeActor (any EventLog) async -> Value) async -> Value? {
         guard ageMemory.calls < Self.callsMax else { return nil }
         ageMemory.calls += 1
-        let (bell, answer): (Doorbell, Answer<Value>) = (Doorbell(), Answer())
+        let (signal, answer): (AsyncSignal, Answer<Value>) = (AsyncSignal(), Answer())
         Task {
             let value: Value = await call(context.stored ?? context.log)
             answer.value.withLock { $0 = value }
             ageMemory.calls -= 1
-            bell.ring()
+            signal.notify()
         }
-        await bell.wait(atMost: Self.logPatience)
+        await signal.wait(atMost: Self.logTimeout)
         return answer.value.withLock { $0 }
     }
 }
@@ -348,7 +349,7 @@ private final class Answer<Value: Sendable>: Sendable {
     let value: Mutex<Value?> = Mutex(nil)
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// What is measured of the pipeline.
     package func measures(_ wanted: Measures.Wanted = Measures.Wanted()) async -> Measures {
         await reports.driversMeasures(wanted)

@@ -20,19 +20,20 @@ extension Skew {
     /// nil if the work is spread evenly.
     ///
     /// - Parameter records: for each table, how much each partition has to be read.
-    init?(_ measures: Measures, _ wiring: Wiring, owners: [Int32], records: [RelationID: [Double]]) {
+    init?(_ measures: Measures, _ dependencies: RelationDependencies, owners: [Int32], records: [RelationID: [Double]])
+    {
         let busy: [Double] = measures.workers.map(\.busy)
         guard let most: Double = busy.max(), most > 0.02, let top: Int = busy.firstIndex(of: most),
             busy.count == 1 || busy.reduce(0, +) / Double(busy.count) <= 0.75 * most
         else { return nil }
         func work(behind id: OperatorID) -> Double {
-            wiring.behind([id], withinStage: true).reduce(0) { sum, id in
+            dependencies.behind([id], withinStage: true).reduce(0) { sum, id in
                 sum + (measures.operators[id].map { $0.place == .gone ? 0 : $0.busy } ?? 0)
             }
         }
         var found: [Skew] = []
         for (id, load) in measures.operators where load.place != .gone {
-            switch wiring.nodes[id]?.kind {
+            switch dependencies.nodes[id]?.kind {
             case .exchange(_, let combine):
                 guard let hot: HotKey = load.hot, load.rowsIn > 0, owners.indices.contains(hot.vnode),
                     busy.count > 1 ? hot.share >= 0.15 : hot.share >= 0.5 && combine == nil
@@ -66,7 +67,7 @@ extension Measures.Capacity {
     /// Workers, memory and disks should be used up to this share, so that there is room for peaks.
     private static let target: Double = 0.7
 
-    /// - Parameter work: the processors that operators keep busy.
+    /// - Parameter work: the CPUs that operators keep busy.
     /// - Parameter arrival: how many times as many records come as are processed.
     /// - Parameter pressure: how many times as many records as now must be processed, to keep up and to catch up.
     init?(_ measures: Measures, work: Double, arrival: Double, pressure: Double) {

@@ -11,12 +11,12 @@ package actor LocalMember: Member {
     private nonisolated let memory: MemoryBudget
     /// Ends this node, because it cannot get at the snapshot of an epoch.
     nonisolated let resign: @Sendable (_ epoch: Epoch, CoordinationError) -> Void
-    /// Of the main lane, per worker of this node.
+    /// Of the main dataflow, per worker of this node.
     var shards: [ShardSet]
-    /// Of lanes that build aside.
-    var aside: [LaneID: [ShardSet]] = [:]
+    /// Of dataflows that build aside.
+    var aside: [DataflowID: [ShardSet]] = [:]
     /// See ``StageNodes``.
-    var staged: [LaneID: LaneSetup] = [:]
+    var staged: [DataflowID: DataflowSetup] = [:]
     nonisolated let sinks: SinkHost
     /// What the last generation has left to these workers, and what they leave to the next.
     nonisolated let inherited: Handover?
@@ -73,7 +73,7 @@ package actor LocalMember: Member {
     func keep(superseded ids: Set<RelationID>) {
         for id in ids { superseded[id] = (shards.compactMap { $0.shard(.views, of: id) }, .now) }
         Task { [weak self] in
-            await Doorbell().wait(atMost: Self.supersededTime)
+            await AsyncSignal().wait(atMost: Self.supersededTime)
             await self?.forgetSuperseded()
         }
     }
@@ -150,7 +150,7 @@ package actor LocalMember: Member {
             if sample.isOld { facts.isOld = true }
         }
         (facts.members, facts.workers) = (1, pool.load)
-        facts.room = MemberFacts.Room(
+        facts.room = MemberFacts.Budget(
             views: memory.views,
             backlogsInMemory: StateDisk.backlog.memoryMax, backlogsOnDisk: StateDisk.backlog.diskMax,
             stateOnDisk: StateDisk.shared.diskMax)

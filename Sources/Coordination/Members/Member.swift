@@ -4,7 +4,7 @@ internal import Log
 
 /// A node's part in one generation, as the driver sees it: workers that it can command.
 ///
-/// Commands change the graph between steps only, and come one at a time, but for ``RunStep`` of different lanes, ``WriteSnapshot``, reads and facts. All throw
+/// Commands change the graph between steps only, and come one at a time, but for ``RunStep`` of different dataflows, ``WriteSnapshot``, reads and facts. All throw
 /// ``CoordinationError``: `superseded` when the generation is over or the node is gone; what the call itself is about otherwise.
 protocol Member: Sendable {
     func perform<Command: MemberCommand>(_ command: Command) async throws(CoordinationError) -> Command.Answer
@@ -43,10 +43,10 @@ package struct MemberFacts: Sendable, Hashable, Codable {
     package var operators: [OperatorID: OperatorStatistics] = [:]
 
     // Only in a sample.
-    /// The operators of the lanes in which relations are built. nil if there are none.
+    /// The operators of the dataflows in which relations are built. nil if there are none.
     package var aside: [OperatorID: OperatorStatistics]?
     /// Of a single member.
-    package var room: Room?
+    package var room: Budget?
     /// Of a single member: the bytes of its state on disk.
     package var diskBytes: Int?
     /// Whether a worker is in a long batch, so that only its time is up to date. nil for no.

@@ -25,8 +25,8 @@ extension MemberCommand {
 extension MemberPort {
     /// The commands' names on the wire. They never change. If a command's arguments change, it gets a new name.
     static func addCommands(to table: inout ActorMethodTable) async {
-        await table.method("member.openLane", of: Self.self) { try await $0.openLane(0, .main) }
-        await table.method("member.closeLane", of: Self.self) { try await $0.closeLane(0, .main) }
+        await table.method("member.openLane", of: Self.self) { try await $0.openDataflow(0, .main) }
+        await table.method("member.closeLane", of: Self.self) { try await $0.closeDataflow(0, .main) }
         await table.method("member.openFiles", of: Self.self) {
             let table = TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
             let opening = TopicOpening(table: table, partitions: [], created: 0, layouts: nil)
@@ -34,16 +34,18 @@ extension MemberPort {
         }
         await table.method("member.closeFiles", of: Self.self) { try await $0.closeTopic(0, "") }
         await table.method("member.install", of: Self.self) {
-            try await $0.install(0, LaneSetup(nodes: [], sources: []), into: .main)
+            try await $0.install(0, DataflowSetup(nodes: [], sources: []), into: .main)
         }
         await table.method("member.stage", of: Self.self) {
-            try await $0.stage(0, LaneSetup(nodes: [], sources: []), for: .main)
+            try await $0.stage(0, DataflowSetup(nodes: [], sources: []), for: .main)
         }
         await table.method("member.remove", of: Self.self) { try await $0.remove(0, [], nodes: []) }
         await table.method("member.adopt", of: Self.self) { try await $0.adopt(0, [], tables: [], from: .main) }
-        await table.method("member.splice", of: Self.self) { _ = try await $0.splice(0, Splice(), from: .main) }
+        await table.method("member.splice", of: Self.self) {
+            _ = try await $0.mergeSlice(0, PartialBackfill(), from: .main)
+        }
         await table.method("member.run", of: Self.self) {
-            _ = try await $0.run(0, StepPlan(lane: .main, step: 0, epoch: 0, bounds: [:]))
+            _ = try await $0.run(0, StepPlan(dataflow: .main, step: 0, epoch: 0, bounds: [:]))
         }
         await table.method("member.restore", of: Self.self) {
             try await $0.restore(0, SnapshotSource(epoch: 0, clock: nil, owners: [], files: []))
@@ -60,94 +62,100 @@ extension MemberPort {
     }
 }
 
-// MARK: Lanes
+// MARK: Dataflows
 
-struct OpenLane: MemberCommand {
-    let lane: LaneID
+struct OpenDataflow: MemberCommand {
+    let dataflow: DataflowID
 
-    func perform(by member: isolated LocalMember) async { await member.pool.openLane(lane) }
+    func perform(by member: isolated LocalMember) async { await member.pool.openDataflow(dataflow) }
 
-    func call(_ port: MemberPort, _ generation: Generation) async throws { try await port.openLane(generation, lane) }
-}
-
-extension MemberPort {
-    package distributed func openLane(_ generation: Generation, _ lane: LaneID) async throws {
-        try await perform(OpenLane(lane: lane), generation)
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
+        try await port.openDataflow(generation, dataflow)
     }
 }
 
-struct CloseLane: MemberCommand {
-    let lane: LaneID
+extension MemberPort {
+    package distributed func openDataflow(_ generation: Generation, _ dataflow: DataflowID) async throws {
+        try await perform(OpenDataflow(dataflow: dataflow), generation)
+    }
+}
+
+struct CloseDataflow: MemberCommand {
+    let dataflow: DataflowID
 
     func perform(by member: isolated LocalMember) async {
-        await member.pool.closeLane(lane)
-        await member.pool.connectors.close(lane: lane)
-        member.aside[lane] = nil
-        member.staged[lane] = nil
+        await member.pool.closeDataflow(dataflow)
+        await member.pool.connectors.close(dataflow: dataflow)
+        member.aside[dataflow] = nil
+        member.staged[dataflow] = nil
     }
 
-    func call(_ port: MemberPort, _ generation: Generation) async throws { try await port.closeLane(generation, lane) }
+    func call(_ port: MemberPort, _ generation: Generation) async throws {
+        try await port.closeDataflow(generation, dataflow)
+    }
 }
 
 extension MemberPort {
-    package distributed func closeLane(_ generation: Generation, _ lane: LaneID) async throws {
-        try await perform(CloseLane(lane: lane), generation)
+    package distributed func closeDataflow(_ generation: Generation, _ dataflow: DataflowID) async throws {
+        try await perform(CloseDataflow(dataflow: dataflow), generation)
     }
 }
 
-/// The main lane takes over what `lane` has built, and the lane ends.
-struct AdoptLane: MemberCommand {
-    let lane: LaneID
+/// The main dataflow takes over what `dataflow` has built, and the dataflow ends.
+struct AdoptDataflow: MemberCommand {
+    let dataflow: DataflowID
     let nodes: Set<OperatorID>
     let tables: Set<RelationID>
 
     func perform(by member: isolated LocalMember) async {
-        await member.pool.adopt(nodes, tables: tables, from: lane)
-        await member.pool.connectors.close(lane: lane)
-        member.merge(member.aside.removeValue(forKey: lane) ?? [])
+        await member.pool.adopt(nodes, tables: tables, from: dataflow)
+        await member.pool.connectors.close(dataflow: dataflow)
+        member.merge(member.aside.removeValue(forKey: dataflow) ?? [])
     }
 
     func call(_ port: MemberPort, _ generation: Generation) async throws {
-        try await port.adopt(generation, nodes, tables: tables, from: lane)
+        try await port.adopt(generation, nodes, tables: tables, from: dataflow)
     }
 }
 
 extension MemberPort {
     package distributed func adopt(
-        _ generation: Generation, _ nodes: Set<OperatorID>, tables: Set<RelationID>, from lane: LaneID
+        _ generation: Generation, _ nodes: Set<OperatorID>, tables: Set<RelationID>, from dataflow: DataflowID
     ) async throws {
-        try await perform(AdoptLane(lane: lane, nodes: nodes, tables: tables), generation)
+        try await perform(AdoptDataflow(dataflow: dataflow, nodes: nodes, tables: tables), generation)
     }
 }
 
-/// The main lane joins a slice with the rest. If another lane has built it, that one ends.
-struct SpliceLane: MemberCommand {
-    let splice: Splice
-    let lane: LaneID
+/// The main dataflow joins a slice with the rest. If another dataflow has built it, that one ends.
+struct MergeSlice: MemberCommand {
+    let partialBackfill: PartialBackfill
+    let dataflow: DataflowID
 
     static let limit: Duration = RunStep.limit
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) -> [StepReport] {
         let reports: [StepReport]
         do throws(GraphError) {
-            reports = try await member.pool.splice(splice, from: lane)
+            reports = try await member.pool.mergeSlice(partialBackfill, from: dataflow)
         } catch {
             throw CoordinationError(.superseded, "a slice cannot be joined with the rest: \(error)")
         }
-        if lane != .main { await CloseLane(lane: lane).perform(by: member) }
+        if dataflow != .main { await CloseDataflow(dataflow: dataflow).perform(by: member) }
         return reports
     }
 
     func call(_ port: MemberPort, _ generation: Generation) async throws -> [StepReport] {
-        try await port.splice(generation, splice, from: lane)
+        try await port.mergeSlice(generation, partialBackfill, from: dataflow)
     }
 }
 
 extension MemberPort {
-    package distributed func splice(_ generation: Generation, _ splice: Splice, from lane: LaneID) async throws
+    package distributed func mergeSlice(
+        _ generation: Generation, _ partialBackfill: PartialBackfill, from dataflow: DataflowID
+    ) async throws
         -> [StepReport]
     {
-        try await perform(SpliceLane(splice: splice, lane: lane), generation)
+        try await perform(MergeSlice(partialBackfill: partialBackfill, dataflow: dataflow), generation)
     }
 }
 
@@ -202,12 +210,12 @@ extension MemberPort {
 // MARK: Operators
 
 struct InstallNodes: MemberCommand {
-    let setup: LaneSetup
-    let lane: LaneID
+    let setup: DataflowSetup
+    let dataflow: DataflowID
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) {
-        var setup: LaneSetup = self.setup
-        if let staged: LaneSetup = member.staged.removeValue(forKey: lane) {
+        var setup: DataflowSetup = self.setup
+        if let staged: DataflowSetup = member.staged.removeValue(forKey: dataflow) {
             setup.nodes = staged.nodes
             setup.sources = staged.sources
         }
@@ -217,39 +225,39 @@ struct InstallNodes: MemberCommand {
             for index in member.shards.indices { member.shards[index].remove([former]) }
         }
         do throws(GraphError) {
-            made = try await member.pool.install(setup, into: lane)
+            made = try await member.pool.install(setup, into: dataflow)
         } catch {
             throw CoordinationError(.refused, "the graph cannot be installed: \(error)")
         }
-        if lane == .main { member.merge(made) } else { member.aside[lane] = made }
+        if dataflow == .main { member.merge(made) } else { member.aside[dataflow] = made }
     }
 
     func call(_ port: MemberPort, _ generation: Generation) async throws {
         do {
-            try await port.install(generation, setup, into: lane)
+            try await port.install(generation, setup, into: dataflow)
         } catch let error as CallError where error.status == .tooLarge {
-            try await StageNodes(part: setup, lane: lane).callInHalves(port, generation)
-            var rest: LaneSetup = setup
+            try await StageNodes(part: setup, dataflow: dataflow).callInHalves(port, generation)
+            var rest: DataflowSetup = setup
             rest.nodes = []
             rest.sources = []
-            try await port.install(generation, rest, into: lane)
+            try await port.install(generation, rest, into: dataflow)
         }
     }
 }
 
 /// Sends some nodes and sources ahead of an ``InstallNodes`` that is too large for one call.
 struct StageNodes: MemberCommand {
-    let part: LaneSetup
-    let lane: LaneID
+    let part: DataflowSetup
+    let dataflow: DataflowID
 
     func perform(by member: isolated LocalMember) async {
-        member.staged[lane, default: LaneSetup(nodes: [], sources: [])].nodes += part.nodes
-        member.staged[lane]?.sources += part.sources
+        member.staged[dataflow, default: DataflowSetup(nodes: [], sources: [])].nodes += part.nodes
+        member.staged[dataflow]?.sources += part.sources
     }
 
     func call(_ port: MemberPort, _ generation: Generation) async throws {
         do {
-            try await port.stage(generation, part, for: lane)
+            try await port.stage(generation, part, for: dataflow)
         } catch let error as CallError where error.status == .tooLarge && part.nodes.count + part.sources.count > 1 {
             try await callInHalves(port, generation)
         }
@@ -258,19 +266,25 @@ struct StageNodes: MemberCommand {
     fileprivate func callInHalves(_ port: MemberPort, _ generation: Generation) async throws {
         // One node and one source go to different halves.
         let (nodes, sources): (Int, Int) = ((part.nodes.count + 1) / 2, part.sources.count / 2)
-        let first: LaneSetup = LaneSetup(nodes: Array(part.nodes[..<nodes]), sources: Array(part.sources[..<sources]))
-        let last: LaneSetup = LaneSetup(nodes: Array(part.nodes[nodes...]), sources: Array(part.sources[sources...]))
-        for half in [first, last] { try await StageNodes(part: half, lane: lane).call(port, generation) }
+        let first: DataflowSetup = DataflowSetup(
+            nodes: Array(part.nodes[..<nodes]), sources: Array(part.sources[..<sources]))
+        let last: DataflowSetup = DataflowSetup(
+            nodes: Array(part.nodes[nodes...]), sources: Array(part.sources[sources...]))
+        for half in [first, last] { try await StageNodes(part: half, dataflow: dataflow).call(port, generation) }
     }
 }
 
 extension MemberPort {
-    package distributed func stage(_ generation: Generation, _ part: LaneSetup, for lane: LaneID) async throws {
-        try await perform(StageNodes(part: part, lane: lane), generation)
+    package distributed func stage(_ generation: Generation, _ part: DataflowSetup, for dataflow: DataflowID)
+        async throws
+    {
+        try await perform(StageNodes(part: part, dataflow: dataflow), generation)
     }
 
-    package distributed func install(_ generation: Generation, _ setup: LaneSetup, into lane: LaneID) async throws {
-        try await perform(InstallNodes(setup: setup, lane: lane), generation)
+    package distributed func install(_ generation: Generation, _ setup: DataflowSetup, into dataflow: DataflowID)
+        async throws
+    {
+        try await perform(InstallNodes(setup: setup, dataflow: dataflow), generation)
     }
 }
 
@@ -333,8 +347,8 @@ extension MemberPort {
 
 // MARK: Snapshots
 
-/// Gives the main lane's workers what former ones kept, before their first step.
-struct RestoreLane: MemberCommand {
+/// Gives the main dataflow's workers what former ones kept, before their first step.
+struct RestoreDataflow: MemberCommand {
     let source: SnapshotSource
 
     static let limit = RunStep.limit
@@ -353,7 +367,7 @@ struct RestoreLane: MemberCommand {
             member.hasRun = true
         } catch {
             // Only what is built aside depends on it.
-            if source.only != nil || source.lane != nil { throw CoordinationError(.sourceFailed, error.message) }
+            if source.only != nil || source.dataflow != nil { throw CoordinationError(.sourceFailed, error.message) }
             if !error.isTemporary, await store?.holds(source) == true {
                 throw CoordinationError(.sourceFailed, error.message)
             }
@@ -375,7 +389,7 @@ struct RestoreLane: MemberCommand {
 
 extension MemberPort {
     package distributed func restore(_ generation: Generation, _ source: SnapshotSource) async throws {
-        try await perform(RestoreLane(source: source.unpacked), generation)
+        try await perform(RestoreDataflow(source: source.unpacked), generation)
     }
 }
 

@@ -19,19 +19,19 @@ package distributed actor MemberPort {
     private let generations: Generations
     private let changes: CatalogChanges
     private let reports: Reports
-    private let turns: Turns
+    private let lockClient: LockClient
     private let positions: SourcePositions
 
     init(
         current: CurrentGeneration, generations: Generations, changes: CatalogChanges, reports: Reports,
-        turns: Turns, positions: SourcePositions, actorSystem: ClusterActorSystem
+        lockClient: LockClient, positions: SourcePositions, actorSystem: ClusterActorSystem
     ) {
         self.actorSystem = actorSystem
         self.current = current
         self.generations = generations
         self.changes = changes
         self.reports = reports
-        self.turns = turns
+        self.lockClient = lockClient
         self.positions = positions
     }
 
@@ -53,11 +53,11 @@ package distributed actor MemberPort {
         await table.method("member.change", of: Self.self) {
             _ = try await $0.change(.snapshot)
         }
-        await table.method("member.replay", of: Self.self) { _ = try await $0.replay(Splice(), after: 0) }
+        await table.method("member.replay", of: Self.self) { _ = try await $0.replay(PartialBackfill(), after: 0) }
         await table.method("member.hurry", of: Self.self) { try await $0.hurry() }
         await table.method("member.status", of: Self.self) { _ = try await $0.status() }
         await table.method("member.report", of: Self.self) { _ = try await $0.report() }
-        await table.method("member.news", of: Self.self) { _ = try await $0.news(after: 0) }
+        await table.method("member.news", of: Self.self) { _ = try await $0.statusVersion(after: 0) }
         await table.method("member.sample", of: Self.self) { _ = try await $0.sample(0) }
         await table.method("member.measures", of: Self.self) { _ = try await $0.measures(Measures.Wanted()) }
         await table.method("member.understands", of: Self.self) { _ = try await $0.understands("") }
@@ -73,7 +73,7 @@ package distributed actor MemberPort {
     }
 
     /// A reader on another node waits for an epoch.
-    package distributed func hurry() async throws { generations.served.gate.demand.ring() }
+    package distributed func hurry() async throws { generations.served.gate.demand.notify() }
 
     // MARK: Calls from the driver
 
@@ -122,14 +122,16 @@ package distributed actor MemberPort {
     }
 
     /// Builds a slice of some views again. This node must be the driver.
-    package distributed func replay(_ splice: Splice, after version: Int64) async throws -> SpliceReport {
-        try await changes.replay(splice, after: version, forwards: false)
+    package distributed func replay(_ partialBackfill: PartialBackfill, after version: Int64) async throws
+        -> PartialBackfillReport
+    {
+        try await changes.replay(partialBackfill, after: version, forwards: false)
     }
 
     /// Does something for a transaction of the caller.
     package distributed func write(_ request: WriteRequest) async throws -> WriteAnswer {
         guard let caller: NodeID = ClusterActorSystem.caller else { return .no }
-        return try await turns.answer(request, from: caller)
+        return try await lockClient.answer(request, from: caller)
     }
 
     /// Passes a reader's question to this node's task of a source.
@@ -144,7 +146,9 @@ package distributed actor MemberPort {
     package distributed func report() async -> NodeReport { await reports.own() }
 
     /// Answers when the node's status may have changed.
-    package distributed func news(after seen: Int64) async -> Int64 { await changes.context.statusVersion(after: seen) }
+    package distributed func statusVersion(after seen: Int64) async -> Int64 {
+        await changes.context.statusVersion(after: seen)
+    }
 
     package distributed func measures(_ wanted: Measures.Wanted) async -> Measures { await reports.measures(wanted) }
 

@@ -165,14 +165,15 @@ package final class NodeExchange: ExchangeLink {
         return CallError(.cancelled, "the generation is over")
     }
 
-    package func send(_ messages: [OutboundMessage], lane: LaneID, step: Int64, from sender: Int, toMember member: Int)
-    {
+    package func send(
+        _ messages: [OutboundMessage], dataflow: DataflowID, step: Int64, from sender: Int, toMember member: Int
+    ) {
         let rows: [NodeFrame.Rows] = messages.map { entry in
             guard case .rows(let edge, let delta) = entry.message else {
                 preconditionFailure("barriers go to other nodes as notes")
             }
             return NodeFrame.Rows(
-                edge: BarrierTally.Edge(lane: lane, step: step, number: edge.rawValue), sender: sender,
+                edge: BarrierTally.Edge(dataflow: dataflow, step: step, number: edge.rawValue), sender: sender,
                 receiver: entry.target,
                 delta: delta)
         }
@@ -321,7 +322,7 @@ package final class NodeExchange: ExchangeLink {
         for (receiver, batches) in Dictionary(grouping: rows, by: \.receiver) {
             let messages: [WorkerMessage] = batches.map {
                 .exchange(
-                    from: $0.sender, lane: $0.edge.lane, step: $0.edge.step,
+                    from: $0.sender, dataflow: $0.edge.dataflow, step: $0.edge.step,
                     message: .rows(edge: OperatorID($0.edge.number), $0.delta), bytes: $0.bytes)
             }
             fabric.mailbox(of: receiver).post(messages)

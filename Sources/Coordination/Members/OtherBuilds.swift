@@ -8,16 +8,16 @@ internal import Log
 extension CatalogChanges {
     private static let askLimit = Duration.seconds(5)
     /// How long to ask a member that does not answer. If it is gone, it is removed sooner.
-    private static let patience = Duration.seconds(15)
+    private static let timeout = Duration.seconds(15)
 
     /// - Throws: `refused` with the name of a member that cannot read the change, or `notReady` if a member of another
     ///   build does not answer.
     func checkMembersRead(_ change: ControlRecord.Change) async throws(CoordinationError) {
         let own = context.cluster?.description
-        for life in state.cluster.lives where life.node != seat.own {
-            let isOwnBuild = life.description.build == own?.build && life.description.wire == own?.wire
+        for registration in state.cluster.registrations where registration.node != membership.own {
+            let isOwnBuild = registration.description.build == own?.build && registration.description.wire == own?.wire
             do throws(CoordinationError) {
-                try await checkReads(life.node, change, patience: isOwnBuild ? .zero : Self.patience)
+                try await checkReads(registration.node, change, timeout: isOwnBuild ? .zero : Self.timeout)
             } catch {
                 // A node of this build can read it, even if it is out of reach.
                 guard isOwnBuild, error.code == .notReady else { throw error }
@@ -27,15 +27,15 @@ extension CatalogChanges {
 
     /// - Throws: `refused` if the member's build cannot read the change, or `notReady` if it does not answer.
     func checkReads(
-        _ member: NodeID, _ change: ControlRecord.Change, patience: Duration = .zero
+        _ member: NodeID, _ change: ControlRecord.Change, timeout: Duration = .zero
     ) async throws(CoordinationError) {
         guard let cluster = context.cluster else { return }
         let text = String(decoding: try ControlCodec.encode(.change(change)), as: UTF8.self)
-        let end = ContinuousClock.now + patience
+        let end = ContinuousClock.now + timeout
         // A node that has left need not read it.
-        while let life = state.cluster.life(member.incarnation) {
+        while let registration = state.cluster.registration(member.incarnation) {
             do throws(CoordinationError) {
-                var reads = life.description.wire.highest >= change.wire
+                var reads = registration.description.wire.highest >= change.wire
                 if reads {
                     reads = try await cluster.actors.callPort(of: member, within: Self.askLimit) {
                         try await $0.understands(text)
@@ -51,7 +51,7 @@ extension CatalogChanges {
                 continue
             }
             let addsConnectors: Bool = PluginRegistry.all.contains { [.source, .sink].contains($0.signature.kind) }
-            if addsConnectors, life.description.build == cluster.description.build {
+            if addsConnectors, registration.description.build == cluster.description.build {
                 throw CoordinationError(
                     .refused, "\(member) lacks a connector of this statement: start it with the plug-in (--plugins)")
             }

@@ -7,9 +7,9 @@ internal import Log
 struct RemoteMember: Member {
     let node: NodeID
     let generation: Generation
-    let seat: ClusterSeat
+    let membership: ClusterContext
     /// nil if no node keeps copies of its shards.
-    var standIn: StandIn?
+    var standIn: FailoverReader?
 
     /// How long a change between two steps, or a read, may take.
     static let callLimit = Duration.seconds(60)
@@ -19,7 +19,7 @@ struct RemoteMember: Member {
     private func call<Answer: Sendable>(
         within limit: Duration = callLimit, _ body: @Sendable (MemberPort) async throws -> Answer
     ) async throws(CoordinationError) -> Answer {
-        try await seat.actors.callPort(of: node, within: limit, body)
+        try await membership.actors.callPort(of: node, within: limit, body)
     }
 
     /// Waits until the node takes part in the generation.
@@ -69,7 +69,7 @@ struct RemoteMember: Member {
 
     /// Sends a ``ShardRequest`` to the node, or to the copies of its shards if the node does not answer.
     func fetch(_ request: [UInt8], within limit: Duration) async throws(CoordinationError) -> [UInt8] {
-        guard let standIn else { return try await seat.fetchRows(request, node, limit) }
+        guard let standIn else { return try await membership.fetchRows(request, node, limit) }
         return try await standIn.fetch(request, within: limit)
     }
 
@@ -77,7 +77,7 @@ struct RemoteMember: Member {
         // The changes of sinks have no copies.
         let bytes: [UInt8] =
             request.kind == .sinks
-            ? try await seat.fetchRows(try request.encoded(), node, Self.callLimit)
+            ? try await membership.fetchRows(try request.encoded(), node, Self.callLimit)
             : try await fetch(try request.encoded(), within: Self.callLimit)
         do throws(DeltaCodecError) {
             return try DeltaCodec.decodeAll(bytes)

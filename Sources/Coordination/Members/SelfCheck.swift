@@ -11,7 +11,7 @@ internal import Logging
 @NodeActor final class SelfCheck {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generations: Generations
     private let trials: [Trial]
     /// The failures that were looked into.
@@ -57,7 +57,7 @@ internal import Logging
                 endedAt = nil
                 advance(isWanted: true)
                 while runningSince != nil, !isFailing, !Task.isCancelled {
-                    await Doorbell().wait(atMost: .milliseconds(2))
+                    await AsyncSignal().wait(atMost: .milliseconds(2))
                 }
             } while failuresInRow == 1 && !isFailing && !Task.isCancelled
         }
@@ -81,10 +81,11 @@ internal import Logging
         }
     }
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, generations: Generations) {
+    nonisolated init(_ context: NodeContext, control: ControlLog, membership: NodeMembership, generations: Generations)
+    {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generations = generations
         var trials: [Trial] = [Trial(.records) { try await Self.tryLog(context, control) }]
         trials.append(Trial(.steps) { try await Self.tryWorkers(generations) })
@@ -105,13 +106,13 @@ internal import Logging
     /// Before the node joins others: tries the snapshots. A node that cannot reach them then gets no work, instead of
     /// stopping the epochs for a recovery that must fail.
     func tryBeforeJoining() async {
-        guard !control.state.cluster.lives.isEmpty else { return }
+        guard !control.state.cluster.registrations.isEmpty else { return }
         await trials.first { $0.duty == .snapshots }?.settle()
     }
 
     /// Runs until the task is cancelled.
     func run() async {
-        let pause = Doorbell()
+        let pause = AsyncSignal()
         while !Task.isCancelled {
             let hasSymptom: Bool = await hasSymptom()
             var doubted: SelfReport.Duties = failuresOfWorkingNodes
@@ -126,17 +127,17 @@ internal import Logging
             if failedRestores >= 2 { report.failing.insert(.restore) }
             if failedRestores == 0, report.passing.contains(.snapshots) { report.passing.insert(.restore) }
             report.unreachable = generations.unreachedPeers
-            if exchange(&told, with: report) != report { seat.feed(.checked(report)) }
+            if exchange(&told, with: report) != report { membership.feed(.checked(report)) }
             logSickness()
             await pause.wait(atMost: Self.interval)
         }
     }
 
     private var failuresOfWorkingNodes: SelfReport.Duties {
-        (seat.membership?.members ?? []).reduce([]) { duties, member in
+        (membership.gossip?.members ?? []).reduce([]) { duties, member in
             let failing: SelfReport.Duties = member.vitals.report.failing
             let counts: Bool =
-                !failing.isEmpty && member.node != seat.own && seat.adopted?.contains(member.node) == true
+                !failing.isEmpty && member.node != membership.own && membership.adopted?.contains(member.node) == true
             return counts ? duties.union(failing) : duties
         }
     }
@@ -165,7 +166,7 @@ internal import Logging
     }
 
     private func logSickness() {
-        let now: String? = seat.sickness
+        let now: String? = membership.sickness
         guard exchange(&sickness, with: now) != now else { return }
         guard let now else { return context.logger.notice("this node is well again") }
         var metadata: Logger.Metadata = ["reason": "\(now)"]
@@ -175,9 +176,9 @@ internal import Logging
 
     // MARK: The tries
 
-    /// Readers of the signs skip a record that is neither a sign nor a question.
+    /// Readers of the heartbeats skip a record that is neither a heartbeat nor a question.
     private static func tryLog(_ context: NodeContext, _ control: ControlLog) async throws(CoordinationError) {
-        _ = try await control.append(Array("check".utf8), to: PlatformTopic.signs, neededFrom: 0)
+        _ = try await control.append(Array("check".utf8), to: SystemTopic.heartbeats, neededFrom: 0)
         let partitions: [TopicPartition] = control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(
             \.partitions)
         _ = try await context.once { () async throws(LogError) in try await context.log.bounds(partitions) }
@@ -193,7 +194,7 @@ internal import Logging
     }
 
     private nonisolated static func tryDisk(in folder: String) async throws(ConnectorError) {
-        try await OwnThread().run { () throws(ConnectorError) in
+        try await DedicatedThread().run { () throws(ConnectorError) in
             let path: String = folder + "/check"
             let file: Int32 = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
             defer {
@@ -207,21 +208,21 @@ internal import Logging
     }
 }
 
-extension NodeSeat {
+extension NodeMembership {
     /// The nodes that get no work, with the reasons.
-    var benched: [SelfReport.Benched] { seat?.node.benched(in: control.state.cluster) ?? [] }
+    var blockedNodes: [SelfReport.BlockedNode] { membershipState?.node.blockedNodes(in: control.state.cluster) ?? [] }
 
     /// What is wrong with this node alone. nil if it is well, or if all nodes may have its trouble.
     var sickness: String? {
-        if let entry: SelfReport.Benched = benched.first(where: { $0.isSick && $0.name == own?.name }) {
+        if let entry: SelfReport.BlockedNode = blockedNodes.first(where: { $0.isSick && $0.name == own?.name }) {
             return entry.reason
         }
         // The coordinator's word does not reach a node that is cut off from it.
         guard let own, let assignment: Assignment = adopted, !assignment.contains(own) else { return nil }
-        let isAdmitted: Bool = control.state.cluster.life(own.incarnation)?.isAdmitted == true
+        let isAdmitted: Bool = control.state.cluster.registration(own.incarnation)?.isAdmitted == true
         let lost: [String] = assignment.nodes.filter { node in
-            seat?.node.report.unreachable.contains(node.name) == true
-                || !isAdmitted && membership?[node.name]?.status == .dead
+            membershipState?.node.report.unreachable.contains(node.name) == true
+                || !isAdmitted && gossip?[node.name]?.status == .dead
         }.map(\.name.text)
         return lost.isEmpty ? nil : "it cannot reach \(lost.joined(separator: ", "))"
     }
@@ -229,14 +230,14 @@ extension NodeSeat {
     /// Why a node has no work, or else what it reports that it cannot do. nil if all is well.
     func trouble(of node: NodeID) -> String? {
         if node == own, let sickness { return sickness }
-        if node != own, membership?[node.name]?.status == .dead { return "it does not answer in time" }
-        let report: SelfReport? = node == own ? seat?.node.report : membership?[node.name]?.vitals.report
-        return benched.first { $0.name == node.name }?.reason ?? report?.failing.trouble
+        if node != own, gossip?[node.name]?.status == .dead { return "it does not answer in time" }
+        let report: SelfReport? = node == own ? membershipState?.node.report : gossip?[node.name]?.vitals.report
+        return blockedNodes.first { $0.name == node.name }?.reason ?? report?.failing.trouble
     }
 
     /// The members that report that they cannot reach the log.
     var membersWithoutLog: Set<NodeID> {
-        Set((membership?.members ?? []).filter { !$0.vitals.report.failing.isDisjoint(with: .log) }.map(\.node))
+        Set((gossip?.members ?? []).filter { !$0.vitals.report.failing.isDisjoint(with: .log) }.map(\.node))
             .filter { $0 != own && adopted?.contains($0) != true }
     }
 }

@@ -19,12 +19,12 @@ struct ShardReader: Sendable {
         var own: [ViewShard] = shards.compactMap { $0.shard(kind, of: name) }
         if kind == .views, own.isEmpty { own = superseded[name] ?? [] }
         guard kind != .views || own.count == shards.count else { throw Self.dropped(name) }
-        let room = memory.share(.queries)
+        let reservation = memory.share(.queries)
         for shard in own {
             // Made at once, so there must be room before.
             // The changes of a sink have a budget of their own.
-            if kind != .sinks, !room.set(room.bytes + (await shard.size.bytes)) {
-                throw Self.tooLarge(name, room.queryError)
+            if kind != .sinks, !reservation.set(reservation.bytes + (await shard.size.bytes)) {
+                throw Self.tooLarge(name, reservation.queryError)
             }
             guard let found = await kind == .sinks ? shard.untaken(upTo: epoch) : shard.rows(asOf: epoch) else {
                 throw await Self.missing(name, epoch, in: [shard])
@@ -84,14 +84,14 @@ struct ShardReader: Sendable {
         guard kind != .views || found.count == shards.count else { throw Self.dropped(name) }
         var parts: [Result<[Delta]?, QueryError>] = []
         // Held until all are there.
-        let rooms = found.map { _ in memory.share(.queries) }
-        defer { for room in rooms { room.set(0) } }
+        let reservations = found.map { _ in memory.share(.queries) }
+        defer { for reservation in reservations { reservation.set(0) } }
         if found.count == 1 {
-            parts = [await found[0].found(asOf: epoch, fragment, rooms[0])]
+            parts = [await found[0].found(asOf: epoch, fragment, reservations[0])]
         } else {
             await withTaskGroup(of: Result<[Delta]?, QueryError>.self) { group in
-                for (shard, room) in zip(found, rooms) {
-                    group.addTask { await shard.found(asOf: epoch, fragment, room) }
+                for (shard, reservation) in zip(found, reservations) {
+                    group.addTask { await shard.found(asOf: epoch, fragment, reservation) }
                 }
                 for await part in group { parts.append(part) }
             }
@@ -124,10 +124,10 @@ struct ShardReader: Sendable {
 extension ViewShard {
     /// The fragment's result for the shard's rows, or the query's error. nil if the epoch was forgotten.
     fileprivate nonisolated func found(
-        asOf epoch: Epoch, _ fragment: QueryFragment, _ room: MemoryBudget.Share
+        asOf epoch: Epoch, _ fragment: QueryFragment, _ reservation: MemoryBudget.Share
     ) async -> Result<[Delta]?, QueryError> {
         do throws(QueryError) {
-            return .success(try await rows(asOf: epoch, fragment, in: room))
+            return .success(try await rows(asOf: epoch, fragment, in: reservation))
         } catch {
             return .failure(error)
         }

@@ -7,7 +7,7 @@ internal import Logging
 /// Lets a generation go on with the state of the one before, while nodes come or go.
 extension Generations {
     /// What this node has of a generation that has paused.
-    struct Kept {
+    struct PausedState {
         let handover: Handover
         /// The shards live on these.
         let threads: WorkerPool.Threads
@@ -29,7 +29,7 @@ extension Generations {
     func handedOverStart(after last: EpochRecord?, sinks: [RelationID: SinkRecord], _ part: Part)
         async throws(CoordinationError) -> SnapshotStart?
     {
-        guard let handover: Handover = part.member.inherited, let assignment: Assignment = seat.adopted,
+        guard let handover: Handover = part.member.inherited, let assignment: Assignment = membership.adopted,
             handover.fits(assignment, after: last)
         else { return nil }
         let question = CanTakeOver(

@@ -8,7 +8,7 @@ internal import Logging
 @NodeActor final class LoadMeter {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generation: CurrentGeneration
     /// The last two, the older one first. They are at least ``window`` apart.
     private var counts: [Counts] = []
@@ -25,13 +25,15 @@ internal import Logging
     /// So long a node waits for the end of its epoch.
     private nonisolated static let limit: Duration = .milliseconds(1_500)
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration) {
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration
+    ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
-        seat.wantsLoad.listen(self) { meter, _ in
-            Task { if let load: ClusterLoad = await meter.all() { meter.seat.feed(.measured(load)) } }
+        membership.wantsLoad.listen(self) { meter, _ in
+            Task { if let load: ClusterLoad = await meter.all() { meter.membership.feed(.measured(load)) } }
         }
     }
 
@@ -62,8 +64,8 @@ internal import Logging
         guard let assignment: Assignment = control.state.cluster.assignment else { return nil }
         let time = context.now
         let nodes: [NodeID: NodeLoad] = await withTaskGroup(of: (NodeID, NodeLoad?).self) { group in
-            for life in control.state.cluster.lives where life.isAdmitted {
-                group.addTask { (life.node, await self.load(of: life.node)) }
+            for registration in control.state.cluster.registrations where registration.isAdmitted {
+                group.addTask { (registration.node, await self.load(of: registration.node)) }
             }
             var found: [NodeID: NodeLoad] = [:]
             for await (node, load) in group { found[node] = load }
@@ -73,7 +75,7 @@ internal import Logging
     }
 
     private func load(of node: NodeID) async -> NodeLoad? {
-        guard node != seat.own else { return await own() }
+        guard node != membership.own else { return await own() }
         do throws(CoordinationError) {
             return try await context.cluster?.actors.callPort(of: node, within: Self.limit + .seconds(1)) {
                 try await $0.load()

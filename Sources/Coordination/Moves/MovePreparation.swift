@@ -9,7 +9,7 @@ internal import Logging
 @NodeActor final class MovePreparation {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generation: CurrentGeneration
     private let snapshots: Snapshots
     private let checks: SnapshotChecks
@@ -28,15 +28,15 @@ internal import Logging
     private static let joinLimit = Duration.seconds(30)
     private static let interval = Duration.milliseconds(5)
     /// Microseconds for which a preparation counts.
-    private static let life: Int64 = 5_000_000
+    private static let lifetime: Int64 = 5_000_000
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration,
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
         snapshots: Snapshots, checks: SnapshotChecks
     ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.snapshots = snapshots
         self.checks = checks
@@ -46,7 +46,7 @@ internal import Logging
 
     /// Why work cannot move. Empty if it can, or if nobody has asked lately.
     var warnings: [String] {
-        guard let held, context.now - held.at <= Self.life else { return [] }
+        guard let held, context.now - held.at <= Self.lifetime else { return [] }
         return ["work moves only when a snapshot can be read: \(held.reason)"]
     }
 
@@ -61,7 +61,7 @@ internal import Logging
             move.next.owners == next.owners
         {
             guard let doneAt = move.doneAt else { return false }
-            if context.now - doneAt <= Self.life { return true }
+            if context.now - doneAt <= Self.lifetime { return true }
         }
         cancel()
         current = Preparation(next: next, task: Task { await prepare(next) })
@@ -80,7 +80,7 @@ internal import Logging
             let nodes = cluster.assignment?.nodes, nodes != next.nodes
         else { return false }
         return nodes.allSatisfy {
-            cluster.isCurrent($0) && (next.contains($0) || cluster.life($0.incarnation)?.isDraining == true)
+            cluster.isCurrent($0) && (next.contains($0) || cluster.registration($0.incarnation)?.isDraining == true)
         }
     }
 
@@ -110,7 +110,7 @@ internal import Logging
         }
         guard !Task.isCancelled else { return }
         current?.doneAt = context.now
-        seat.feed(.prepared)
+        membership.feed(.prepared)
     }
 
     private func hasSoundSnapshot() async -> Bool {

@@ -61,13 +61,13 @@ extension ClusterState {
             ? [MoveLine(vnodesLeft: 0, progress: progress, reason: reason, obstacle: move.obstacle)] : lines
     }
 
-    /// The same text without the numbers of the nodes' lives.
+    /// The same text without the numbers of the nodes' incarnations.
     func withPlainNames(_ text: String) -> String {
-        (lives.map(\.node) + past).reduce(text) { $0.replacing("\($1) ", with: $1.name.text + " ") }
+        (registrations.map(\.node) + past).reduce(text) { $0.replacing("\($1) ", with: $1.name.text + " ") }
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// Empty if nothing moves. A recovery is one line.
     package func moveLines() -> [MoveLine] {
         guard let reason: String = reports.recoveryNote else { return control.state.cluster.moveLines }
@@ -77,12 +77,12 @@ extension Coordinator {
 
     /// - Parameter showsKeys: whether the caller may see the values of a relation's keys.
     package func rebalancePlan(showsKeys: @Sendable (Relation) -> Bool = { _ in false }) async -> RebalancePlan {
-        await control.readNews()
+        await control.readUpdates()
         guard let load: ClusterLoad = await generations.meter.all(),
             let now: Assignment = control.state.cluster.assignment
         else { return RebalancePlan() }
-        let members = control.state.cluster.lives.filter {
-            $0.isAdmitted && seat.membership?[$0.node.name]?.status ?? .alive < .dead
+        let members = control.state.cluster.registrations.filter {
+            $0.isAdmitted && membership.gossip?[$0.node.name]?.status ?? .alive < .dead
         }
         let candidates = control.state.preferred(of: members).map(AssignmentPlanner.Candidate.init)
         guard !candidates.isEmpty else { return RebalancePlan() }

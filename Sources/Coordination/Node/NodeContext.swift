@@ -11,19 +11,19 @@ struct NodeContext: Sendable {
     let stored: (any StoredLog)?
     /// Whether the log works.
     let health: LogHealth
-    let configuration: CoordinatorConfiguration
+    let configuration: RuntimeConfiguration
     let logger: Logger
     /// Calls other nodes. nil for a node that never joins a cluster.
-    let cluster: ClusterSeat?
-    let news: NewsDesk
+    let cluster: ClusterContext?
+    let eventBus: EventBus
     let pace: EpochPace
 
     init(
-        log: any EventLog, configuration: CoordinatorConfiguration, logger: Logger, cluster: ClusterSeat?
+        log: any EventLog, configuration: RuntimeConfiguration, logger: Logger, cluster: ClusterContext?
     ) {
         health = LogHealth(logger)
         pace = EpochPace(delayMax: configuration.delayMax)
-        news = NewsDesk(
+        eventBus = EventBus(
             JobRunner { job in
                 logger.warning(
                     "a job is held up",
@@ -44,7 +44,7 @@ struct NodeContext: Sendable {
     }
 
     var connectors: ConnectorRegistry { configuration.connectors }
-    var jobs: JobRunner { news.jobs }
+    var jobs: JobRunner { eventBus.jobs }
 
     var now: Instant { Instant(microseconds: MonotonicClock.nanoseconds / 1_000) }
 
@@ -103,7 +103,7 @@ struct NodeContext: Sendable {
     }
 
     func openWriter(_ id: String) async throws(CoordinationError) -> any LogWriter {
-        try await retrying { () async throws(LogError) in try await log.openWriter(PlatformTopic.prefix + id) }
+        try await retrying { () async throws(LogError) in try await log.openWriter(SystemTopic.prefix + id) }
     }
 }
 

@@ -149,7 +149,7 @@ struct SinkTasks: SinkNodes {
         }
         do throws(CoordinationError) {
             // A target may take long. Gossip notices that the node is gone.
-            return try await other.seat.actors.callPort(
+            return try await other.membership.actors.callPort(
                 of: other.node, within: call.step == .close ? .milliseconds(200) : RunStep.limit
             ) { try await $0.sink(other.generation, request) }
         } catch {

@@ -8,7 +8,7 @@ internal import Logging
 @NodeActor final class Sinks {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generation: CurrentGeneration
     private let served: Served
     private let sources: SourceTasks
@@ -28,10 +28,10 @@ internal import Logging
     fileprivate var policyObstacles: [Int64: String] = [:]
 
     private struct Run {
-        /// Rung at each commit, and when it may have to begin or end.
-        let committed = Doorbell()
-        /// Rung when it has to end, and when its orders may have changed.
-        let told = Doorbell()
+        /// Notified at each commit, and when it may have to begin or end.
+        let committed = AsyncSignal()
+        /// Notified when it has to end, and when its orders may have changed.
+        let told = AsyncSignal()
         var isStopping = false
         /// See ``CommittedChanges/isEarly``.
         var isEarly: Bool = false
@@ -48,26 +48,27 @@ internal import Logging
     private static let endingTime: Duration = .seconds(2)
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
+        served: Served,
         sources: SourceTasks
     ) {
         self.sources = sources
         self.context = context
         holds = context.configuration.holds
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.served = served
         control.accepted.listen(self) { sinks, accepted in
             sinks.knownPolicy = nil
-            if case .access = accepted.record { for run in sinks.runs.values { run.told.ring() } }
+            if case .access = accepted.record { for run in sinks.runs.values { run.told.notify() } }
             guard case .change(let change) = accepted.record else { return }
             for case .order(let id, _) in change.operations {
                 guard let sink: Relation = sinks.state.catalog[id] else { continue }
                 sinks.runs[sink.history?.id ?? sink.sequence]?.hasNewOrders = true
             }
-            for run in sinks.runs.values { run.told.ring() }
-            if case .committed? = change.operations.first { for run in sinks.runs.values { run.committed.ring() } }
+            for run in sinks.runs.values { run.told.notify() }
+            if case .committed? = change.operations.first { for run in sinks.runs.values { run.committed.notify() } }
         }
     }
 
@@ -115,8 +116,8 @@ internal import Logging
         (opened, arrived) = (opened.filter { ids.contains($0.key) }, arrived.filter { ids.contains($0.key) })
         // Opening it would fence the sink of a later driver.
         if context.cluster != nil {
-            await control.readNews()
-            guard seat.adopted?.generation == part.generation else {
+            await control.readUpdates()
+            guard membership.adopted?.generation == part.generation else {
                 return .failed(.main, CoordinationError(.superseded, "another generation has begun"))
             }
         }
@@ -138,7 +139,7 @@ internal import Logging
         runs[sink.id]?.topics = Lineage(of: [sink.relation], state).topics.map(\.frontierName)
     }
 
-    func run(_ sink: SinkDefinition, since: Epoch, _ part: Part) async -> SinkRoster.Ending {
+    func run(_ sink: SinkDefinition, since: Epoch, _ part: Part) async -> ActiveSinks.Ending {
         defer { runs[sink.id] = nil }
 
         // A sink that came while the generation began has no open log yet.
@@ -163,7 +164,7 @@ internal import Logging
             sink: sink.relation, input: sink.input, topics: run.topics, since: since, control: control,
             generation: generation,
             served: served,
-            group: part.group, bell: run.committed, isEarly: target.awaitsRecord,
+            group: part.group, signal: run.committed, isEarly: target.awaitsRecord,
             pace: sink.isAppendOnly ? nil : context.pace,
             awaitsTick: state.hasClockPolicy(sink),
             checkRights: { [self] () async throws(ConnectorError) in try await checkRights(of: sink) })
@@ -181,9 +182,9 @@ internal import Logging
             }
             await withTaskGroup(of: Void.self) { group in
                 if let orders, !orders.isPaused {
-                    group.addTask { [news = context.news] in
+                    group.addTask { [eventBus = context.eventBus] in
                         await task.run(skipping: orders.skipped, retries: orders.retriedAt != nil) {
-                            news.announce(.status)
+                            eventBus.announce(.status)
                         }
                     }
                 }
@@ -209,7 +210,7 @@ internal import Logging
     }
 
     /// A sink that has failed for good begins again when it is resumed, or when its connection changes.
-    private func waitForRemedy(_ run: Run, of sink: SinkDefinition, _ reason: String) async -> SinkRoster.Ending {
+    private func waitForRemedy(_ run: Run, of sink: SinkDefinition, _ reason: String) async -> ActiveSinks.Ending {
         runs[sink.id]?.failure = reason
         runs[sink.id]?.hasNewOrders = false
         while goesOn(sink), runs[sink.id]?.hasNewOrders == false { await run.told.wait() }
@@ -229,7 +230,7 @@ internal import Logging
         guard let sink: Relation = state.catalog[id], sink.owner != nil || sink.bindings != nil else { return nil }
         let policy: Policy = knownPolicy ?? Policy(state)
         knownPolicy = policy
-        switch policy.standing(ofSink: sink) {
+        switch policy.authorization(ofSink: sink) {
         case .allowed: return nil
         case .refused(let lack): return "\(Rights.pausePrefix), and \(lack)"
         case .outdated:
@@ -277,8 +278,8 @@ internal import Logging
 
     func stop(_ id: Int64) {
         runs[id]?.isStopping = true
-        runs[id]?.told.ring()
-        runs[id]?.committed.ring()
+        runs[id]?.told.notify()
+        runs[id]?.committed.notify()
     }
 
     /// Why an operator must let the sink begin. nil if nobody need.
@@ -296,12 +297,12 @@ internal import Logging
 
     /// An epoch was committed.
     func committed() {
-        for run in runs.values { run.committed.ring() }
+        for run in runs.values { run.committed.notify() }
     }
 
     /// The workers have finished an epoch before its record is durable.
     func finished() {
-        for run in runs.values where run.isEarly { run.committed.ring() }
+        for run in runs.values where run.isEarly { run.committed.notify() }
     }
 
     private func noteFailure(of sink: SinkDefinition, _ reason: String) {
@@ -359,7 +360,7 @@ internal import Logging
             if [.running, .starting].contains(status.state), let reason: String = expectation(holding: sink) {
                 (status.state, status.lastError) = (.waiting, reason)
             }
-            status.node = seat.own?.name.text
+            status.node = membership.own?.name.text
             found[state.catalog.name(of: sink.relation)] = status
         }
         return found
@@ -415,11 +416,11 @@ internal import Logging
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// Tells the status of a sink why the sink cannot follow its owner's policies. nil takes that back.
     package func note(obstacle: String?, toPoliciesOfSink id: Int64) {
         sinks.policyObstacles[id] = obstacle
-        if obstacle != nil { context.news.announce(.status) }
+        if obstacle != nil { context.eventBus.announce(.status) }
     }
 }
 
@@ -436,14 +437,14 @@ private struct CommittedChanges: SinkFeed {
     let input: Int64?
     /// The frontier names of the topics that it reads. Its points name only these.
     let topics: [String]
-    /// The epoch from which the main lane has the sink.
+    /// The epoch from which the main dataflow has the sink.
     let since: Epoch
     let control: ControlLog
     let generation: CurrentGeneration
     let served: Served
     let group: WorkerGroup
-    /// Rings at each commit.
-    let bell: Doorbell
+    /// Notified at each commit.
+    let signal: AsyncSignal
     /// Whether it also has the ``EpochDriver/finished`` epoch. The target must show nothing before the log has the batch.
     let isEarly: Bool
     /// nil if its rows never change, so that a larger batch saves none.
@@ -483,20 +484,21 @@ private struct CommittedChanges: SinkFeed {
             return (isEarly ? generation.finishedEpoch : nil) ?? epochs.committed
         }
         guard hold.isKept, hold.since.epoch >= since else { return nil }
-        return EpochDriver.Committed(epoch: hold.since.epoch, frontier: hold.moment.frontier, clock: hold.since.clock)
+        return EpochDriver.Committed(
+            epoch: hold.since.epoch, frontier: hold.logPosition.frontier, clock: hold.since.clock)
     }
 
     /// Where the next batch ends.
     @NodeActor private func nextEnd() async throws(ConnectorError) -> SinkPoint {
         let end: ContinuousClock.Instant = .now + Self.backlogInterval
         while pace?.hasBacklog(in: topics) == true, .now < end, !Task.isCancelled {
-            await bell.wait(atMost: Self.backlogInterval / 10)
+            await signal.wait(atMost: Self.backlogInterval / 10)
         }
         var previous: EpochDriver.Committed?
         while due == nil || awaitsTick && !hasNewTick(after: previous) {
             guard !Task.isCancelled else { throw ConnectorError("the sink has stopped") }
             previous = due
-            await bell.wait()
+            await signal.wait()
         }
         return try newest()
     }
@@ -504,7 +506,7 @@ private struct CommittedChanges: SinkFeed {
     /// Whether the epoch that is due directly follows `previous`, and has a tick that `previous` lacks.
     @NodeActor private func hasNewTick(after previous: EpochDriver.Committed?) -> Bool {
         guard let previous, let due, due.epoch == previous.epoch + 1 else { return false }
-        return due.frontier[PlatformTopic.clock] > previous.frontier[PlatformTopic.clock]
+        return due.frontier[SystemTopic.clock] > previous.frontier[SystemTopic.clock]
     }
 
     @NodeActor func hasMoved(since epoch: Epoch) -> Bool {
@@ -515,13 +517,13 @@ private struct CommittedChanges: SinkFeed {
     }
 
     func wait(after epoch: Epoch) async {
-        while !Task.isCancelled, await due?.epoch ?? .min <= epoch { await bell.wait() }
+        while !Task.isCancelled, await due?.epoch ?? .min <= epoch { await signal.wait() }
     }
 
     @NodeActor func waitForCommit(of epoch: Epoch) async -> Bool {
         while generation.finishedEpoch?.epoch == epoch {
             guard !Task.isCancelled else { return false }
-            await bell.wait()
+            await signal.wait()
         }
         return true
     }

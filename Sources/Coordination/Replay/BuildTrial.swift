@@ -26,7 +26,7 @@ package struct BuildTrial: Sendable {
     /// No round begins beyond these, and one that takes four times as much is given up.
     private static let budget: (time: Duration, bytes: Int) = (.seconds(1), 32 << 20)
 
-    @NodeActor init(_ setup: LaneSetup, until end: Frontier, _ replays: Replays) async {
+    @NodeActor init(_ setup: DataflowSetup, until end: Frontier, _ replays: Replays) async {
         let use = Replays.Use(
             reader: "a plan", subject: "the trial's rows", bytesMax: 4 * Self.budget.bytes, workers: 1)
         let ranges: [TopicPartition: Range<Int64>] = setup.starts.reduce(into: [:]) {
@@ -36,10 +36,10 @@ package struct BuildTrial: Sendable {
         for source in setup.sources { for table in source.tables { records[table.node] = totals[source.name] } }
         let most: Int64 = totals.values.max() ?? 0
         do throws(CoordinationError) {
-            _ = try await replays.run(Replay(setup, in: replays.newLane()), for: use) {
+            _ = try await replays.run(Replay(setup, in: replays.newDataflow()), for: use) {
                 workers async throws(CoordinationError) in
                 let timer = Task { [pool = workers.pool] in
-                    await Doorbell().wait(atMost: Self.budget.time * 4)
+                    await AsyncSignal().wait(atMost: Self.budget.time * 4)
                     if !Task.isCancelled { await pool.close("the trial takes too long") }
                 }
                 defer { timer.cancel() }
@@ -66,7 +66,7 @@ package struct BuildTrial: Sendable {
     }
 
     private mutating func note(_ workers: ReplayWorkers, upTo count: Int64, after time: Duration) async {
-        let all: [OperatorStatistics] = await workers.pool.statistics(of: workers.replay.lane)
+        let all: [OperatorStatistics] = await workers.pool.statistics(of: workers.replay.dataflow)
         var views: [OperatorID: (rows: Int, bytes: Int)] = [:]
         for node in workers.replay.setup.nodes {
             if case .view(let view) = node.kind {

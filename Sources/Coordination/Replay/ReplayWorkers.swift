@@ -13,7 +13,7 @@ package struct ReplayWorkers: Sendable {
     /// Counts against the node's budget for as long as anybody has these workers.
     let memory: MemoryBudget.Share
     private(set) var replay: Replay
-    private let configuration: CoordinatorConfiguration
+    private let configuration: RuntimeConfiguration
     private let subject: String
     private let bytesMax: Int
     private let reading: Task<Void, Never>
@@ -25,7 +25,7 @@ package struct ReplayWorkers: Sendable {
     ///   - snapshot: if it has all state, the workers get the vnodes of those that wrote it.
     ///   - subject: what is computed, for messages: "the rows of t".
     package init(
-        _ replay: Replay, log: any EventLog, _ configuration: CoordinatorConfiguration, like snapshot: SnapshotSource?,
+        _ replay: Replay, log: any EventLog, _ configuration: RuntimeConfiguration, like snapshot: SnapshotSource?,
         subject: String, bytesMax: Int = .max
     ) {
         let whole: SnapshotSource? = snapshot?.only == nil ? snapshot : nil
@@ -52,9 +52,9 @@ package struct ReplayWorkers: Sendable {
     package var reports: [SourceReport] { replay.reports.all }
 
     package mutating func install() async throws(CoordinationError) {
-        await pool.openLane(replay.lane)
+        await pool.openDataflow(replay.dataflow)
         do throws(GraphError) {
-            shards = try await pool.install(replay.setup, into: replay.lane)
+            shards = try await pool.install(replay.setup, into: replay.dataflow)
         } catch {
             throw CoordinationError(.sourceFailed, "\(subject) cannot be computed: \(error)")
         }
@@ -153,5 +153,5 @@ extension GraphNode {
 }
 
 extension RelationID {
-    package var collected: RelationID { RelationID("\(PlatformTopic.prefix)rows.\(rawValue)") }
+    package var collected: RelationID { RelationID("\(SystemTopic.prefix)rows.\(rawValue)") }
 }

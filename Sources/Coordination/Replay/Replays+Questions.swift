@@ -2,7 +2,7 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-extension Coordinator {
+extension NodeRuntime {
     /// Replays a graph up to the epoch that queries see. Returns the messages of its rows that wait for an answer.
     ///
     /// - Parameter catalog: it has the graph's tables, which may be those of a release that is only planned.
@@ -10,7 +10,7 @@ extension Coordinator {
     {
         guard !graph.isEmpty else { return [] }
         try served.check()
-        guard let moment: Moment = served.serving?.moment else { throw served.catchingUp }
+        guard let logPosition: LogPosition = served.serving?.logPosition else { throw served.catchingUp }
         let use = Replays.Use(reader: "a search for calls", subject: "the arguments of recorded functions")
         var tables: [OperatorID: (schema: TableSchema, like: RelationID)] = [:]
         for node in graph {
@@ -22,11 +22,11 @@ extension Coordinator {
         }
         let result: ReplayWorkers
         if tables.values.allSatisfy({ $0.schema.id == $0.like }) {
-            result = try await replays.run(graph, from: .log, until: moment, for: use)
+            result = try await replays.run(graph, from: .log, until: logPosition, for: use)
         } else {
-            result = try await replays.run(Replay(setup(of: graph, tables), in: replays.newLane()), for: use) {
+            result = try await replays.run(Replay(setup(of: graph, tables), in: replays.newDataflow()), for: use) {
                 workers async throws(CoordinationError) in
-                try await workers.run(until: moment.frontier, clock: moment.clock)
+                try await workers.run(until: logPosition.frontier, clock: logPosition.clock)
             }
         }
         return await result.waitingMessages()

@@ -3,7 +3,7 @@ package import Dataflow
 package import Log
 internal import Reading
 
-extension Coordinator {
+extension NodeRuntime {
     /// Reads a slice of a table's records below a frontier. Returns also where each partition now begins, if the table
     /// has lost its first records.
     package nonisolated func slices(of table: RelationID, below end: Frontier, _ request: PartitionSlice.Request)

@@ -16,7 +16,7 @@ extension Replays {
                 .refused,
                 "the first records of \"\(state.catalog.name(of: table))\" were deleted, so nothing can be replayed")
         }
-        let end = Moment(epoch: snapshot.epoch, frontier: start.frontier, clock: snapshot.clock)
+        let end = LogPosition(epoch: snapshot.epoch, frontier: start.frontier, clock: snapshot.clock)
         // The log comes first, so that no record is deleted between the check above and its hold.
         let replayed: [SinkTotals] = try await totals(of: views, from: .log, until: end)
         let kept: [SinkTotals] = try await totals(of: views, from: .snapshot(snapshot), until: end)
@@ -27,7 +27,7 @@ extension Replays {
         )
     }
 
-    private func totals(of views: [RelationID], from start: Replay.Start, until end: Moment)
+    private func totals(of views: [RelationID], from start: Replay.Start, until end: LogPosition)
         async throws(CoordinationError) -> [SinkTotals]
     {
         // It needs as much as the pipeline, which is more than queries may have.
@@ -44,7 +44,7 @@ extension Replays {
     }
 
     @concurrent private nonisolated static func totals(of rows: [Delta]) async -> SinkTotals {
-        let sum = BlackholeOutlet()
+        let sum = BlackholeOutput()
         for delta in rows { sum.consume(delta) }
         return SinkTotals(rows: sum.rowCount, checksum: sum.checksum)
     }

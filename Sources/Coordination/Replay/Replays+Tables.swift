@@ -3,8 +3,10 @@ internal import Dataflow
 internal import Log
 
 extension Replays {
-    /// All rows of tables at a moment, for a query that needs them at once and finds them in no shards.
-    func rows(of tables: [RelationID], at moment: Moment) async throws(CoordinationError) -> [RelationID: [Delta]] {
+    /// All rows of tables at a log position, for a query that needs them at once and finds them in no shards.
+    func rows(of tables: [RelationID], at logPosition: LogPosition) async throws(CoordinationError) -> [RelationID:
+        [Delta]]
+    {
         var nodes: [GraphNode] = []
         for (place, table) in tables.enumerated() {
             let own: [GraphNode] = state.nodes(of: table)
@@ -18,7 +20,7 @@ extension Replays {
             bytesMax: context.configuration.tableReadBytesMax)
         let result: ReplayWorkers
         do throws(CoordinationError) {
-            result = try await run(nodes, from: .log, until: moment, for: use)
+            result = try await run(nodes, from: .log, until: logPosition, for: use)
         } catch {
             guard error.code == .tooLarge else { throw error }
             throw CoordinationError(.tooLarge, "\(error.message); create a view of the rows you need, and query that")

@@ -5,15 +5,15 @@ internal import Log
 extension Replays {
     /// What came of the records below these offsets, in the tables that can have late records.
     func reports(below end: Frontier) async throws(CoordinationError) -> [SourceReport] {
-        let sources: [LaneSetup.Source] = state.orderedTopics.compactMap { topic in
+        let sources: [DataflowSetup.Source] = state.orderedTopics.compactMap { topic in
             let tables: [ControlState.Topic.Table] = topic.tables.filter(\.schema.mayHaveLateRecords)
             guard !tables.isEmpty, end.has(topic: topic.frontierName) else { return nil }
-            return LaneSetup.Source(topic, tables: tables, keeping: [])
+            return DataflowSetup.Source(topic, tables: tables, keeping: [])
         }
         guard !sources.isEmpty else { return [] }
         // The caller is the one who deletes.
         let use = Use(reader: "a retention", subject: "the times of old records", isQuery: false, isHeld: true)
-        return try await run(Replay(LaneSetup(nodes: [], sources: sources), in: newLane()), for: use) {
+        return try await run(Replay(DataflowSetup(nodes: [], sources: sources), in: newDataflow()), for: use) {
             workers async throws(CoordinationError) in try await workers.run(until: end, clock: nil)
         }.reports
     }

@@ -11,9 +11,9 @@ internal import Log
     let snapshots: Snapshots
     private let control: ControlLog
     private let holds: SnapshotHolds
-    /// What each lane reads.
-    private var held: [LaneID: SnapshotHold] = [:]
-    private var lanesMade: Int = 0
+    /// What each dataflow reads.
+    private var held: [DataflowID: SnapshotHold] = [:]
+    private var dataflowsMade: Int = 0
 
     /// Why a replay runs, and what it may take.
     struct Use: Sendable {
@@ -39,27 +39,27 @@ internal import Log
 
     var state: ControlState { control.state }
 
-    /// Holds and file readers are told apart by lane. No generation has this one.
-    func newLane() -> LaneID {
-        lanesMade += 1
-        return LaneID(-lanesMade)
+    /// Holds and file readers are told apart by dataflow. No generation has this one.
+    func newDataflow() -> DataflowID {
+        dataflowsMade += 1
+        return DataflowID(-dataflowsMade)
     }
 
     // MARK: Beside the pipeline
 
-    /// Computes operators up to a moment.
+    /// Computes operators up to a log position.
     ///
     /// - Throws: `tooLarge` beyond the budget, `timeout` if the task is cancelled, `superseded` if what it would begin
     ///   with was deleted just now, `refused` if that is gone for good, or `sourceFailed`.
     func run(
-        _ nodes: [GraphNode], from start: Replay.Start, until end: Moment, only slice: Replay.Slice = .whole,
+        _ nodes: [GraphNode], from start: Replay.Start, until end: LogPosition, only slice: Replay.Slice = .whole,
         own: Set<RelationID> = [], for use: Use, progress: (Progress) -> Void = { _ in }
     ) async throws(CoordinationError) -> ReplayWorkers {
         let replay: Replay
         do throws(Replay.Lost) {
             replay = try Replay(
                 nodes, from: start, below: end.frontier, only: slice, own: own, avoiding: snapshots.damaged,
-                in: newLane(), state)
+                in: newDataflow(), state)
         } catch {
             // All snapshots may be newer than the end by now. A later epoch can be read then.
             let isOutdated: Bool = !state.snapshots(withRowsOf: [error.table]).isEmpty
@@ -75,16 +75,16 @@ internal import Log
         async throws(CoordinationError) -> ReplayWorkers
     {
         var replay: Replay = given
-        defer { release(replay.lane) }
+        defer { release(replay.dataflow) }
         let manifest: SnapshotManifest? =
             if case .snapshot(let manifest) = replay.start { manifest } else { try snapshot(of: replay.setup) }
-        if !use.isHeld { try await hold(replay.setup, manifest, in: replay.lane, for: use.reader) { _ in true } }
+        if !use.isHeld { try await hold(replay.setup, manifest, in: replay.dataflow, for: use.reader) { _ in true } }
         var start: (source: SnapshotSource, store: SnapshotStore)?
         if let manifest {
             let store: SnapshotStore = try snapshots.storeAside()
-            start = (try await begin(&replay.setup, with: manifest, store, in: given.lane, owners: nil), store)
+            start = (try await begin(&replay.setup, with: manifest, store, in: given.dataflow, owners: nil), store)
         }
-        var configuration: CoordinatorConfiguration = context.configuration
+        var configuration: RuntimeConfiguration = context.configuration
         configuration.workers = use.workers ?? configuration.workers
         if !use.isQuery { configuration.memory = MemoryBudget() }
         var workers = ReplayWorkers(
@@ -98,7 +98,7 @@ internal import Log
             failure = error
         }
         await workers.close()
-        await context.connectors.close(lane: replay.lane)
+        await context.connectors.close(dataflow: replay.dataflow)
         guard let failure else { return workers }
         workers.memory.set(0)
         throw failure
@@ -106,23 +106,23 @@ internal import Log
 
     // MARK: In the pipeline's workers
 
-    /// Holds what a lane of the driver reads, until it is released. Returns what its workers must restore, if anything.
+    /// Holds what a dataflow of the driver reads, until it is released. Returns what its workers must restore, if anything.
     ///
-    /// - Throws: `sourceFailed`, because only the lane's relations are affected.
-    func prepare(_ setup: inout LaneSetup, in lane: LaneID, owners: [Int32], from checkpoint: Checkpoint?)
+    /// - Throws: `sourceFailed`, because only the dataflow's relations are affected.
+    func prepare(_ setup: inout DataflowSetup, in dataflow: DataflowID, owners: [Int32], from checkpoint: Checkpoint?)
         async throws(CoordinationError) -> SnapshotSource?
     {
         do throws(CoordinationError) {
             if let checkpoint {
                 let content = try await snapshots.content(of: checkpoint.manifest, try snapshots.storeAside())
-                let source: SnapshotSource = try setup.resume(from: checkpoint, content, in: lane)
-                try await hold(setup, nil, in: lane, for: "a view that is being built", where: \.losesRecords)
+                let source: SnapshotSource = try setup.resume(from: checkpoint, content, in: dataflow)
+                try await hold(setup, nil, in: dataflow, for: "a view that is being built", where: \.losesRecords)
                 return source
             }
             let manifest: SnapshotManifest? = try snapshot(of: setup)
-            try await hold(setup, manifest, in: lane, for: "a view that is being built", where: \.losesRecords)
+            try await hold(setup, manifest, in: dataflow, for: "a view that is being built", where: \.losesRecords)
             guard let manifest else { return nil }
-            return try await begin(&setup, with: manifest, try snapshots.storeAside(), in: lane, owners: owners)
+            return try await begin(&setup, with: manifest, try snapshots.storeAside(), in: dataflow, owners: owners)
         } catch {
             let table: String? = setup.rows.flatMap { state.catalog.names(of: $0.tables).first }
             let cause: String? = table.map { "the rows of \"\($0)\" are in snapshots only, and " }
@@ -130,19 +130,19 @@ internal import Log
         }
     }
 
-    /// The generation is over, and so are all its lanes.
-    func releaseBuilds() { for lane in held.keys where lane > .main { release(lane) } }
+    /// The generation is over, and so are all its dataflows.
+    func releaseBuilds() { for dataflow in held.keys where dataflow > .main { release(dataflow) } }
 
     // MARK: Starts and holds
 
-    private func snapshot(of setup: LaneSetup) throws(CoordinationError) -> SnapshotManifest? {
+    private func snapshot(of setup: DataflowSetup) throws(CoordinationError) -> SnapshotManifest? {
         guard let epoch: Epoch = setup.baseline?.epoch ?? setup.rows?.epoch else { return nil }
         return try snapshots.manifest(of: epoch)
     }
 
     /// - Parameter owners: for each vnode, the worker that has it. nil for those that wrote the snapshot.
     private func begin(
-        _ setup: inout LaneSetup, with manifest: SnapshotManifest, _ store: SnapshotStore, in lane: LaneID,
+        _ setup: inout DataflowSetup, with manifest: SnapshotManifest, _ store: SnapshotStore, in dataflow: DataflowID,
         owners: [Int32]?
     ) async throws(CoordinationError) -> SnapshotSource {
         let content: SnapshotContent = try await snapshots.content(of: manifest, store)
@@ -150,18 +150,18 @@ internal import Log
             var source = SnapshotSource(
                 epoch: rows.epoch, clock: nil, owners: content.owners, files: manifest.stateFiles, cold: manifest.cold)
             source.only = rows
-            source.heirs = rows.heirs
+            source.successors = rows.successors
             return source
         }
         if owners == nil { setup.spread = Set(content.spread).intersection(setup.nodes.map(\.id)) }
-        return try setup.begin(with: manifest, content, in: lane, owners: owners ?? content.owners)
+        return try setup.begin(with: manifest, content, in: dataflow, owners: owners ?? content.owners)
     }
 
-    /// Keeps a lane's snapshot, and its records in some topics, from being deleted until it is released.
+    /// Keeps a dataflow's snapshot, and its records in some topics, from being deleted until it is released.
     ///
     /// - Throws: `superseded` if some of that was given up just now.
     func hold(
-        _ setup: LaneSetup, _ snapshot: SnapshotManifest?, in lane: LaneID, for reader: String,
+        _ setup: DataflowSetup, _ snapshot: SnapshotManifest?, in dataflow: DataflowID, for reader: String,
         where isHeld: (ControlState.Topic) -> Bool
     ) async throws(CoordinationError) {
         var hold = SnapshotHold(reader: reader, files: snapshot?.allFiles ?? [])
@@ -173,7 +173,7 @@ internal import Log
             hold.records[partition.topic, default: [:]][partition.partition] = behind?[partition] ?? start
         }
         guard snapshot != nil || !hold.records.isEmpty else { return }
-        held[lane] = hold
+        held[dataflow] = hold
         await holds.take(hold)
         let hasRecords: Bool = hold.records.allSatisfy { topic, starts in
             starts.allSatisfy { $0.value >= state.topics[topic]?.trimmed[$0.key] ?? 0 }
@@ -181,11 +181,13 @@ internal import Log
         if hasRecords, snapshot.map({ wanted in state.snapshots.contains { $0.epoch == wanted.epoch } }) != false {
             return
         }
-        release(lane)
+        release(dataflow)
         throw CoordinationError(.superseded, "records or a snapshot that \(reader) needs were deleted meanwhile")
     }
 
-    func release(_ lane: LaneID) { if let hold: SnapshotHold = held.removeValue(forKey: lane) { holds.release(hold) } }
+    func release(_ dataflow: DataflowID) {
+        if let hold: SnapshotHold = held.removeValue(forKey: dataflow) { holds.release(hold) }
+    }
 }
 
 extension ControlState.Topic {

@@ -15,7 +15,7 @@ package struct AppendReceipt: Sendable, Equatable {
     package var appendTime: Int64?
     /// The values of all records, if they were parsed on the way.
     package var parsed: ParsedPush?
-    /// The records as the log has them, if a ``PushScreen`` has refused some. Otherwise nil.
+    /// The records as the log has them, if a ``PushValidator`` has refused some. Otherwise nil.
     package var screened: RecordSet?
     /// The tables that served when the records were appended. A push may have waited for a switch, so these can be other
     /// versions than those with which it began.
@@ -58,7 +58,7 @@ package struct AppendReceipt: Sendable, Equatable {
 }
 
 /// Where the records of a request are: runs of consecutive offsets, and the run of each record.
-struct RecordPlaces {
+struct RecordOffsets {
     private(set) var runs: [(partition: Int, run: OffsetRun)] = []
     private(set) var slots: [Int]
 
@@ -99,7 +99,7 @@ struct RecordPlaces {
 /// there are several runs, each record's run follows. Integers are varints of seven bits, lowest first. This is a
 /// stored format, and begins with the version byte 1.
 enum AppendAnswer {
-    static func encode(_ places: RecordPlaces) -> [UInt8] {
+    static func encode(_ places: RecordOffsets) -> [UInt8] {
         var bytes: [UInt8] = [1]
         append(UInt64(places.runs.count), to: &bytes)
         for (partition, run) in places.runs {

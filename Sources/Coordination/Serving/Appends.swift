@@ -28,7 +28,7 @@ package struct AppendRequest: Sendable {
 }
 
 /// Holds a push to the constraints of its tables. It returns the records to append instead, or nil to append them as they are.
-package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(CoordinationError) -> RecordSet?
+package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(CoordinationError) -> RecordSet?
 
 /// Appends to the topics of tables. The records of one request are in one atomic append.
 @NodeActor final class Appends {
@@ -75,8 +75,9 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
     /// - Parameter cutOff: members that cannot end their appends either.
     func releaseOthers(and cutOff: Set<NodeID>) async throws(CoordinationError) {
         guard context.cluster != nil else { return }
-        let prefix = PlatformTopic.prefix + Self.writerID + "."
-        let living = Set(control.state.cluster.lives.filter { !cutOff.contains($0.node) }.map { prefix + $0.directory })
+        let prefix = SystemTopic.prefix + Self.writerID + "."
+        let living = Set(
+            control.state.cluster.registrations.filter { !cutOff.contains($0.node) }.map { prefix + $0.directory })
         try await context.retrying { () async throws(LogError) in
             try await context.log.release(writers: prefix, except: living)
         }
@@ -86,12 +87,12 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
         if control.state.topics[topic] != nil { records[topic, default: 0] += Int64(count) }
         let isCovered = served.serving?.frontier.covers(frontier) == true
         served.throughput.appended(frontier, start: start, isCovered: isCovered)
-        generation.bell.ring()
+        generation.signal.notify()
     }
 
     /// Appends a mark to each of the partitions, all or none. Returns a frontier that covers the marks.
     @discardableResult
-    func append(_ mark: RecordMark, to partitions: [TopicPartition]) async throws(CoordinationError) -> Frontier {
+    func append(_ mark: RecordMarker, to partitions: [TopicPartition]) async throws(CoordinationError) -> Frontier {
         try served.check()
         guard let writer else { return Frontier() }
         let appends: [PartitionAppend] = partitions.map {
@@ -100,7 +101,7 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
         let result: AppendResult = try await context.once { () async throws(LogError) in
             try await writer.append(appends, idempotency: nil)
         }
-        generation.bell.ring()
+        generation.signal.notify()
         return result.frontier(of: appends)
     }
 
@@ -110,7 +111,7 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
     {
         try served.check()
         guard let writer else { throw served.catchingUp }
-        defer { generation.bell.ring() }
+        defer { generation.signal.notify() }
         return try await context.once { () async throws(LogError) in
             try await writer.append(appends, idempotency: idempotency)
         }
@@ -124,7 +125,8 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
     ///   `diskFull`, `indefinite`, `log`; `notReady` while the node replays.
     /// - Parameter requests: those that have brought the records. It may be empty for one without an origin.
     nonisolated func append(
-        topic name: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?, screen: PushScreen?
+        topic name: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?,
+        screen: PushValidator?
     ) async throws(CoordinationError) -> AppendReceipt {
         let start = MonotonicClock.nanoseconds
         guard records.bytes.count <= context.configuration.appendBytesMax else {
@@ -149,11 +151,11 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
             throw CoordinationError(.stopped, "nobody waits for the append any more")
         }
         guard records.count > 0 else { return AppendReceipt(topic: name, tag: target.tag, locations: []) }
-        // This runs on the caller's executor, so that large requests do not hold up the coordinator.
+        // This runs on the caller's executor, so that large requests do not hold up the node runtime.
         let placed = target.place(records, parses: true)
         let stored = idempotency.map { idempotency in
             Idempotency(topic: name, key: idempotency.key, bodyHash: idempotency.bodyHash) { result in
-                AppendAnswer.encode(RecordPlaces(placed, result))
+                AppendAnswer.encode(RecordOffsets(placed, result))
             }
         }
         let result: AppendResult
@@ -169,7 +171,7 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
             if error.code == .topicUnknown { throw CoordinationError(.topicUnknown, error.message) }
             throw CoordinationError(error)
         }
-        let locations: [AppendReceipt.Location] = RecordPlaces(placed, result).locations
+        let locations: [AppendReceipt.Location] = RecordOffsets(placed, result).locations
         var receipt = AppendReceipt(topic: name, tag: target.tag, locations: locations, appendTime: result.appendTime)
         receipt.parsed = placed.parsed
         await note(receipt.frontier, records.count, of: name, start: start)
@@ -262,8 +264,8 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
         // Requests that come together make one batch, unless that could make some of them late.
         target.spreads = requests.count > 1 && topic.tables.contains { $0.schema.eventTime != nil }
         target.partition = nextPartition[name] ?? 0
-        let turns: Int = target.spreads ? requests.count { $0.origin == nil } : requests.first?.origin == nil ? 1 : 0
-        nextPartition[name] = (target.partition + turns) % topic.partitionCount
+        let rounds: Int = target.spreads ? requests.count { $0.origin == nil } : requests.first?.origin == nil ? 1 : 0
+        nextPartition[name] = (target.partition + rounds) % topic.partitionCount
         return target
     }
 
@@ -282,12 +284,12 @@ package typealias PushScreen = @Sendable (RecordSet, CatalogState) throws(Coordi
         }
         let catalog: CatalogState = control.state.catalog
         if topic.tables.allSatisfy({ catalog.standsBy($0.schema.id) }) {
-            for table in topic.tables where catalog[table.schema.id]?.standby?.role == .previous {
-                guard let heir: Relation = catalog.entry(catalog.serving(for: table.schema.id)),
-                    let moved: String = heir.schema?.topic, moved != name
+            for table in topic.tables where catalog[table.schema.id]?.inactive?.role == .previous {
+                guard let successor: Relation = catalog.entry(catalog.serving(for: table.schema.id)),
+                    let moved: String = successor.schema?.topic, moved != name
                 else { continue }
                 throw CoordinationError(
-                    .notWritable, "table \"\(heir.name)\" has moved to topic \"\(moved)\"; push its records there")
+                    .notWritable, "table \"\(successor.name)\" has moved to topic \"\(moved)\"; push its records there")
             }
         }
         return topic

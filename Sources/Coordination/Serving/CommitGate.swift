@@ -24,8 +24,8 @@ final class CommitGate: Sendable {
     }
 
     private let state = Mutex(State())
-    /// Rings when a task begins to wait.
-    let demand = Doorbell()
+    /// Notified when a task begins to wait.
+    let demand = AsyncSignal()
 
     /// A newer epoch is committed. With `isOpen`, queries may see it.
     func commit(_ frontier: Frontier, isOpen: Bool) {
@@ -53,11 +53,11 @@ final class CommitGate: Sendable {
     /// Waits until an epoch that covers `frontier` is committed and open. Returns false if that takes too long.
     func wait(for frontier: Frontier, atMost timeout: Duration) async -> Bool {
         if state.withLock({ $0.isOpen && $0.frontier.covers(frontier) }) { return true }
-        demand.ring()
+        demand.notify()
         return await withTaskGroup(of: Bool.self) { group in
             group.addTask { await self.wait(for: frontier) }
             group.addTask {
-                await Doorbell().wait(atMost: timeout)
+                await AsyncSignal().wait(atMost: timeout)
                 return false
             }
             let isCovered = await group.next() ?? false

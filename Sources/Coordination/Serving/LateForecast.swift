@@ -9,7 +9,7 @@ internal import Synchronization
 /// It judges them as the workers will, if it knows all records before them: from the workers' reports, and from this
 /// node's own appends. Otherwise a record is sure to be in time only if no earlier one can be far enough ahead.
 package final class LateForecast: Sendable {
-    package enum Fate: Sendable {
+    package enum Disposition: Sendable {
         case late, unknown
     }
 
@@ -46,7 +46,7 @@ package final class LateForecast: Sendable {
     /// - Parameter body: gets the records that are late or may be, with the message of their dead letters.
     package func judge(
         _ times: [Int64?], of table: TableSchema, _ receipt: AppendReceipt, _ requests: [AppendRequest],
-        _ body: (_ record: Int, _ fate: Fate, _ message: String) -> Void
+        _ body: (_ record: Int, _ disposition: Disposition, _ message: String) -> Void
     ) {
         guard let eventTime: TableSchema.EventTime = table.lateTime, times.count == receipt.locations.count else {
             return

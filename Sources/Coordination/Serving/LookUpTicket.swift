@@ -7,7 +7,7 @@ internal import Synchronization
 /// What the node's actor has found out about one committed epoch. With it, a session runs a ``QueryProgram`` on its own thread.
 package final class LookUpTicket: Sendable {
     /// Where the rows of a relation are.
-    struct RelationPlace: Sendable {
+    struct RelationLocation: Sendable {
         /// The relation's key, and the parts of it that decide where a row lies. nil if a row may lie anywhere.
         let route: (key: [Int], parts: [Int])?
         /// By worker. Those of other nodes are missing.
@@ -26,7 +26,7 @@ package final class LookUpTicket: Sendable {
     package let point: Frontier
     let serving: Serving
     /// The relations that it was asked about. nil inside says that there is something to wait for or to explain.
-    fileprivate let places: Mutex<[RelationID: RelationPlace?]> = Mutex([:])
+    fileprivate let places: Mutex<[RelationID: RelationLocation?]> = Mutex([:])
     /// The node holds its lease until then, in the nanoseconds of the monotonic clock.
     private let end: Int64
 
@@ -47,7 +47,7 @@ package final class LookUpTicket: Sendable {
             && (serving.holds.isEmpty || serving.holds.oldest(over: program.relations + program.inlinedViews) == nil)
     }
 
-    func place(of relation: RelationID) -> RelationPlace? { places.withLock { $0[relation] ?? nil } }
+    func place(of relation: RelationID) -> RelationLocation? { places.withLock { $0[relation] ?? nil } }
 
     fileprivate func unknown(among relations: [RelationID]) -> [RelationID] {
         places.withLock { places in relations.filter { places[$0] == nil } }
@@ -65,7 +65,7 @@ final class LookUpTickets: Sendable {
     }
 
     /// In microseconds. It is far shorter than a lease.
-    fileprivate static let life: Int64 = 100_000
+    fileprivate static let lifetime: Int64 = 100_000
     fileprivate let state: Mutex<State> = Mutex(State())
 
     func revoke() { _ = state.withLock { exchange(&$0, with: State()) } }
@@ -74,14 +74,14 @@ final class LookUpTickets: Sendable {
 
     fileprivate func known(at pin: PinnedEpoch?) -> LookUpTicket? {
         let ticket: LookUpTicket? = state.withLock { state in
-            guard let epoch: Epoch = pin?.moment.epoch, epoch != state.newest?.epoch else { return state.newest }
+            guard let epoch: Epoch = pin?.logPosition.epoch, epoch != state.newest?.epoch else { return state.newest }
             return state.pinned?.epoch == epoch ? state.pinned : nil
         }
         return ticket?.isValid == true ? ticket : nil
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// The same as ``servedState``, but usually without a change of threads.
     package nonisolated func currentCatalog() async -> CatalogState {
         if let catalog: CatalogState = served.tickets.current?.catalog { return catalog }
@@ -112,24 +112,25 @@ extension Served {
             return (known, state.end)
         }
         let known: CatalogState = catalog
-        let end: Int64 = MonotonicClock.nanoseconds + LookUpTickets.life * 1000
+        let end: Int64 = MonotonicClock.nanoseconds + LookUpTickets.lifetime * 1000
         tickets.state.withLock { $0 = LookUpTickets.State(catalog: known, end: end) }
         return (known, end)
     }
 }
 
 extension Reads {
-    var mayAnswer: Bool { seat.holdsLease && !served.isOutlived }
+    var mayAnswer: Bool { membership.holdsLease && !served.isOutlived }
 
     fileprivate func ticket(for relations: [RelationID], at pin: PinnedEpoch?, after: Frontier) async -> LookUpTicket? {
         let (catalog, end): (CatalogState, Int64) = served.renewTickets()
-        guard served.phase != .stopped, !served.isOutlived, seat.holdsLease(at: context.now + LookUpTickets.life),
+        guard served.phase != .stopped, !served.isOutlived,
+            membership.holdsLease(at: context.now + LookUpTickets.lifetime),
             let newest: Serving = served.serving, newest.covers(served.relevant(after))
         else { return nil }
         var serving: Serving = newest
-        if let moment: Moment = pin?.moment {
-            serving.epoch = moment.epoch
-            serving.frontier = moment.frontier
+        if let logPosition: LogPosition = pin?.logPosition {
+            serving.epoch = logPosition.epoch
+            serving.frontier = logPosition.frontier
         }
         let isNewest: Bool = serving.epoch == newest.epoch
         let ticket: LookUpTicket = served.tickets.known(at: pin) ?? LookUpTicket(catalog, serving, end: end)
@@ -146,7 +147,7 @@ extension Reads {
         ticket.places.withLock { places in
             for id in unknown { places[id] = .some(nil) }
             for (relation, route) in zip(readable, routes) {
-                places[relation.id] = LookUpTicket.RelationPlace(
+                places[relation.id] = LookUpTicket.RelationLocation(
                     route: route.map { (relation.key, $0) },
                     shards: sets.reduce(into: [:]) { $0[$1.worker] = $1.shards.shard(.views, of: relation.id) },
                     errors: sets.reduce(into: [:]) { $0[$1.worker] = $1.shards.shard(.errors, of: relation.id) })
@@ -171,7 +172,7 @@ extension Reads {
 
     private func route(of relation: Relation) -> [Int]? {
         guard let output: OperatorID = relation.node, !relation.key.isEmpty else { return nil }
-        if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
+        if !places.knows(output) { places = ViewPartitioning(control.state.nodes) }
         return places.knows(output) ? places.route(of: output, key: relation.key) : nil
     }
 }

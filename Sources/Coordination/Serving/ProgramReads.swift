@@ -20,7 +20,7 @@ package struct ProgramOutcome: Sendable {
 /// Ends a run that keeps its thread for too long, because other connections share that thread.
 private final class WorkLimit {
     let began: Int64 = MonotonicClock.nanoseconds
-    /// The thread's processor time when it was first read. A wait for the processor does not make a query slow, but that
+    /// The thread's CPU time when it was first read. A wait for the CPU does not make a query slow, but that
     /// clock is dear, so a short run never reads it.
     private var first: Int64?
 
@@ -57,18 +57,18 @@ extension LookUpTicket {
     }
 
     /// The workers that can have rows of the read, in ascending order.
-    private func workers(for read: ShardRead, at place: RelationPlace) -> [Int] {
+    private func workers(for read: ShardRead, at place: RelationLocation) -> [Int] {
         guard case .keys(let keys) = read.access.path, let (key, parts) = place.route, key == read.key else {
             return Array(0..<serving.group.placement.workerCount)
         }
-        let workers: [Int] = ViewPlaces.hashes(parts.map { keys[$0] }, count: keys[0].count).map {
+        let workers: [Int] = ViewPartitioning.hashes(parts.map { keys[$0] }, count: keys[0].count).map {
             serving.owners.worker(ofHash: $0)
         }
         return workers.count == 1 ? workers : Set(workers).sorted()
     }
 
     private func readAtOnce(_ read: ShardRead) -> ShardRead.ReadOutcome? {
-        guard let place: RelationPlace = place(of: read.relation) else { return .declined }
+        guard let place: RelationLocation = place(of: read.relation) else { return .declined }
         let workers: [Int] = workers(for: read, at: place)
         guard workers.allSatisfy({ place.shards[$0] != nil }) else { return nil }
         var all = ShardRead.FoundRows()
@@ -86,7 +86,7 @@ extension LookUpTicket {
     fileprivate func fetch(_ read: ShardRead, within limit: Duration, _ roundTrips: inout Int) async
         -> ShardRead.FoundRows?
     {
-        guard let place: RelationPlace = place(of: read.relation) else { return nil }
+        guard let place: RelationLocation = place(of: read.relation) else { return nil }
         let group: WorkerGroup = serving.group
         var own: [ViewShard] = []
         var others: [(member: RemoteMember, workers: [Int])] = []
@@ -118,7 +118,7 @@ extension LookUpTicket {
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// How long a step waits for another node. The ordinary path knows how to wait for a recovery.
     private nonisolated static let stepLimit: Duration = .seconds(2)
 

@@ -10,7 +10,7 @@ package struct FoundRow: Sendable {
     package var frontier: Frontier
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// Asks only the worker that owns the key, so it works while other nodes are down.
     ///
     /// Returns nil if there is anything to wait for or to explain. Then ask the same as a query. Without `rights`, the node
@@ -33,7 +33,7 @@ extension Reads {
             let output = relation.node,
             let (key, shown) = lookUp.resolve(relation)
         else { return nil }
-        if !places.knows(output) { places = ViewPlaces(control.state.nodes) }
+        if !places.knows(output) { places = ViewPartitioning(control.state.nodes) }
         guard places.knows(output) else { return nil }
         let values = zip(key, relation.key).map { Column.repeating($0, type: relation.columns[$1].type, count: 1) }
         guard let hash = places.hash(of: output, key: relation.key, values) else { return nil }
@@ -50,7 +50,7 @@ extension Reads {
             return nil
         }
         // As for queries, the lease is checked after the read.
-        guard seat.holdsLease, !served.isOutlived,
+        guard membership.holdsLease, !served.isOutlived,
             found.allSatisfy({ $0.columns.starts(with: relation.columns) { $0.type == $1.type } })
         else { return nil }
         let rows = LookUp.rows(found, where: relation.key, are: values)

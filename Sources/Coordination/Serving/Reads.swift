@@ -37,7 +37,7 @@ package struct ViewRead: Sendable {
 @NodeActor final class Reads {
     let context: NodeContext
     let control: ControlLog
-    let seat: NodeSeat
+    let membership: NodeMembership
     let generation: CurrentGeneration
     let served: Served
     let ticks: Ticks
@@ -46,15 +46,16 @@ package struct ViewRead: Sendable {
     /// How many queries are replaying tables now.
     private var replaying: Int = 0
     /// For look-ups. It is made anew when a view comes that it does not know.
-    var places = ViewPlaces([])
+    var places = ViewPartitioning([])
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
+        served: Served,
         ticks: Ticks, connectors: SourceTasks, replays: Replays
     ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.served = served
         self.ticks = ticks
@@ -94,7 +95,7 @@ package struct ViewRead: Sendable {
         try await served.awaitCommit(of: all, atMost: timeout)
         var needed = served.relevant(after)
         // If no view reads the clock, it moves only when a query needs it.
-        if needsClock { needed[PlatformTopic.clock] = try await ticks.tick() }
+        if needsClock { needed[SystemTopic.clock] = try await ticks.tick() }
         guard await served.gate.wait(for: needed, atMost: timeout) else {
             try served.check()
             throw CoordinationError(.timeout, "no committed epoch covered the requested frontier within \(timeout)")
@@ -144,9 +145,9 @@ package struct ViewRead: Sendable {
                     .notReady, "old rows of one relation cannot be combined with new rows of others: \(reason)")
             }
             // A later epoch may have brought no records.
-            let isLater: Bool = after[PlatformTopic.epochs] > last.epoch.rawValue
+            let isLater: Bool = after[SystemTopic.epochs] > last.epoch.rawValue
             var wanted: Frontier = isLater ? after.merging(serving.frontier) : after
-            wanted[PlatformTopic.epochs] = 0
+            wanted[SystemTopic.epochs] = 0
             guard last.frontier.covers(wanted) else {
                 throw CoordinationError(.notReady, "there are no newer rows: \(reason)")
             }
@@ -168,7 +169,7 @@ package struct ViewRead: Sendable {
                 }
                 continue
             }
-            guard seat.holdsLease, !served.isOutlived else {
+            guard membership.holdsLease, !served.isOutlived else {
                 throw CoordinationError(.notReady, "this node has lost touch with the control log")
             }
             return ViewRead(
@@ -237,7 +238,7 @@ package struct ViewRead: Sendable {
         }
         // Sinks add to their dead letters later.
         let known: [RelationID: [Delta]] = failure == nil ? rows.filter { fragments[$0.key] != nil } : [:]
-        if !replayed.isEmpty { rows.merge(try await replay(replayed, at: serving.moment)) { $1 } }
+        if !replayed.isEmpty { rows.merge(try await replay(replayed, at: serving.logPosition)) { $1 } }
         for table in tables where !replayed.contains(table) {
             rows[table] = []
             guard let fragment: QueryFragment = fragments[table] else { continue }
@@ -248,7 +249,7 @@ package struct ViewRead: Sendable {
         let stopped: [String] = staleTables(under: relations + tables, at: serving)
         // This must come after the rows are read. The epoch that this node considers the newest may be long out of
         // date.
-        guard seat.holdsLease, !served.isOutlived else {
+        guard membership.holdsLease, !served.isOutlived else {
             throw CoordinationError(.notReady, "this node has lost touch with the control log")
         }
         return ViewRead(
@@ -287,10 +288,10 @@ package struct ViewRead: Sendable {
             [group = serving.group, epoch = serving.epoch] in
             do { return try await group.rows(.views, of: $0, asOf: epoch, through: $1).get() } catch { return nil }
         }
-        return seat.holdsLease && !served.isOutlived ? rest : nil
+        return membership.holdsLease && !served.isOutlived ? rest : nil
     }
 
-    private func replay(_ tables: [RelationID], at moment: Moment) async throws(CoordinationError)
+    private func replay(_ tables: [RelationID], at logPosition: LogPosition) async throws(CoordinationError)
         -> [RelationID: [Delta]]
     {
         guard replaying < context.configuration.tableReadsMax else {
@@ -298,7 +299,7 @@ package struct ViewRead: Sendable {
         }
         replaying += 1
         defer { replaying -= 1 }
-        return try await replays.rows(of: tables, at: moment)
+        return try await replays.rows(of: tables, at: logPosition)
     }
 
     private func rows(
@@ -320,8 +321,8 @@ package struct ViewRead: Sendable {
         _ failure: inout QueryError?, of group: WorkerGroup, asOf epoch: Epoch, _ links: JoinLinks = JoinLinks()
     ) async throws(CoordinationError) -> [RelationID: [Delta]] {
         var rows: [RelationID: [Delta]] = [:]
-        let room = context.configuration.memory.share(.queries)
-        defer { room.set(0) }
+        let reservation = context.configuration.memory.share(.queries)
+        defer { reservation.set(0) }
         var waiting: [(relation: RelationID, parts: [ShardPart])] = found
         while !waiting.isEmpty {
             let known: [RelationID: [Delta]] = rows.filter { fragments[$0.key] != nil }
@@ -341,8 +342,8 @@ package struct ViewRead: Sendable {
                     made = try await group.rows(part.kind, of: part.name, asOf: epoch)
                 }
                 rows[relation]? += made
-                guard room.set(room.bytes + made.reduce(0) { $0 + $1.byteCount }) else {
-                    failure = room.queryError
+                guard reservation.set(reservation.bytes + made.reduce(0) { $0 + $1.byteCount }) else {
+                    failure = reservation.queryError
                     return rows
                 }
             }
@@ -357,10 +358,10 @@ package struct ViewRead: Sendable {
     /// The part of a sink's dead letters that its target has refused. No epoch covers it.
     private func skippedRows(in id: RelationID) async throws(CoordinationError) -> [Delta] {
         guard let sink: SinkDefinition = sink(withDeadLetters: id) else { return [] }
-        let room = context.configuration.memory.share(.queries)
-        defer { room.set(0) }
+        let reservation = context.configuration.memory.share(.queries)
+        defer { reservation.set(0) }
         return try await context.once { () async throws(LogError) in
-            try await SinkLog.deadLetters(of: sink, context.log) { room.set($0) }
+            try await SinkLog.deadLetters(of: sink, context.log) { reservation.set($0) }
         }
     }
 

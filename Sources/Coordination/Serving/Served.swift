@@ -8,11 +8,11 @@ internal import Synchronization
 @NodeActor final class Served {
     private let context: NodeContext
     let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generation: CurrentGeneration
     /// nil before the first commit that queries may see.
     private(set) var serving: Serving?
-    /// Whether `serving` comes from a life of this node that has ended. The other nodes have gone on since, so queries
+    /// Whether `serving` comes from an incarnation of this node that has ended. The other nodes have gone on since, so queries
     /// must not see it. But other nodes may still read its rows here.
     private(set) var isOutlived = false
     /// The epoch from which all relations of `serving` have their rows.
@@ -33,7 +33,7 @@ internal import Synchronization
     private var stage = PipelineStatus.Phase.idle
     var throughput = Throughput()
     var appendTimes: AppendTimes = AppendTimes()
-    /// It has the ``Moment/reach`` of `serving`.
+    /// It has the ``LogPosition/reach`` of `serving`.
     nonisolated let gate = CommitGate()
     /// The names of topics by their ``ControlState/Topic/tag``, and the version of the catalog that they are of.
     var tagged: (version: Int64?, names: [String: String]) = (nil, [:])
@@ -46,20 +46,22 @@ internal import Synchronization
     /// How long other nodes can read the rows of a generation after the next one has begun to serve.
     private static let keptTime: Duration = .seconds(10)
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration) {
+    nonisolated init(
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration
+    ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         copies = CopyStore(memory: context.configuration.memory)
         control.accepted.listen(self) { served, _ in
             served.tickets.revoke()
             served.noteRecovery()
         }
-        seat.events.listen(self) { served, event in
+        membership.events.listen(self) { served, event in
             served.tickets.revoke()
             if case .ended = event { served.isOutlived = served.serving != nil }
-            if case .adopted = event, served.seat.pause != nil { served.forgetRows() }
+            if case .adopted = event, served.membership.pause != nil { served.forgetRows() }
         }
     }
 
@@ -72,11 +74,11 @@ internal import Synchronization
         (serving, notice, retained) = (nil, nil, [:])
         gate.commit(Frontier(), isOpen: false)
         relationsChanged.send(())
-        context.news.announce(.catalog)
+        context.eventBus.announce(.catalog)
     }
 
     func serve(_ next: Serving) {
-        guard seat.pause == nil else { return }
+        guard membership.pause == nil else { return }
         let isChanged = serving?.activeSince != next.activeSince
         if isChanged { allActiveAt = next.activeSince.values.max() ?? .min }
         let isOnlyLater: Bool =
@@ -95,15 +97,15 @@ internal import Synchronization
         if recoveringSince.load(ordering: .relaxed) != 0 { noteRecovery() }
         tickets.revoke()
         isOutlived = false
-        gate.commit(next.moment.reach, isOpen: true)
+        gate.commit(next.logPosition.reach, isOpen: true)
         if isChanged { relationsChanged.send(()) }
         committed.send(())
-        context.news.announce(isOnlyLater ? .epochs : .catalog)
+        context.eventBus.announce(isOnlyLater ? .epochs : .catalog)
     }
 
     /// Frees the rows of earlier generations, once no query of another node can be reading them.
     private func releaseRetained(before generation: Generation) async {
-        await Doorbell().wait(atMost: Self.keptTime)
+        await AsyncSignal().wait(atMost: Self.keptTime)
         retained = retained.filter { $0.key >= generation }
     }
 
@@ -113,7 +115,7 @@ internal import Synchronization
         retained[part.generation] = part.member
     }
 
-    /// On a node that does not drive: takes the driver's news of what is committed.
+    /// On a node that does not drive: takes the driver's update of what is committed.
     func take(_ notice: CommitNotice) async throws(CoordinationError) {
         if notice.controlVersion > control.state.version { try await control.readOn() }
         guard let group = keepers(of: notice.generation) else {
@@ -145,12 +147,12 @@ internal import Synchronization
     /// The nodes that keep the rows of a generation that another node drives. nil unless it is the generation that was
     /// read back.
     private func keepers(of generation: Generation) -> WorkerGroup? {
-        // Nothing is accepted of a life that has ended, although its part may still be stopping.
-        guard let assignment = seat.adopted, assignment.generation == generation else { return nil }
+        // Nothing is accepted of an incarnation that has ended, although its part may still be stopping.
+        guard let assignment = membership.adopted, assignment.generation == generation else { return nil }
         if let part = self.generation.part {
             return part.generation == generation && !part.leads ? part.group : nil
         }
-        guard let cluster = context.cluster, let own = seat.own, !assignment.contains(own) else { return nil }
+        guard let cluster = context.cluster, let own = membership.own, !assignment.contains(own) else { return nil }
         if let serving, serving.group.placement.generation == generation { return serving.group }
         return WorkerGroup(
             placement: Placement(assignment),
@@ -158,13 +160,13 @@ internal import Synchronization
     }
 
     /// The workers of another node, with the way to their copies.
-    func remote(_ node: NodeID, in assignment: Assignment, _ cluster: ClusterSeat) -> RemoteMember {
-        var member = RemoteMember(node: node, generation: assignment.generation, seat: cluster)
+    func remote(_ node: NodeID, in assignment: Assignment, _ cluster: ClusterContext) -> RemoteMember {
+        var member = RemoteMember(node: node, generation: assignment.generation, membership: cluster)
         guard let holder: NodeID = control.state.holderOfCopies(of: node, in: assignment),
             let place: Int = assignment.nodes.firstIndex(of: node)
         else { return member }
-        member.standIn = StandIn(
-            for: node, place: place, holder: holder == seat.own ? .here(copies) : .other(holder), cluster)
+        member.standIn = FailoverReader(
+            for: node, place: place, holder: holder == membership.own ? .here(copies) : .other(holder), cluster)
         return member
     }
 
@@ -190,7 +192,7 @@ internal import Synchronization
     var phase: PipelineStatus.Phase {
         guard stage == .replaying else { return stage }
         if serving != nil { return .ready }
-        return seat.pause == nil ? .replaying : .paused
+        return membership.pause == nil ? .replaying : .paused
     }
 
     /// The node begins to run.
@@ -204,22 +206,22 @@ internal import Synchronization
         stage = .stopped
         tickets.revoke()
         gate.close()
-        context.news.announce(.catalog)
+        context.eventBus.announce(.catalog)
     }
 
     /// Whether this node covers everything that the log held when the generation began.
     var isReady: Bool { phase == .ready && isServing && (generation.progress.isCaughtUp || notice?.isReady == true) }
 
-    /// See ``Coordinator/unreadiness``.
+    /// See ``NodeRuntime/unreadiness``.
     var unreadiness: CoordinationError? {
-        if let sickness: String = seat.sickness {
+        if let sickness: String = membership.sickness {
             return CoordinationError(.notReady, "this node is sick: \(sickness)")
         }
         guard phase == .ready, isServing else { return catchingUp }
-        return seat.holdsLease ? nil : CoordinationError(.notReady, "this node cannot reach the log")
+        return membership.holdsLease ? nil : CoordinationError(.notReady, "this node cannot reach the log")
     }
 
-    /// See ``Coordinator/ageOfRows``.
+    /// See ``NodeRuntime/ageOfRows``.
     nonisolated var ageOfRows: Duration? {
         let since: Int64 = recoveringSince.load(ordering: .relaxed)
         return since == 0 ? nil : .nanoseconds(MonotonicClock.nanoseconds - since)
@@ -243,7 +245,7 @@ internal import Synchronization
         if !isServing { throw catchingUp }
     }
 
-    /// Whether something was committed in this life that queries may see.
+    /// Whether something was committed in this incarnation that queries may see.
     var isServing: Bool { serving != nil && !isOutlived }
 
     /// Whether queries get the last rows of a former generation, while the present one catches up.
@@ -251,7 +253,7 @@ internal import Synchronization
 
     /// Why the node does not serve requests yet.
     var catchingUp: CoordinationError {
-        if let pause = seat.pause { return CoordinationError(.notReady, pause) }
+        if let pause = membership.pause { return CoordinationError(.notReady, pause) }
         if isRecovering {
             return CoordinationError(
                 .notReady, "the cluster is recovering after a change of its nodes; try again in a moment")
@@ -292,7 +294,7 @@ internal import Synchronization
 
     /// Waits while the cluster recovers. Returns whether to read again, which is also worth it after a broken connection.
     func awaitNewer(than old: Serving, until deadline: ContinuousClock.Instant) async -> Bool {
-        _ = await News(.epochs, context).wait(atMost: min(deadline - .now, .milliseconds(500))) {
+        _ = await EventWatch(.epochs, context).wait(atMost: min(deadline - .now, .milliseconds(500))) {
             phase == .stopped || serving?.epoch != old.epoch || serving?.group.placement != old.group.placement
         }
         return .now < deadline && phase != .stopped && !Task.isCancelled
@@ -303,7 +305,7 @@ internal import Synchronization
         guard !control.state.catalog.commits.isEmpty,
             let id: RelationID = relations.first(where: control.state.catalog.awaitsCommit)
         else { return }
-        let isDone: Bool = await News(.catalog, context).wait(atMost: timeout) {
+        let isDone: Bool = await EventWatch(.catalog, context).wait(atMost: timeout) {
             phase == .stopped || !relations.contains(where: control.state.catalog.awaitsCommit)
         }
         try check()
@@ -317,7 +319,7 @@ internal import Synchronization
     /// Whether a query would find rows: this node knows the log's end, and all nodes that keep the newest committed
     /// rows are alive.
     var findsRows: Bool {
-        guard seat.holdsLease, !isOutlived, let serving else { return false }
+        guard membership.holdsLease, !isOutlived, let serving else { return false }
         return serving.group.members.allSatisfy { member in
             (member as? RemoteMember).map { control.state.cluster.isCurrent($0.node) } ?? true
         }
@@ -342,7 +344,7 @@ internal import Synchronization
 }
 
 extension Serving {
-    var moment: Moment { Moment(epoch: epoch, frontier: frontier, clock: clock) }
+    var logPosition: LogPosition { LogPosition(epoch: epoch, frontier: frontier, clock: clock) }
 
     /// Whether these workers have computed that epoch of a relation. They may have forgotten it since.
     func hasSeen(_ epoch: Epoch, of id: RelationID) -> Bool {

@@ -15,7 +15,7 @@ extension Frontier {
     /// What waits for an epoch.
     package init(epoch: Epoch) {
         self.init()
-        self[PlatformTopic.epochs] = epoch.rawValue
+        self[SystemTopic.epochs] = epoch.rawValue
     }
 
     /// nil if the text is no token.
@@ -39,7 +39,7 @@ extension Frontier {
     fileprivate var shortToken: String? {
         guard count <= 1 else { return nil }
         guard let (partition, end) = offsets.first else { return Self.token(of: 0) }
-        if partition == PlatformTopic.epochs { return Self.token(of: Epoch(end)) }
+        if partition == SystemTopic.epochs { return Self.token(of: Epoch(end)) }
         return partition.topic.hasPrefix("#") ? Self.token(of: partition, end: end) : nil
     }
 
@@ -56,7 +56,7 @@ extension Frontier {
     }
 }
 
-extension Moment {
+extension LogPosition {
     /// The frontier together with the epoch. It covers what a token of this moment, or of an earlier one, asks for.
     var reach: Frontier { frontier.merging(Frontier(epoch: epoch)) }
 }
@@ -66,8 +66,8 @@ extension Serving {
     func covers(_ wanted: Frontier) -> Bool {
         if wanted.isEmpty { return true }
         var offsets: Frontier = wanted
-        offsets[PlatformTopic.epochs] = 0
-        return wanted[PlatformTopic.epochs] <= epoch.rawValue && frontier.covers(offsets)
+        offsets[SystemTopic.epochs] = 0
+        return wanted[SystemTopic.epochs] <= epoch.rawValue && frontier.covers(offsets)
     }
 }
 
@@ -93,7 +93,7 @@ extension Served {
         if after.isEmpty { return after }
         var known = Frontier()
         for (partition, end) in after.offsets {
-            if partition == PlatformTopic.epochs || partition == PlatformTopic.clock {
+            if partition == SystemTopic.epochs || partition == SystemTopic.clock {
                 known[partition] = end
             } else if let topic: ControlState.Topic = topic(partition.topic),
                 partition.partition < topic.partitionCount, control.state.isRead(topic)
@@ -135,7 +135,7 @@ extension Served {
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// What a session keeps of records that its queries must see. It asks for nothing once their topic is gone, even if
     /// another one gets its name.
     package func lasting(_ frontier: Frontier, isOneAppend: Bool) -> Frontier {

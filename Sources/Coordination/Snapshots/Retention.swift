@@ -10,26 +10,27 @@ internal import Logging
 @NodeActor final class Retention {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generation: CurrentGeneration
     private let served: Served
     private let holds: SnapshotHolds
     private let snapshots: Snapshots
     private let checks: SnapshotChecks
     private let replays: Replays
-    private let outside: OutsideRetention
+    private let outside: ExternalRetention
     /// Moves records from the log to the archive, where they still count as kept.
     nonisolated let archiver: Archiver
     private var limited = ByCatalog<[JobOrder]>()
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
-        holds: SnapshotHolds, snapshots: Snapshots, checks: SnapshotChecks, replays: Replays, outside: OutsideRetention
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
+        served: Served,
+        holds: SnapshotHolds, snapshots: Snapshots, checks: SnapshotChecks, replays: Replays, outside: ExternalRetention
     ) {
         self.outside = outside
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.served = served
         self.holds = holds
@@ -53,8 +54,8 @@ internal import Logging
         limited(state) { state in
             state.orderedTopics.filter { $0.retention != nil }.map { topic in
                 JobOrder(
-                    Self.job, of: topic.plan.name, key: Self.key(topic), takesTurns: true,
-                    Chore { [unowned self] in try await step(topic.plan.name) })
+                    Self.job, of: topic.plan.name, key: Self.key(topic), isExclusive: true,
+                    StatelessJob { [unowned self] in try await step(topic.plan.name) })
             } + outside.expiryOrders(state)
         }
     }
@@ -108,7 +109,7 @@ internal import Logging
 
     /// Why none of the topic's records can be deleted until an operator acts. nil if there is no such reason.
     private func obstacle(of topic: ControlState.Topic) -> String? {
-        if let pause = seat.pause { return pause }
+        if let pause = membership.pause { return pause }
         if context.configuration.snapshots?.interval == nil {
             return "the node makes no snapshots; start it with --snapshots"
         }
@@ -188,7 +189,7 @@ internal import Logging
                 return try await trim(topic, below: below)
             } catch {
                 guard error.code == .logBusy else { throw error }
-                await Doorbell().wait(atMost: .milliseconds(100))
+                await AsyncSignal().wait(atMost: .milliseconds(100))
                 guard .now < deadline, !Task.isCancelled else { throw error }
             }
         }
@@ -198,7 +199,7 @@ internal import Logging
     ///
     /// - Throws: ``CoordinationError``: `refused` with the names of the views, `logBusy` while a reader holds some of them, `topicUnknown` or `log`.
     func trim(_ topic: String, below: [TopicPartition: Int64]) async throws(CoordinationError) {
-        guard !topic.hasPrefix(PlatformTopic.prefix) else {
+        guard !topic.hasPrefix(SystemTopic.prefix) else {
             throw CoordinationError(.refused, "topic \"\(topic)\" belongs to Dataprism itself")
         }
         try await context.checkOwnership(of: topic)
@@ -252,7 +253,7 @@ internal import Logging
             guard let reason = state.need(of: partition, below: end, by: keyed) else { continue }
             throw CoordinationError(.refused, reason)
         }
-        var record = ControlRecord.Trim(below: below, author: seat.own?.incarnation)
+        var record = ControlRecord.Trim(below: below, author: membership.own?.incarnation)
         try control.trial(.trim(record))
         for (partition, end) in below.offsets where end > bounds[partition]?.earliest ?? 0 {
             let batches = try await context.once { () async throws(LogError) in

@@ -30,14 +30,14 @@ struct SnapshotLabel: Codable {
 
 /// A snapshot on its way out, as one file.
 package struct SnapshotExport: Sendable {
-    /// The file's first piece.
+    /// The file's first chunk.
     package let head: [UInt8]
-    /// The size of all pieces.
+    /// The size of all chunks.
     package let bytes: Int
     fileprivate let files: OutgoingFiles
     fileprivate let hold: ExportHold
 
-    /// The next piece after the first. nil at the end.
+    /// The next chunk after the first. nil at the end.
     package func next() async throws -> [UInt8]? { try await files.next() }
 }
 
@@ -53,7 +53,7 @@ private final class ExportHold: Sendable {
 extension Snapshots {
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
     func export(_ epoch: Epoch) async throws(CoordinationError) -> SnapshotExport {
-        await control.readNews()
+        await control.readUpdates()
         let hold = ExportHold(try await hold(epoch, for: "an export"))
         let manifest = hold.held.manifest
         let files = OutgoingFiles(try storeAside())
@@ -92,7 +92,7 @@ extension Snapshots {
             throw CoordinationError(.refused, "the snapshot of epoch \(manifest.epoch) names no frontier; use another")
         }
         var ends = frontier.offsets.filter { stored.contains($0.key) }
-        ends[PlatformTopic.control] = manifest.controlVersion + 1
+        ends[SystemTopic.control] = manifest.controlVersion + 1
         var times: [String: Int64] = [:]
         for (partition, end) in ends {
             let batches = try await context.once { () async throws(LogError) in

@@ -28,7 +28,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
     private let context: NodeContext
     private let control: ControlLog
     /// This process's holds. Equal ones are one, so that many short queries write little.
-    private var own: [SnapshotHold: Own] = [:]
+    private var own: [SnapshotHold: LocalHold] = [:]
     /// The holds in the log, by id.
     private var logged: [String: (hold: SnapshotHold, offset: Int64, read: Instant)] = [:]
     /// Begins the ids of this process's holds.
@@ -39,7 +39,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
     private var offset: Int64 = 0
     private var isRenewing = false
 
-    private struct Own {
+    private struct LocalHold {
         let id: String
         var readers = 0
         /// Whether other processes must know it.
@@ -61,7 +61,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
 
     /// In microseconds. A hold that is not written again for so long is of a process that has ended. Each node measures
     /// that itself, so no clocks must agree.
-    private var life: Int64 { Int64(context.configuration.holdTime / .microseconds(1)) }
+    private var lifetime: Int64 { Int64(context.configuration.holdTime / .microseconds(1)) }
 
     // MARK: Readers
 
@@ -72,7 +72,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
         // A single node is the only one that deletes.
         guard context.cluster != nil else { return }
         if isDue(hold) { await write(hold) }
-        await control.readNews()
+        await control.readUpdates()
     }
 
     func release(_ hold: SnapshotHold) {
@@ -96,10 +96,12 @@ struct SnapshotHold: Hashable, Sendable, Codable {
 
     private func add(_ hold: SnapshotHold) {
         made += 1
-        own[hold, default: Own(id: prefix + "\(made)")].readers += 1
+        own[hold, default: LocalHold(id: prefix + "\(made)")].readers += 1
     }
 
-    private func isDue(_ hold: SnapshotHold) -> Bool { own[hold]?.written.map { context.now - $0 > life / 4 } ?? true }
+    private func isDue(_ hold: SnapshotHold) -> Bool {
+        own[hold]?.written.map { context.now - $0 > lifetime / 4 } ?? true
+    }
 
     private func write(_ hold: SnapshotHold) async {
         guard let id = own[hold]?.id else { return }
@@ -110,7 +112,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
         Task {
             defer { isRenewing = false }
             while own.values.contains(where: \.isShared) {
-                try await Task.sleep(for: .microseconds(min(life / 8, 1_000_000)))
+                try await Task.sleep(for: .microseconds(min(lifetime / 8, 1_000_000)))
                 await renew()
             }
         }
@@ -136,11 +138,11 @@ struct SnapshotHold: Hashable, Sendable, Codable {
         do throws(CoordinationError) {
             if !hasTopic {
                 try await context.once { () async throws(LogError) in
-                    try await context.log.createTopic(PlatformTopic.holds.topic, TopicConfiguration(partitions: 1))
+                    try await context.log.createTopic(SystemTopic.holds.topic, TopicConfiguration(partitions: 1))
                 }
                 hasTopic = true
             }
-            _ = try await control.append(try ControlCodec.encodeValue(record), to: PlatformTopic.holds)
+            _ = try await control.append(try ControlCodec.encodeValue(record), to: SystemTopic.holds)
             return true
         } catch {
             context.logger.debug("a hold was not written", metadata: ["error": "\(error)"])
@@ -163,7 +165,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
     }
 
     private func readOn() async throws(CoordinationError) {
-        let (log, partition) = (context.log, PlatformTopic.holds)
+        let (log, partition) = (context.log, SystemTopic.holds)
         let began = context.now
         try await context.once { () async throws(LogError) in
             if !hasTopic { hasTopic = try await log.topics().contains { $0.name == partition.topic } }
@@ -181,7 +183,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
                     bounds = later
                 }
             }
-            logged = logged.filter { $0.value.offset >= bounds.earliest && began - $0.value.read < life }
+            logged = logged.filter { $0.value.offset >= bounds.earliest && began - $0.value.read < lifetime }
             let needed = logged.values.map(\.offset).min() ?? offset
             do throws(LogError) {
                 if needed > bounds.earliest { try await log.trim(partition, below: needed) }

@@ -1,7 +1,7 @@
 internal import Actors
 package import Log
 
-/// Takes an exported snapshot piece by piece. Nothing changes until all of it is checked.
+/// Takes an exported snapshot chunk by chunk. Nothing changes until all of it is checked.
 ///
 /// The node need not run. So this also helps a log on which no node can start.
 @NodeActor package final class SnapshotImport {

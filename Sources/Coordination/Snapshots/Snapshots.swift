@@ -38,7 +38,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 @NodeActor final class Snapshots {
     let context: NodeContext
     let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private let generation: CurrentGeneration
     private let served: Served
     private let holds: SnapshotHolds
@@ -59,12 +59,13 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         []
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
+        served: Served,
         holds: SnapshotHolds
     ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.served = served
         self.holds = holds
@@ -221,7 +222,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             let (manifest, bytes, grown) = try await write(draft, content, of: .main, part)
             await context.log.lendRoom(toSnapshotsIn: nil)
             let gone: [Epoch] = await expired(after: manifest)
-            let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: seat.own?.incarnation)
+            let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: membership.own?.incarnation)
             _ = try await control.decide(.snapshot(record))
             unwritten = nil
             // An older request is fulfilled, too.
@@ -232,7 +233,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             await context.log.lendRoom(toSnapshotsIn: nil)
             guard !Task.isCancelled else { return .saved(bytes: nil) }
             // An operator has deleted one that it counted on. The next one is whole, and answers those who wait.
-            await control.readNews()
+            await control.readUpdates()
             guard before.isSubset(of: state.snapshots.map(\.epoch)) else {
                 generation.requestSnapshot()
                 return .saved(bytes: nil)
@@ -247,10 +248,12 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     }
 
     /// The same for a backfill. nil if that fails.
-    func save(_ draft: Checkpoint, _ content: SnapshotContent, of lane: LaneID, _ part: Part) async -> Checkpoint? {
+    func save(_ draft: Checkpoint, _ content: SnapshotContent, of dataflow: DataflowID, _ part: Part) async
+        -> Checkpoint?
+    {
         var made = draft
         do throws(CoordinationError) {
-            made.manifest = try await write(draft.manifest, content, of: lane, part).0
+            made.manifest = try await write(draft.manifest, content, of: dataflow, part).0
             return made
         } catch {
             if !Task.isCancelled {
@@ -262,12 +265,12 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     }
 
     private func write(
-        _ draft: SnapshotManifest, _ content: SnapshotContent, of lane: LaneID, _ part: Part
+        _ draft: SnapshotManifest, _ content: SnapshotContent, of dataflow: DataflowID, _ part: Part
     ) async throws(CoordinationError) -> (SnapshotManifest, hotBytes: Int, grown: Int) {
         guard let store else { preconditionFailure("without a folder, no snapshot begins") }
         var (manifest, content) = (draft, content)
         var run = run
-        if lane != .main { run.name += "-b\(lane.rawValue)" }
+        if dataflow != .main { run.name += "-b\(dataflow.rawValue)" }
         let written = try await part.group.perform(WriteSnapshot(run: run.name, epoch: draft.epoch)).flatMap { $0 }
         content.owners = generation.progress.owners
         let text = String(decoding: try ControlCodec.encodeValue(content), as: UTF8.self)
@@ -276,7 +279,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         if cold.isEmpty { manifest.coldSince = nil } else { manifest.cold = cold.sorted() }
         manifest.time = WallClock.microseconds
         if stateLine?.isOf(state) != true { stateLine = try await SnapshotOrigin.StateLine(state) }
-        let origin = state.isComplete && lane == .main ? try stateLine?.origin(of: manifest) : nil
+        let origin = state.isComplete && dataflow == .main ? try stateLine?.origin(of: manifest) : nil
         var missing: SnapshotPart?
         do throws(SnapshotError) {
             try await store.write(text, origin: origin, run: run.name, epoch: draft.epoch)
@@ -437,7 +440,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
                 "the snapshot of epoch \(epoch) is all that is left of \"\(name)\", which is suspended or being built again: resume it, wait for it or drop it first"
             )
         }
-        let record = ControlRecord.snapshot(.init(made: nil, gone: [epoch], author: seat.own?.incarnation))
+        let record = ControlRecord.snapshot(.init(made: nil, gone: [epoch], author: membership.own?.incarnation))
         try control.trial(record)
         _ = try await control.decide(record)
         let kept = Set(state.snapshots.flatMap(\.allFiles))

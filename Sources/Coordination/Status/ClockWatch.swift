@@ -6,17 +6,17 @@ internal import Cluster
 @NodeActor package final class ClockWatch {
     private let context: NodeContext
     private let control: ControlLog
-    private let seat: NodeSeat
+    private let membership: NodeMembership
     private var found: [String] = []
     private var looksAgainAt: Int64 = .min
 
     /// Microseconds between two looks, which ask all nodes.
     private static let interval: Int64 = 10_000_000
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, seat: NodeSeat) {
+    nonisolated init(_ context: NodeContext, control: ControlLog, membership: NodeMembership) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
     }
 
     /// What is wrong, a sentence for each clock. Found anew every ten seconds at most.
@@ -25,13 +25,13 @@ internal import Cluster
         guard now >= looksAgainAt else { return found }
         looksAgainAt = now + Self.interval
         var offsets: [(node: String, ahead: Int64)] = []
-        if let own = seat.own, let actors = context.cluster?.actors {
-            let others = control.state.cluster.lives.map(\.node).filter { $0 != own }
+        if let own = membership.own, let actors = context.cluster?.actors {
+            let others = control.state.cluster.registrations.map(\.node).filter { $0 != own }
             for report in await actors.reports(of: others) {
                 if let ahead = report.clockAhead, let name = report.node?.name.text { offsets.append((name, ahead)) }
             }
         }
-        found = Self.warnings(offsets, own: seat.own?.name.text, logAhead: context.health.timeAhead)
+        found = Self.warnings(offsets, own: membership.own?.name.text, logAhead: context.health.timeAhead)
         return found
     }
 

@@ -89,14 +89,14 @@ final class LogHealth: Sendable {
     func failed(_ side: Side, _ error: LogError) {
         guard let kind = LogTrouble.Kind(error.code) else { return }
         let (time, now) = (WallClock.microseconds, MonotonicClock.nanoseconds)
-        let isNews = state.withLock { state in
+        let isChange = state.withLock { state in
             let known = state.troubles[side.rawValue]
             state.failures[side.rawValue] = now
             if known?.kind == kind { return false }
             state.troubles[side.rawValue] = LogTrouble(kind: kind, message: error.message, since: known?.since ?? time)
             return true
         }
-        if isNews { logger.warning("\(kind.text)", metadata: ["error": "\(error.description)"]) }
+        if isChange { logger.warning("\(kind.text)", metadata: ["error": "\(error.description)"]) }
     }
 }
 
@@ -169,7 +169,7 @@ struct WatchedLog: EventLog {
         try await watching(.reading) { () async throws(LogError) in try await log.bounds(partitions) }
     }
 
-    func ends(since mark: AppendMark) async throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendMark) {
+    func ends(since mark: AppendCursor) async throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendCursor) {
         try await watching(.reading) { () async throws(LogError) in try await log.ends(since: mark) }
     }
 

@@ -31,7 +31,7 @@ extension ClusterActorSystem {
     private func report(of node: NodeID) async -> MemberReport {
         let silence = CoordinationError(.timeout, "\(node): no answer within \(Self.reportLimit)")
         let latest: Mutex<MemberReport> = Mutex(MemberReport(node: node, answer: .failure(silence)))
-        let bell = Doorbell()
+        let signal = AsyncSignal()
         Task { @Sendable in
             var report: MemberReport
             do throws(CoordinationError) {
@@ -42,9 +42,9 @@ extension ClusterActorSystem {
                 report.clockAhead = answer.time.map { $0 - WallClock.microseconds }
             } catch { report = MemberReport(node: node, answer: .failure(error)) }
             latest.withLock { [report] in $0 = report }
-            bell.ring()
+            signal.notify()
         }
-        await bell.wait(atMost: Self.reportLimit)
+        await signal.wait(atMost: Self.reportLimit)
         return latest.withLock { $0 }
     }
 }

@@ -9,10 +9,10 @@ internal import Logging
     /// Where each partition with records begins, and when the record there was appended.
     private var oldest: [TopicPartition: (offset: Int64, time: Int64)] = [:]
     /// Those who wait for the look that is under way. nil if none is.
-    private var waiters: [Doorbell]?
+    private var waiters: [AsyncSignal]?
 
     /// The status must not wait for a log that stands still. It shows the last look then.
-    private static let patience = Duration.milliseconds(250)
+    private static let timeout = Duration.milliseconds(250)
 
     nonisolated init(_ context: NodeContext, control: ControlLog) {
         self.context = context
@@ -21,11 +21,11 @@ internal import Logging
 
     /// In microseconds, by topic. Topics without records are missing.
     func ages() async -> [String: Int64] {
-        let bell = Doorbell()
+        let signal = AsyncSignal()
         if waiters == nil { Task { await look() } }
-        waiters = (waiters ?? []) + [bell]
-        await bell.wait(atMost: Self.patience)
-        waiters?.removeAll { $0 === bell }
+        waiters = (waiters ?? []) + [signal]
+        await signal.wait(atMost: Self.timeout)
+        waiters?.removeAll { $0 === signal }
         let now = WallClock.microseconds
         return Dictionary(oldest.map { ($0.key.topic, max(0, now - $0.value.time)) }, uniquingKeysWith: max)
     }
@@ -38,7 +38,7 @@ internal import Logging
         if !all.isEmpty, await !look(at: Array(all)), context.health.trouble == nil {
             for partitions in topics { await look(at: partitions) }
         }
-        for waiter in waiters.take() ?? [] { waiter.ring() }
+        for waiter in waiters.take() ?? [] { waiter.notify() }
     }
 
     /// Returns false if the log does not say where the partitions begin.

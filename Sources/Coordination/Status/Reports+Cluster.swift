@@ -7,19 +7,22 @@ internal import Log
 extension Reports {
     func cluster() -> ClusterStatus {
         let cluster = state.cluster
-        let members = cluster.lives.map { life -> ClusterStatus.Member in
-            let member = seat.membership?[life.node.name]
+        let members = cluster.registrations.map { registration -> ClusterStatus.Member in
+            let member = membership.gossip?[registration.node.name]
             return ClusterStatus.Member(
-                name: life.node.name.text, incarnation: life.node.incarnation.rawValue,
-                listen: life.description.cluster.description, http: life.description.http?.description,
-                zone: life.description.zone, build: life.description.build, workers: life.description.workers,
-                vnodes: cluster.assignment?.vnodes(of: life.node).count ?? 0,
-                status: life.node == seat.own ? "alive" : member.map { "\($0.status)" } ?? "unknown",
-                isCoordinator: cluster.lead == life.node, isAdmitted: life.isAdmitted, isDraining: life.isDraining,
-                controlVersion: life.node == seat.own ? state.version : member?.vitals.controlVersion ?? -1,
-                committedEpoch: life.node == seat.own
+                name: registration.node.name.text, incarnation: registration.node.incarnation.rawValue,
+                listen: registration.description.cluster.description, http: registration.description.http?.description,
+                zone: registration.description.zone, build: registration.description.build,
+                workers: registration.description.workers,
+                vnodes: cluster.assignment?.vnodes(of: registration.node).count ?? 0,
+                status: registration.node == membership.own ? "alive" : member.map { "\($0.status)" } ?? "unknown",
+                isCoordinator: cluster.lead == registration.node, isAdmitted: registration.isAdmitted,
+                isDraining: registration.isDraining,
+                controlVersion: registration.node == membership.own
+                    ? state.version : member?.vitals.controlVersion ?? -1,
+                committedEpoch: registration.node == membership.own
                     ? served.serving?.epoch ?? 0 : Epoch(member?.vitals.committedEpoch ?? 0),
-                trouble: seat.trouble(of: life.node))
+                trouble: membership.trouble(of: registration.node))
         }
         let tasks =
             cluster.assignment?.tasks.map { (state.name(ofTask: $0.task), $0.node.name.text) } ?? []
@@ -27,7 +30,7 @@ extension Reports {
         let isCurrent: Bool = context.cluster == nil || served.serving?.group.placement.generation == cluster.generation
         let digits = String(state.hash, radix: 16)
         return ClusterStatus(
-            id: cluster.id, node: seat.own?.name.text, coordinator: cluster.currentLead?.node.name.text,
+            id: cluster.id, node: membership.own?.name.text, coordinator: cluster.currentLead?.node.name.text,
             term: cluster.term, generation: cluster.generation, controlVersion: state.version,
             controlHash: String(repeating: "0", count: 16 - digits.count) + digits, epoch: served.serving?.epoch ?? 0,
             isReady: served.isReady && isCurrent && state.move == nil, members: members,
@@ -44,15 +47,15 @@ extension Reports {
         figures.controlVersion = state.version
         figures.controlRecords = state.nextOffset
         figures.controlRefused = state.rejections.count
-        if let own = seat.own {
+        if let own = membership.own {
             figures.vnodes = cluster.assignment?.vnodes(of: own).count ?? 0
             figures.isCoordinator = cluster.currentLead?.node == own
         }
-        if let membership = seat.membership {
-            figures.membership = Self.events(membership.counters)
-            figures.health = membership.health
+        if let gossip = membership.gossip {
+            figures.membership = Self.events(gossip.counters)
+            figures.health = gossip.health
             figures.members = MemberStatus.allCases.map { status in
-                ("\(status)", membership.members.count { $0.status == status })
+                ("\(status)", gossip.members.count { $0.status == status })
             }
         }
         figures.exchange = generations.exchangeCounters.current

@@ -15,7 +15,7 @@ extension Reports {
             guard let failure = sources.outside.lastLook(at: topic)?.outage else { continue }
             for table in topic.tables {
                 var status = ConnectorStatus(connector: table.schema.connector, state: .waiting)
-                status.node = seat.own?.name.text
+                status.node = membership.own?.name.text
                 status.lastError = failure
                 found[state.catalog.name(of: table.schema.id)] = status
             }
@@ -25,7 +25,7 @@ extension Reports {
 
     /// The status of connectors on other nodes, by table. If a node does not answer, the status says so.
     func connectorsElsewhere() async -> [String: ConnectorStatus] {
-        guard let own = seat.own, let assignment = state.cluster.assignment else { return [:] }
+        guard let own = membership.own, let assignment = state.cluster.assignment else { return [:] }
         var elsewhere: [(node: NodeID, name: String, connector: String, task: Int?)] = []
         let nodes: [String: NodeID] = Dictionary(assignment.tasks.map { ($0.task, $0.node) }) { $1 }
         for group in state.sourceGroups {
@@ -36,7 +36,7 @@ extension Reports {
                 }
             }
         }
-        if let driver = seat.gate?.driver {
+        if let driver = membership.gate?.driver {
             elsewhere += sinks.names.map { (driver, $0, sinks.connector(of: $0) ?? "", nil) }
         }
         elsewhere.removeAll { $0.node == own }
@@ -82,7 +82,7 @@ extension Reports {
             guard let note = context.connectors.shortcomings(of: status.connector) else { continue }
             found[name]?.notes = (status.notes ?? []) + [note]
         }
-        guard seat.pause != nil else { return found }
+        guard membership.pause != nil else { return found }
         return found.mapValues { status in
             var status = status
             (status.state, status.lastError) = (.waiting, paused)
@@ -90,5 +90,5 @@ extension Reports {
         }
     }
 
-    var paused: String { seat.pluginPause == nil ? "paused by --safe" : "paused, because a plug-in is missing" }
+    var paused: String { membership.pluginPause == nil ? "paused by --safe" : "paused, because a plug-in is missing" }
 }

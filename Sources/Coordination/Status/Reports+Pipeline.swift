@@ -15,7 +15,7 @@ package struct OperatorFacts: Sendable {
 extension Reports {
     /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
     func driversPipeline(isBrief: Bool = false) async -> PipelineStatus {
-        guard let cluster = context.cluster, let driver = seat.gate?.driver, !generation.leads else {
+        guard let cluster = context.cluster, let driver = membership.gate?.driver, !generation.leads else {
             return await pipeline(isBrief: isBrief)
         }
         do throws(CoordinationError) {
@@ -56,7 +56,7 @@ extension Reports {
 
     /// What holds up new rows, moves and snapshots. The phase does not show it, because queries are answered meanwhile.
     private var hindrances: [String] {
-        var found: [String] = seat.pause.map { [$0] } ?? state.pluginWarnings
+        var found: [String] = membership.pause.map { [$0] } ?? state.pluginWarnings
         if let problem: String = ColdDisk.shared?.problem {
             found.append(
                 "no more state of views can go to disk: \(problem). Free some disk space or raise the limit, before a view is suspended"
@@ -98,7 +98,7 @@ extension Reports {
     func recovery() async throws(CoordinationError) -> [RecoveryStep] {
         let entries = context.cluster == nil ? [] : try await control.history(asOf: nil).entries
         let cause = ControlHistory.lastChange(entries)?.cause
-        let detection = seat.silences.last { cause?.kind == "remove" && $0.node == cause?.what }
+        let detection = membership.silences.last { cause?.kind == "remove" && $0.node == cause?.what }
             .map { RecoveryStep(step: .detect, microseconds: $0.microseconds) }
         return [detection, ControlHistory.decision(entries)].compactMap { $0 }
             + (await driversPipeline().recovery ?? [])
@@ -127,7 +127,7 @@ extension Reports {
         let ages = known == nil ? [:] : await ages.ages()
         var views: [String: PipelineStatus.View] = [:]
         if known != nil { gauges.follow(state) }
-        let (idle, epochs, pause) = (state.idle, epochs, seat.pause.map { _ in paused })
+        let (idle, epochs, pause) = (state.idle, epochs, membership.pause.map { _ in paused })
         for relation in known == nil ? [] : state.catalog.ordered where relation.isQueryable {
             let name: RelationID = relation.id
             let isActive = served.serving?.isActive(name) ?? false
@@ -142,7 +142,7 @@ extension Reports {
             let loading: [String] = view.stoppedTables.isEmpty ? [] : self.connectors.loadingTables(under: [name])
             view.loadingTables = loading.isEmpty ? nil : loading
             view.held = hold?.reason(for: name, state.catalog)
-            if relation.standby?.role == .previous {
+            if relation.inactive?.role == .previous {
                 // A version that is only kept for a rollback needs no correction.
                 let outdated: [String] = state.catalog.names(of: control.outdated.ids(under: name, state.catalog))
                 view.stoppedTables.removeAll(where: outdated.contains)
@@ -156,9 +156,10 @@ extension Reports {
                     view.copied = Double(size.copies ?? 0) / Double(placement.workerCount)
                 }
             }
-            view.stateBytes = gauges.wiring.share(of: name) { facts.operators[$0]?.stateBytes }
+            view.stateBytes = gauges.dependencies.share(of: name) { facts.operators[$0]?.stateBytes }
             view.diskBytes =
-                gauges.wiring.share(of: name) { facts.operators[$0]?.diskBytes } + (facts.views[name]?.diskBytes ?? 0)
+                gauges.dependencies.share(of: name) { facts.operators[$0]?.diskBytes }
+                + (facts.views[name]?.diskBytes ?? 0)
             views[relation.name] = view
         }
         let now = MonotonicClock.nanoseconds

@@ -8,7 +8,7 @@ internal import Logging
 @NodeActor final class Reports {
     let context: NodeContext
     let control: ControlLog
-    let seat: NodeSeat
+    let membership: NodeMembership
     let generation: CurrentGeneration
     let served: Served
     let appends: Appends
@@ -23,18 +23,19 @@ internal import Logging
     let clocks: ClockWatch
     let ages: RecordAges
     var gauges: Gauges = Gauges()
-    /// What the askers of recorded functions have said last.
+    /// What the callers of recorded functions have said last.
     var calls: [ObjectIdentifier: Measures.Calls] = [:]
     var ageMemory: AgeMemory = AgeMemory()
 
     nonisolated init(
-        _ context: NodeContext, control: ControlLog, seat: NodeSeat, generation: CurrentGeneration, served: Served,
+        _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
+        served: Served,
         appends: Appends, snapshots: Snapshots, sources: Sources, connectors: SourceTasks, sinks: Sinks,
         retention: Retention, move: MovePreparation, generations: Generations
     ) {
         self.context = context
         self.control = control
-        self.seat = seat
+        self.membership = membership
         self.generation = generation
         self.served = served
         self.appends = appends
@@ -46,7 +47,7 @@ internal import Logging
         self.move = move
         self.generations = generations
         ages = RecordAges(context, control: control)
-        clocks = ClockWatch(context, control: control, seat: seat)
+        clocks = ClockWatch(context, control: control, membership: membership)
     }
 
     var state: ControlState { control.state }
@@ -110,10 +111,10 @@ internal import Logging
 
     /// The reports of all nodes in order of name. All are asked at once.
     func ask(_ wanted: Set<NodeID>? = nil) async -> [MemberReport] {
-        guard let actors = context.cluster?.actors, let own = seat.own else {
+        guard let actors = context.cluster?.actors, let own = membership.own else {
             return [MemberReport(node: nil, answer: .success(await self.own()))]
         }
-        let nodes = state.cluster.lives.map(\.node).filter { wanted?.contains($0) ?? true }
+        let nodes = state.cluster.registrations.map(\.node).filter { wanted?.contains($0) ?? true }
         async let others = actors.reports(of: nodes.filter { $0 != own })
         let mine = nodes.contains(own) ? [MemberReport(node: own, answer: .success(await self.own()))] : []
         return (await others + mine).sorted(by: MemberReport.byName)
@@ -210,7 +211,7 @@ internal import Logging
     private func driverReport() async -> NodeReport? {
         var wanted: Set<NodeID>?
         if context.cluster != nil {
-            guard let driver = seat.gate?.driver else { return nil }
+            guard let driver = membership.gate?.driver else { return nil }
             wanted = [driver]
         }
         for report in await ask(wanted) {

@@ -26,7 +26,7 @@ internal import Log
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     package var topicsAreUnsafe: Bool { context.jobs.problem(of: TopicCheck.job, "") != nil }
 
     /// nil if the log has made the topic, or adopted it.

@@ -12,7 +12,7 @@ internal import Log
 
     private let context: NodeContext
     private let control: ControlLog
-    private let keeper: LockKeeper
+    private let lockServer: LockServer
     /// The epoch of the writer that the numbers were read for.
     private var epoch: Int64?
     private var next: Numbers = [:]
@@ -21,14 +21,14 @@ internal import Log
     private var end: Int64 = 0
     private var isBusy: Bool = false
 
-    private static let partition: TopicPartition = TopicPartition(PlatformTopic.prefix + "numbers", 0)
+    private static let partition: TopicPartition = TopicPartition(SystemTopic.prefix + "numbers", 0)
     /// So many numbers may be skipped after a restart.
     private static let ahead: Int64 = 32
 
-    nonisolated init(_ context: NodeContext, control: ControlLog, keeper: LockKeeper) {
+    nonisolated init(_ context: NodeContext, control: ControlLog, lockServer: LockServer) {
         self.context = context
         self.control = control
-        self.keeper = keeper
+        self.lockServer = lockServer
     }
 
     /// The first of the numbers. nil if none was drawn before, and the request has no start.
@@ -37,7 +37,7 @@ internal import Log
         while isBusy { try await context.pause(.milliseconds(1)) }
         isBusy = true
         defer { isBusy = false }
-        let writer: any LogWriter = try await keeper.writer()
+        let writer: any LogWriter = try await lockServer.writer()
         if epoch != writer.epoch { try await read(for: writer) }
         let table: String = draw.table.rawValue
         guard let first: Int64 = draw.restarts ? draw.start : next[table]?[draw.column] ?? draw.start else {
@@ -81,7 +81,7 @@ internal import Log
             end = try await writer.append([append], idempotency: nil).frontier(of: [append])[Self.partition]
         } catch {
             guard error.code == .fenced || error.code == .indefinite else { throw CoordinationError(error) }
-            keeper.giveUp(writer)
+            lockServer.giveUp(writer)
             throw CoordinationError(.superseded, "no numbers could be reserved: \(error.message)")
         }
         reserved = wanted

@@ -6,14 +6,14 @@ internal import Synchronization
 final class PushGates: Sendable {
     private struct Gate {
         /// The transaction that has closed it, and what tells that one that no push is running.
-        var closer: (holder: UInt64, drained: Doorbell)?
+        var closer: (holder: UInt64, drained: AsyncSignal)?
         var running: Int = 0
         var waiting: [CheckedContinuation<Void, Never>] = []
         /// Covers the pushes that have passed. Kafka may tell a topic's end a little later.
         var end: Frontier = Frontier()
 
         mutating func open() {
-            closer.take()?.drained.ring()
+            closer.take()?.drained.notify()
             running += waiting.count
             for push in exchange(&waiting, with: []) { push.resume() }
         }
@@ -41,19 +41,19 @@ final class PushGates: Sendable {
             guard var gate: Gate = gates.removeValue(forKey: topic) else { return }
             gate.running -= 1
             if let end { gate.end = gate.end.merging(end) }
-            if gate.running == 0 { gate.closer?.drained.ring() }
+            if gate.running == 0 { gate.closer?.drained.notify() }
             if gate.running > 0 || gate.closer != nil || !gate.end.isEmpty { gates[topic] = gate }
         }
     }
 
-    /// Lets no new push through. The bell rings when none is running.
-    func close(_ topic: String, for holder: UInt64) -> Doorbell {
-        let drained: Doorbell = Doorbell()
+    /// Lets no new push through. The signal is notified when none is running.
+    func close(_ topic: String, for holder: UInt64) -> AsyncSignal {
+        let drained: AsyncSignal = AsyncSignal()
         gates.withLock { gates in
             // The former closer no longer has the topic's lock.
             if gates[topic]?.closer?.holder != holder { gates[topic, default: Gate()].open() }
             gates[topic]?.closer = (holder, drained)
-            if gates[topic]?.running == 0 { drained.ring() }
+            if gates[topic]?.running == 0 { drained.notify() }
         }
         return drained
     }

@@ -98,13 +98,13 @@ package struct TopicRecords: Sendable {
     }
 }
 
-extension Coordinator {
-    /// Appends to several topics, all or nothing. With turns, the append counts only if they still hold, and ends them.
+extension NodeRuntime {
+    /// Appends to several topics, all or nothing. With locks, the append counts only if they still hold, and ends them.
     ///
-    /// - Parameter once: the key of an append without turns.
-    /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a turn was lost.
+    /// - Parameter once: the key of an append without locks.
+    /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a lock was lost.
     @concurrent package nonisolated func append(
-        _ writes: [String: TopicRecords], in turn: TableTurn?, once: Idempotency? = nil
+        _ writes: [String: TopicRecords], in lock: TableLock?, once: Idempotency? = nil
     ) async throws(CoordinationError) -> Frontier {
         let start: Int64 = MonotonicClock.nanoseconds
         var all: [PartitionAppend] = []
@@ -119,8 +119,8 @@ extension Coordinator {
         }
         guard let writer else { return Frontier() }
         let result: AppendResult
-        if let turn, !turn.isEmpty {
-            result = try await turn.commit(all)
+        if let lock, !lock.isEmpty {
+            result = try await lock.commit(all)
         } else {
             do throws(LogError) {
                 result = try await writer.append(all, idempotency: once)

@@ -8,7 +8,7 @@ final class OrderedState: RowsState {
     private let argumentCount: Int
     /// For `mode`: finds the most frequent value, unless one has come in several encodings.
     private let heaviest: BestEntries
-    private var hasTwins: Bool = false
+    private var hasDuplicates: Bool = false
 
     init(_ call: AggregateCall, inputTypes: [DataType]) {
         self.call = call
@@ -55,7 +55,7 @@ final class OrderedState: RowsState {
         case .firstValue, .lastValue, .mode: return picked(slots)
         case .percentileDisc: return discretePercentiles(slots)
         case .percentileCont: return continuousPercentiles(slots, &failures)
-        case _ where !Pieces.admits(bytes(of: slots), of: "an aggregate"):
+        case _ where !OutputChunker.admits(bytes(of: slots), of: "an aggregate"):
             return Column(nulls: slots.count, of: call.type)
         case .stringAgg: return joinedTexts(slots)
         default:
@@ -101,7 +101,7 @@ final class OrderedState: RowsState {
 
     /// The most frequent value. If there are several, the first in order.
     private func mode(_ slot: Int32) -> Int32? {
-        guard hasTwins else { return heaviest.best(in: 0..<ordered.count(of: slot), of: slot)?.row }
+        guard hasDuplicates else { return heaviest.best(in: 0..<ordered.count(of: slot), of: slot)?.row }
         var best: (row: Int32, count: Int64)?
         var current: (row: Int32, count: Int64)?
         ordered.lists.forEach(slot) { entry in
@@ -119,14 +119,14 @@ final class OrderedState: RowsState {
     override func update(
         _ slots: UnsafeBufferPointer<Int32>, _ columns: [Column], _ weights: UnsafeBufferPointer<Int64>?
     ) {
-        guard call.function == .mode, !hasTwins, rows.types[0].hasSeveralEncodings else {
+        guard call.function == .mode, !hasDuplicates, rows.types[0].hasSeveralEncodings else {
             return super.update(slots, columns, weights)
         }
         for (var entry, slot) in zip(ordered.store(columns, count: slots.count, weights: weights), slots) {
             entry.row = ordered.add(entry, to: slot)
             let position: Int = ordered.lists.search(slot) { ordered.compare($0, entry) < 0 }
             ordered.lists.forEach(slot, max(position - 1, 0)..<position + 2) { other in
-                if other.row != entry.row, isEqual(other.row, entry.row) { hasTwins = true }
+                if other.row != entry.row, isEqual(other.row, entry.row) { hasDuplicates = true }
                 return true
             }
         }

@@ -72,11 +72,11 @@ final class MultisetExtremeState: RowsState {
     }
 
     override func results(_ slots: UnsafeBufferPointer<Int32>, _ failures: inout [RowError]) -> Column {
-        let hasTwins: Bool = ordered.store.types[0].hasSeveralEncodings
+        let hasDuplicates: Bool = ordered.store.types[0].hasSeveralEncodings
         func pick(_ slot: Int32) -> Int32? {
             guard case let count = ordered.count(of: slot), count > 0 else { return nil }
             let row: Int32 = ordered.lists[slot, isMax ? count - 1 : 0].row
-            guard isMax, hasTwins, count > 1 else { return row }
+            guard isMax, hasDuplicates, count > 1 else { return row }
             let first: Int = ordered.lists.search(slot) { ordered.store.compare(column: 0, $0.row, row) < 0 }
             return ordered.lists[slot, first].row
         }

@@ -1,6 +1,6 @@
 /// The states of a processor's keys on disk. A second store has each key with a timer, in the order of the timers.
 final class ColdKeyStates {
-    /// Has the rows of the processor's second table, whose last column is the time of the timer.
+    /// Has the rows of the CPU's second table, whose last column is the time of the timer.
     let store: ColdStore
     /// It is made when it is first needed, because a snapshot has only the states.
     private var timers: ColdStore? { store.copies.first }

@@ -125,19 +125,19 @@ extension [ColdPart] {
             let (run, filter): (ColdRun, KeyFilter) = (part.run, part.run.index.filter)
             let wanted: [UInt64] = open.filter { filter.mayContain($0) && part.covers($0, shift: shift) }
             guard !wanted.isEmpty else { continue }
-            let stretches: [(blocks: Range<Int>, keys: Range<Int>)] = run.stretches(of: wanted)
-            if run.isFile { reads += stretches.count }
+            let segments: [(blocks: Range<Int>, keys: Range<Int>)] = run.segments(of: wanted)
+            if run.isFile { reads += segments.count }
             let direct: DirectReader? =
-                avoidsCache && stretches.count >= DirectReader.readsMin ? DirectReader(run) : nil
-            if direct == nil, stretches.count > 1 { for stretch in stretches { run.prefetch(stretch.blocks) } }
+                avoidsCache && segments.count >= DirectReader.readsMin ? DirectReader(run) : nil
+            if direct == nil, segments.count > 1 { for segment in segments { run.prefetch(segment.blocks) } }
             var (cursor, closed): (ColdCursor, [UInt64]) = (ColdCursor(run), [])
             defer { withExtendedLifetime(direct) { cursor.close() } }
             let before: Int = found.entries.count
             var ready: ArraySlice<UnsafeMutableRawPointer> = []
-            for (number, stretch) in stretches.enumerated() {
-                if ready.isEmpty, let direct { ready = direct.read(stretches[number...].lazy.map { $0.blocks })[...] }
-                try cursor.begin(stretch.blocks, readTo: ready.popFirst())
-                for place in stretch.keys {
+            for (number, segment) in segments.enumerated() {
+                if ready.isEmpty, let direct { ready = direct.read(segments[number...].lazy.map { $0.blocks })[...] }
+                try cursor.begin(segment.blocks, readTo: ready.popFirst())
+                for place in segment.keys {
                     let hash: UInt64 = wanted[place]
                     while !cursor.isDone, cursor.entry.hash <= hash {
                         if cursor.entry.hash == hash {
@@ -159,7 +159,7 @@ extension [ColdPart] {
 
 extension ColdRun {
     /// The blocks that have these keys. Neighbours are joined.
-    fileprivate func stretches(of keys: [UInt64]) -> [(blocks: Range<Int>, keys: Range<Int>)] {
+    fileprivate func segments(of keys: [UInt64]) -> [(blocks: Range<Int>, keys: Range<Int>)] {
         var found: [(blocks: Range<Int>, keys: Range<Int>)] = []
         for (place, hash) in keys.enumerated() {
             let own: Range<Int> = blocks(of: hash...hash)

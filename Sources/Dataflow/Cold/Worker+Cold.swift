@@ -157,12 +157,12 @@ extension Worker {
     }
 
     /// As ``join(_:of:_:with:as:)`` does it, if either operator is on disk. Otherwise nil.
-    func joinCold(_ slice: Operator, _ sieves: [SliceSieve], with rest: Node) -> Operator? {
+    func joinCold(_ slice: Operator, _ prefilters: [SlicePrefilter], with rest: Node) -> Operator? {
         guard let cold: ColdOperator = slice as? ColdOperator ?? rest.operation as? ColdOperator else { return nil }
         let joined: ColdOperator = ColdOperator(rest.operation, cold.shape, on: cold.disk)
         joined.storeWithPresentColumns()
-        for (store, (table, sieve)) in zip(joined.stores, zip(slice.tables, sieves)) {
-            store.version.forEachList(on: cold.disk) { store.add(sieve.rows(of: $1).negated(), list: $0) }
+        for (store, (table, prefilter)) in zip(joined.stores, zip(slice.tables, prefilters)) {
+            store.version.forEachList(on: cold.disk) { store.add(prefilter.rows(of: $1).negated(), list: $0) }
             store.add(all: table)
         }
         return joined

@@ -74,10 +74,10 @@ extension CatalogState {
     /// operator fails by itself, and those whose records the retention has deleted.
     package func untracedFailures(of view: Relation) -> FailureHold? {
         guard view.kind == .materializedView else { return nil }
-        var cuts: [OperatorID: Set<Relation.Cut>] = [:]
+        var cuts: [OperatorID: Set<Relation.TrimPoint>] = [:]
         return nodes(upTo: Set([view.node].compactMap(\.self))).map { node -> FailureHold? in
-            var own: Set<Relation.Cut> = Set(node.inputs.flatMap { cuts[$0] ?? [] })
-            if let cut: Relation.Cut = self[node.owner]?.lostRows { own.insert(cut) }
+            var own: Set<Relation.TrimPoint> = Set(node.inputs.flatMap { cuts[$0] ?? [] })
+            if let cut: Relation.TrimPoint = self[node.owner]?.lostRows { own.insert(cut) }
             cuts[node.id] = own
             if own.contains(where: { $0.wasSeen(by: node.id) }), node.kind.failsRows { return .all }
             return untracedFailures(in: node)

@@ -8,7 +8,7 @@ package struct OutdatedRelation: Sendable {
     package var isStale: Bool { relation.review.map { $0.isDormant != true } ?? (faults != [.returnedRows]) }
 
     /// Whether the rows may be wrong, and only a decision of the owner can change that.
-    package var waitsForOwner: Bool { isStale && relation.review?.obstacle != nil && relation.standby == nil }
+    package var waitsForOwner: Bool { isStale && relation.review?.obstacle != nil && relation.inactive == nil }
 
     /// What is wrong, and what happens next or what the owner can do.
     package var explanation: String {
@@ -43,7 +43,7 @@ extension CatalogState {
         return open.filter { $0.isOfTables != relation.isMaintained && $0.shows(in: plan) }
     }
 
-    /// The relations that show the signs of a corrected fault, in order of creation. Some may be versions that stand by.
+    /// The relations that show the signs of a corrected fault, in order of creation. Some may be versions that are inactive.
     package var outdated: [OutdatedRelation] {
         relations(with: .unreviewed).map { OutdatedRelation(relation: $0, faults: faults(of: $0)) }
             .filter { !$0.faults.isEmpty }

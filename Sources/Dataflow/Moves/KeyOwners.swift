@@ -68,7 +68,7 @@ package struct KeyTargets {
     var span: Range<Int> { (ranges.first?.lowerBound ?? 0)..<(ranges.last?.upperBound ?? 0) }
 
     /// The same as ``ofPart``, for each of these rows.
-    func of(_ rows: Delta, at place: StatePlace) -> [Int32] {
+    func of(_ rows: Delta, at place: StatePlacement) -> [Int32] {
         place.vnodes(count: rows.count, shift: VNode.partShift) { rows.columns[$0] }.map { ofPart[$0] }
     }
 }

@@ -1,4 +1,4 @@
-extension StatePlace {
+extension StatePlacement {
     package var isByVNode: Bool {
         switch self {
         case .columns, .vnode: true

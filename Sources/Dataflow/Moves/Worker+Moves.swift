@@ -18,7 +18,7 @@ extension Worker {
     /// Runs work on an operator's tables, unless it was given up.
     package func work(on id: OperatorID, _ body: () -> Void) {
         guard let node = nodes[id], !node.stop.isSet else { return }
-        let errors: (any Outlet)? = node.operation.errors.take()
+        let errors: (any RowOutput)? = node.operation.errors.take()
         run(node, body)
         node.operation.errors = errors
     }

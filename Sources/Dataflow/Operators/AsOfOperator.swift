@@ -187,11 +187,11 @@ final class AsOfOperator: Operator {
         guard !found.isEmpty else { return }
         let matched: Delta = found.count == rows.count ? rows : rows.kept { partners[$0] >= 0 }
         let store: RowStore = right.rows.store
-        Pieces.forEach(of: found.count, longest: store.longestText) {
+        OutputChunker.forEach(of: found.count, longest: store.longestText) {
             store.textBytes(of: found[$0])
-        } _: { piece in
-            var pairs: Delta = piece.count == matched.count ? matched : matched.neighbours(piece)
-            pairs.columns += found[piece].withUnsafeBufferPointer { store.gather($0) }
+        } _: { chunk in
+            var pairs: Delta = chunk.count == matched.count ? matched : matched.neighbours(chunk)
+            pairs.columns += found[chunk].withUnsafeBufferPointer { store.gather($0) }
             emit(pairs)
         }
     }

@@ -22,10 +22,10 @@ extension Column {
         case .bytes:
             withText { ends, mine in
                 other.withText { otherEnds, theirs in
-                    compare(other, start, isSame) { row, twin in
+                    compare(other, start, isSame) { row, otherRow in
                         let length = Int(ends[row + 1] - ends[row])
-                        return length == otherEnds[twin + 1] - otherEnds[twin]
-                            && memcmp(mine + Int(ends[row]), theirs + Int(otherEnds[twin]), length) == 0
+                        return length == otherEnds[otherRow + 1] - otherEnds[otherRow]
+                            && memcmp(mine + Int(ends[row]), theirs + Int(otherEnds[otherRow]), length) == 0
                     }
                 }
             }
@@ -46,9 +46,10 @@ extension Column {
     private func compare(_ other: Column, _ start: Int, _ isSame: Flags, _ isEqual: (Int, Int) -> Bool) {
         let hasNulls = validity != nil || other.validity != nil
         for row in isSame.indices where isSame[row] {
-            let twin = start &+ row
+            let otherRow = start &+ row
             isSame[row] =
-                hasNulls && (isNull(row) || other.isNull(twin)) ? isNull(row) == other.isNull(twin) : isEqual(row, twin)
+                hasNulls && (isNull(row) || other.isNull(otherRow))
+                ? isNull(row) == other.isNull(otherRow) : isEqual(row, otherRow)
         }
     }
 

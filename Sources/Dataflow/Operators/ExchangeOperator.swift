@@ -13,7 +13,7 @@ final class ExchangeOperator: Operator {
     var owners: [Int32]
     private let counter: VNodeCounter
     private let combiner: Combiner?
-    /// The rows of other vnodes are dropped (``VNodeCut``). nil for none.
+    /// The rows of other vnodes are dropped (``VNodeSlice``). nil for none.
     var vnodes: Range<Int>?
     /// See ``Worker/restoreOrder(behind:by:)``. It holds for one epoch.
     var orderColumn: Int?

@@ -124,21 +124,22 @@ final class ExpandOperator: Operator {
     }
 
     /// Emits the functions' rows, each behind a copy of its input row. Returns their number.
-    private func copy(_ delta: Delta, to inputs: KeptList<Int32>, beside made: [Column], _ emit: (Delta) -> Void) -> Int
+    private func copy(_ delta: Delta, to inputs: PooledList<Int32>, beside made: [Column], _ emit: (Delta) -> Void)
+        -> Int
     {
         let needs: [Need]? = presentNeeds
         let width: Int = delta.columns.count
         let copied: Delta = partial.whole(delta, needs)
-        Pieces.forEach(of: inputs.count, longest: copied.longestText) {
+        OutputChunker.forEach(of: inputs.count, longest: copied.longestText) {
             copied.textBytes(at: Int(inputs[$0]))
-        } _: { piece in
+        } _: { chunk in
             if stop?.isSet == true { return }
             var rows: Delta = inputs.withElements {
-                partial.gather(UnsafeBufferPointer(rebasing: $0[piece]), of: delta, needs)
+                partial.gather(UnsafeBufferPointer(rebasing: $0[chunk]), of: delta, needs)
             }
             let own: [Column] =
-                piece.count == inputs.count ? made : Delta(columns: made, count: inputs.count).neighbours(piece).columns
-            rows.columns = Column.list(width + own.count, rows: piece.count) { [copies = rows.columns] index in
+                chunk.count == inputs.count ? made : Delta(columns: made, count: inputs.count).neighbours(chunk).columns
+            rows.columns = Column.list(width + own.count, rows: chunk.count) { [copies = rows.columns] index in
                 index < width ? copies[index] : own[index - width]
             }
             emit(rows)
@@ -149,7 +150,7 @@ final class ExpandOperator: Operator {
     /// The rows to emit: their input rows, their numbers within these (0 for a row that is kept although it gives
     /// none), and for each function the position of its row, −1 for NULL.
     private struct Arrangement {
-        var inputs = KeptList<Int32>()
+        var inputs = PooledList<Int32>()
         var numbers: [Int64] = []
         var places: [[Int32]]
     }

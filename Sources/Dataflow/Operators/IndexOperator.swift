@@ -36,7 +36,7 @@ final class IndexOperator: Operator {
 
     override func beginEpoch(watermarks: [RelationID: Int64]) { wasEmpty = lookup?.wasEmpty ?? (stateEntries == 0) }
 
-    /// Nothing finds the rows with a NULL key. They are kept for new versions of a view: see ``Supply``.
+    /// Nothing finds the rows with a NULL key. They are kept for new versions of a view: see ``ImportPlan``.
     override func process(_ rows: Delta, port: Int, emit: (Delta) -> Void) {
         guard rows.count > 0, lookup == nil || !wasEmpty else { return }
         if lookup == nil, let cold {

@@ -200,7 +200,7 @@ final class JoinOperator: Operator {
             }
         }
         match(rows, mine, other, port) { all in
-            all.forEachPiece(with: rows, longest: longest) { if stop?.isSet != true { take($0) } }
+            all.forEachChunk(with: rows, longest: longest) { if stop?.isSet != true { take($0) } }
         }
     }
 

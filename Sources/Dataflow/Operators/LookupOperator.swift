@@ -43,7 +43,7 @@ final class LookupOperator: Operator {
             partners.initialize(repeating: 0)
             index.match(rows, of: side, seesChanges: spec.seesChanges, until: stop) { pairs in
                 if isOuter { for (row, weight) in zip(pairs.batch, pairs.weights) { partners[Int(row)] += weight } }
-                pairs.forEachPiece(with: rows, longest: longest) { emit($0.joined(to: rows, port: 0, stop)) }
+                pairs.forEachChunk(with: rows, longest: longest) { emit($0.joined(to: rows, port: 0, stop)) }
             }
             if isOuter, partners.prefix(rows.count).contains(0) { emit(padded(rows.kept { partners[$0] == 0 })) }
         }

@@ -4,7 +4,7 @@
 /// may emit rows as they come, or wait until ``flush(_:)`` and emit its net change. Subclasses override what they need.
 package class Operator {
     /// Receives row errors: `rowErrorColumns`, with the weight of the row that failed.
-    var errors: (any Outlet)?
+    var errors: (any RowOutput)?
 
     /// Shared by the operators that get the same partial rows.
     final class HeldErrors {

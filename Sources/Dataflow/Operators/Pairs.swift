@@ -13,14 +13,14 @@ struct Pairs {
     func gather(column: Int) -> Column { store.gather(column: columns?[column] ?? column, stored) }
 
     /// - Parameter longest: the batch's ``Delta/longestText``.
-    func forEachPiece(with rows: Delta, longest: Int, _ body: (Pairs) -> Void) {
-        Pieces.forEach(of: batch.count, longest: longest + store.longestText) {
+    func forEachChunk(with rows: Delta, longest: Int, _ body: (Pairs) -> Void) {
+        OutputChunker.forEach(of: batch.count, longest: longest + store.longestText) {
             rows.textBytes(at: Int(batch[$0])) + store.textBytes(of: stored[$0])
-        } _: { piece in
+        } _: { chunk in
             body(
                 Pairs(
-                    batch: .init(rebasing: batch[piece]), stored: .init(rebasing: stored[piece]),
-                    weights: .init(rebasing: weights[piece]), store: store, columns: columns))
+                    batch: .init(rebasing: batch[chunk]), stored: .init(rebasing: stored[chunk]),
+                    weights: .init(rebasing: weights[chunk]), store: store, columns: columns))
         }
     }
 

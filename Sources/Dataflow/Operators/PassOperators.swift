@@ -26,16 +26,16 @@ final class ValuesOperator: Operator {
     }
 }
 
-/// Hands rows to an outlet, and to the operators that read them.
-final class OutletOperator: Operator {
-    private let outlet: any Outlet
+/// Hands rows to an output, and to the operators that read them.
+final class OutputOperator: Operator {
+    private let rowOutput: any RowOutput
 
-    init(_ outlet: any Outlet) { self.outlet = outlet }
+    init(_ rowOutput: any RowOutput) { self.rowOutput = rowOutput }
 
     override var needsFlush: Bool { false }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
-        outlet.consume(delta)
+        rowOutput.consume(delta)
         emit(delta)
     }
 }

@@ -193,11 +193,11 @@ final class SessionOperator: Operator {
 
     private func pass(_ output: inout Output, _ emit: (Delta) -> Void) {
         let all: Output = exchange(&output, with: Output())
-        rows.store.forEachPiece(of: all.rows) { piece in
-            var columns = all.rows[piece].withUnsafeBufferPointer { rows.store.gather($0) }
-            columns.append(timestamps(Array(all.starts[piece])))
-            if spec.emitsEnd { columns.append(timestamps(all.ends[piece].map { end(of: $0) })) }
-            emit(Delta(columns: columns, weights: Column.bigints(Array(all.weights[piece])), count: piece.count))
+        rows.store.forEachChunk(of: all.rows) { chunk in
+            var columns = all.rows[chunk].withUnsafeBufferPointer { rows.store.gather($0) }
+            columns.append(timestamps(Array(all.starts[chunk])))
+            if spec.emitsEnd { columns.append(timestamps(all.ends[chunk].map { end(of: $0) })) }
+            emit(Delta(columns: columns, weights: Column.bigints(Array(all.weights[chunk])), count: chunk.count))
         }
     }
 
@@ -250,12 +250,12 @@ final class SessionOperator: Operator {
 
     /// The sessions of the rows that are in these sessions or have changed.
     private func sessions(_ slot: Int32, _ touched: [Session], _ changes: Changes) -> [Session] {
-        var pieces: [Session] = []
+        var chunks: [Session] = []
         var removed = changes.filter { net[Int($0.row)] < 0 }.map(\.time)[...]
         for session in touched {
             while let gone = removed.first, gone < session.start { removed.removeFirst() }
             guard let gone = removed.first, gone <= session.last else {
-                pieces.append(session)
+                chunks.append(session)
                 continue
             }
             // A gap can only be where a row was removed.
@@ -263,20 +263,20 @@ final class SessionOperator: Operator {
             for time in removed.prefix(while: { $0 <= session.last }) + [session.last] {
                 let end: Int = rows.lists.search(slot) { $0.place <= time }
                 guard end > first else { continue }
-                pieces.append(Session(start: rows.lists[slot, first].place, last: last(rows.lists[slot, end - 1])))
+                chunks.append(Session(start: rows.lists[slot, first].place, last: last(rows.lists[slot, end - 1])))
                 first = end
             }
         }
         for change in changes where net[Int(change.row)] > 0 {
-            pieces.append(Session(start: change.time, last: change.last))
+            chunks.append(Session(start: change.time, last: change.last))
         }
-        pieces.sort { ($0.start, $0.last) < ($1.start, $1.last) }
+        chunks.sort { ($0.start, $0.last) < ($1.start, $1.last) }
         var merged: [Session] = []
-        for piece in pieces {
-            if let last = merged.last, piece.start <= end(of: last.last) {
-                merged[merged.count - 1].last = max(last.last, piece.last)
+        for chunk in chunks {
+            if let last = merged.last, chunk.start <= end(of: last.last) {
+                merged[merged.count - 1].last = max(last.last, chunk.last)
             } else {
-                merged.append(piece)
+                merged.append(chunk)
             }
         }
         return merged

@@ -168,7 +168,7 @@ final class TemporalOperator: Operator {
                 due.append(change.row)
                 weights.append(change.value)
                 bytes += agenda.store.textBytes(of: change.row)
-                return bytes < Pieces.bytesMax
+                return bytes < OutputChunker.bytesMax
             }
             let columns: [Column] = due.withUnsafeBufferPointer { due in
                 types.indices.map { agenda.store.gather(column: $0, due) }

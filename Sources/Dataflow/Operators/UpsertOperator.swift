@@ -26,7 +26,7 @@ final class UpsertOperator: Operator {
     /// Queries read it after its worker has stopped, so it must not change again.
     var isLent: Bool = false
     /// Set once another version of its table has taken the rows. A snapshot that has begun before still reads them here.
-    private var successor: (operation: UpsertOperator, columns: FormerColumns)?
+    private var successor: (operation: UpsertOperator, columns: PreviousColumns)?
 
     private static let untouched: Int32 = -2
 
@@ -55,12 +55,12 @@ final class UpsertOperator: Operator {
     }
 
     /// Between two epochs: gives its keys and rows to a new operator with other columns, and takes no more rows itself.
-    func handOver(as origins: ColumnOrigins, key: [Int], newestBy: Int?) -> (UpsertOperator, back: FormerColumns) {
+    func handOver(as origins: ColumnOrigins, key: [Int], newestBy: Int?) -> (UpsertOperator, back: PreviousColumns) {
         let (store, unused): (RowStore, RowStore?) = rows.reshaped(origins)
         let next = UpsertOperator(key: key, newestBy: newestBy, keys: keys, rows: store)
         swap(&next.current, &current)
         swap(&next.before, &before)
-        let back = FormerColumns(origins: origins.inverse(to: rows.types), dropped: unused)
+        let back = PreviousColumns(origins: origins.inverse(to: rows.types), dropped: unused)
         successor = (next, back)
         return (next, back)
     }
@@ -74,7 +74,7 @@ final class UpsertOperator: Operator {
         super.init()
         current.grow(to: other.current.count, with: -1)
         before.grow(to: current.count, with: Self.untouched)
-        let places: [Int32] = RowSieve.all(0..<Int32(Delta.rowsMax))
+        let places: [Int32] = RowPrefilter.all(0..<Int32(Delta.rowsMax))
         var numbers: [Int32] = places
         TableRows.forEachBatch(of: KeyTable.select(0..<Int32(current.count)) { other.current[Int($0)] >= 0 }) { slots in
             let columns: [Column] = slots.map { other.current[Int($0)] }.withUnsafeBufferPointer(other.rows.gather)
@@ -256,12 +256,12 @@ final class UpsertOperator: Operator {
         for slot in touched where before[Int(slot)] < 0 && current[Int(slot)] >= 0 {
             numbers.append(current[Int(slot)])
         }
-        rows.forEachPiece(of: numbers) { piece in
+        rows.forEachChunk(of: numbers) { chunk in
             body { needs in
-                var batch: Delta = partial.gather(numbers[piece], of: rows, needs)
-                guard piece.lowerBound < weights.count else { return batch }
-                batch.weights = Column(type: .bigint, count: piece.count) { (out: UnsafeMutableBufferPointer<Int64>) in
-                    for (row, place) in piece.enumerated() { out[row] = place < weights.count ? weights[place] : 1 }
+                var batch: Delta = partial.gather(numbers[chunk], of: rows, needs)
+                guard chunk.lowerBound < weights.count else { return batch }
+                batch.weights = Column(type: .bigint, count: chunk.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                    for (row, place) in chunk.enumerated() { out[row] = place < weights.count ? weights[place] : 1 }
                 }
                 return batch
             }

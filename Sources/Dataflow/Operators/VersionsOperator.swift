@@ -50,7 +50,7 @@ final class VersionsOperator: Operator {
     private var earlier: [Int32] = []
 
     /// Set once an operator over another version of the table has taken the state. A snapshot that has begun before still reads it here.
-    private var successor: (operation: VersionsOperator, columns: FormerColumns)?
+    private var successor: (operation: VersionsOperator, columns: PreviousColumns)?
 
     convenience init(_ spec: OperatorKind.Versions, types: [DataType]) {
         let encoder = KeyEncoder(types: spec.key.map { types[$0] }, equality: .sql)
@@ -68,7 +68,7 @@ final class VersionsOperator: Operator {
         let (store, unused): (RowStore, RowStore?) = rows.reshaped(origins)
         let next = VersionsOperator(spec, keys: keys, rows: store)
         next.states = exchange(&states, with: [])
-        successor = (next, FormerColumns(origins: origins.inverse(to: rows.types), dropped: unused))
+        successor = (next, PreviousColumns(origins: origins.inverse(to: rows.types), dropped: unused))
         return next
     }
 

@@ -74,7 +74,7 @@ package final class RowLists {
     @inline(__always)
     func root(of slot: Int32) -> Node { roots[Int(slot)] }
 
-    /// Brings the lists of these slots into the processor's cache, side by side.
+    /// Brings the lists of these slots into the CPU's cache, side by side.
     func prefetch(_ slots: UnsafeBufferPointer<Int32>) {
         roots.prefetch(slots)
         for slot in slots where roots[Int(slot)].count > 0 && roots[Int(slot)].height == 0 {

@@ -13,9 +13,9 @@ final class ProgramSteps: @unchecked Sendable {
     var passedBytes: Int = 0
     /// It runs nothing, and only knows the operator for each kind of node.
     private lazy var maker = Worker(index: 0, workerCount: 1)
-    private lazy var errors = StoppingOutlet(stop)
+    private lazy var errors = StoppingOutput(stop)
 
-    private final class StoppingOutlet: Outlet {
+    private final class StoppingOutput: RowOutput {
         private let stop: StopFlag
 
         init(_ stop: StopFlag) { self.stop = stop }

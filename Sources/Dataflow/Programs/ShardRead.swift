@@ -118,7 +118,7 @@ extension ShardRows {
             }
         case .index, .all:
             guard !isCold, slotEnd <= rowsMaxOfRead else { return .declined }
-            take(rows(asOf: epoch, slots: 0..<slotEnd, needed: Set(read.columns), sieve: read.access.sieve))
+            take(rows(asOf: epoch, slots: 0..<slotEnd, needed: Set(read.columns), prefilter: read.access.prefilter))
             finding.examined = max(finding.examined, Int(slotEnd))
         }
         return .found(finding)

@@ -14,7 +14,7 @@ struct AnswerBuilder {
     /// Takes the next rows of the order, and passes on batches of the answer. Returns false once the LIMIT is reached.
     mutating func add(_ sorted: SortedRows, emit: (Delta) throws(QueryError) -> Void) throws(QueryError) -> Bool {
         let shown: ArraySlice<Column> = sorted.rows.columns.prefix(plan.columns.count)
-        let hasLongRows: Bool = sorted.rows.longestText > Pieces.bytesMax / Delta.rowsMax
+        let hasLongRows: Bool = sorted.rows.longestText > OutputChunker.bytesMax / Delta.rowsMax
         let limit: Int = plan.limit ?? QueryRunner.rowsMax
         var picked: [Int32] = []
         var pickedBytes: Int = 0
@@ -40,7 +40,7 @@ struct AnswerBuilder {
             for _ in 0..<taken {
                 picked.append(row)
                 if hasLongRows { pickedBytes += sorted.rows.textBytes(at: Int(row)) }
-                if picked.count == Delta.rowsMax || pickedBytes >= Pieces.bytesMax { try endBatch() }
+                if picked.count == Delta.rowsMax || pickedBytes >= OutputChunker.bytesMax { try endBatch() }
             }
             if rowCount >= limit { break }
         }

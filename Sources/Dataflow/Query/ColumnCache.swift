@@ -17,7 +17,7 @@ package final class ColumnCache: Sendable {
 
     /// Some columns of the rows of a ``Key``.
     // SAFETY: one thread fills the stores. They never change once the cache has them.
-    package struct Piece: @unchecked Sendable {
+    package struct Chunk: @unchecked Sendable {
         package private(set) var count: Int = 0
         fileprivate var stores: [Int: RowStore] = [:]
 
@@ -33,14 +33,16 @@ package final class ColumnCache: Sendable {
 
         package mutating func append(_ rows: Delta) {
             var numbers: [Int32] = Array(repeating: 0, count: rows.count)
-            RowSieve.all(0..<Int32(rows.count)).withUnsafeBufferPointer { places in
+            RowPrefilter.all(0..<Int32(rows.count)).withUnsafeBufferPointer { places in
                 for (column, store) in stores { store.insert([rows.columns[column]], rows: places, numbers: &numbers) }
             }
             count += rows.count
         }
 
-        /// The rows at some places that pass a sieve. Columns that are not `needed` are `unread`.
-        package func rows(_ places: Range<Int>, needed: Set<Int>, _ sieve: RowSieve, unread: inout [UnreadColumn])
+        /// The rows at some places that pass a prefilter. Columns that are not `needed` are `unread`.
+        package func rows(
+            _ places: Range<Int>, needed: Set<Int>, _ prefilter: RowPrefilter, unread: inout [UnreadColumn]
+        )
             -> Delta
         {
             func read(_ column: Int, _ rows: UnsafeBufferPointer<Int32>) -> Column {
@@ -48,7 +50,7 @@ package final class ColumnCache: Sendable {
                 return store.gather(column: 0, rows)
             }
             let range: Range<Int32> = Int32(places.lowerBound)..<Int32(places.upperBound)
-            return sieve.narrow(sieve.candidates(range) { stores[$0].map { ($0, 0) } }, read)
+            return prefilter.narrow(prefilter.candidates(range) { stores[$0].map { ($0, 0) } }, read)
                 .withUnsafeBufferPointer { rows in
                     let columns: [Column] = unread.indices.map {
                         needed.contains($0) ? read($0, rows) : unread[$0].column(count: rows.count)
@@ -58,14 +60,14 @@ package final class ColumnCache: Sendable {
         }
     }
 
-    /// One column of a piece. Without a column, it only says that the piece was scanned, and how many rows it has.
+    /// One column of a chunk. Without a column, it only says that the chunk was scanned, and how many rows it has.
     private struct Name: Hashable {
         let key: Key
         let column: Int?
     }
 
     private struct Entry {
-        var piece: Piece
+        var chunk: Chunk
         var bytes: Int
         /// The ``State/time`` of its last use.
         var used: Int
@@ -93,7 +95,7 @@ package final class ColumnCache: Sendable {
 
     private let state: Mutex<State> = Mutex(State())
     /// What nobody has read for so many sweeps goes.
-    private static let life: Int = 5
+    private static let lifetime: Int = 5
     /// About what an entry takes besides its values.
     private static let entryBytes: Int = 256
 
@@ -106,32 +108,32 @@ package final class ColumnCache: Sendable {
     }
 
     /// What it has of these columns. nil if the records were not scanned lately: then it is not worth keeping any.
-    package func piece(_ key: Key, columns: Set<Int>) -> Piece? {
+    package func chunk(_ key: Key, columns: Set<Int>) -> Chunk? {
         state.withLock { state in
-            guard var piece: Piece = state.entries[Name(key: key, column: nil)]?.piece else { return nil }
+            guard var chunk: Chunk = state.entries[Name(key: key, column: nil)]?.chunk else { return nil }
             let time: Int = state.time
             state.entries[Name(key: key, column: nil)]?.used = time
             for column in columns {
                 let name: Name = Name(key: key, column: column)
-                piece.stores[column] = state.entries[name]?.piece.stores[column]
+                chunk.stores[column] = state.entries[name]?.chunk.stores[column]
                 state.entries[name]?.used = time
             }
-            return piece
+            return chunk
         }
     }
 
-    /// Keeps a complete piece, if it then has at most `limit` bytes. What was used since `began` stays: so a scan that is
-    /// too large keeps a part, instead of pushing out its own pieces.
-    fileprivate func keep(_ piece: Piece, for key: Key, limit: Int, began: Int) -> Bool {
+    /// Keeps a complete chunk, if it then has at most `limit` bytes. What was used since `began` stays: so a scan that is
+    /// too large keeps a part, instead of pushing out its own chunks.
+    fileprivate func keep(_ chunk: Chunk, for key: Key, limit: Int, began: Int) -> Bool {
         state.withLock { state in
-            for column in [nil] + piece.stores.keys.map(Optional.some) {
-                var part: Piece = piece
-                part.stores = piece.stores.filter { $0.key == column }
+            for column in [nil] + chunk.stores.keys.map(Optional.some) {
+                var part: Chunk = chunk
+                part.stores = chunk.stores.filter { $0.key == column }
                 let (name, bytes): (Name, Int) = (Name(key: key, column: column), part.byteCount + Self.entryBytes)
                 guard state.entries[name] == nil else { continue }
                 state.shrink(to: limit - bytes, usedBefore: began)
                 guard state.bytes + bytes <= limit else { break }
-                state.entries[name] = Entry(piece: part, bytes: bytes, used: state.time)
+                state.entries[name] = Entry(chunk: part, bytes: bytes, used: state.time)
                 state.bytes += bytes
             }
             return !exchange(&state.isSwept, with: true)
@@ -143,7 +145,7 @@ package final class ColumnCache: Sendable {
         state.withLock { state in
             state.time += 1
             state.sweeps.append(state.time)
-            if state.sweeps.count > Self.life { state.shrink(to: 0, usedBefore: state.sweeps.removeFirst()) }
+            if state.sweeps.count > Self.lifetime { state.shrink(to: 0, usedBefore: state.sweeps.removeFirst()) }
             state.isSwept = !state.entries.isEmpty
             return state.isSwept
         }
@@ -158,8 +160,8 @@ extension MemoryBudget {
     /// Keeps the columns that a scan has made of some records, in at most half of the room of queries.
     ///
     /// If it returns true, call ``ColumnCache/sweep()`` once a minute, for as long as that returns true.
-    package func keep(_ piece: ColumnCache.Piece, for key: ColumnCache.Key, scanBegan: Int) -> Bool {
+    package func keep(_ chunk: ColumnCache.Chunk, for key: ColumnCache.Key, scanBegan: Int) -> Bool {
         let free: Int = Kind.allCases.reduce(others) { $0 - held($1) }
-        return columns.keep(piece, for: key, limit: min(others / 2, free), began: scanBegan)
+        return columns.keep(chunk, for: key, limit: min(others / 2, free), began: scanBegan)
     }
 }

@@ -27,7 +27,7 @@ package struct ColumnRange: Sendable {
             high = low
             return
         }
-        var rows: [Int32] = RowSieve.all(0..<Int32(column.count)).filter { contains(column, row: Int($0)) }
+        var rows: [Int32] = RowPrefilter.all(0..<Int32(column.count)).filter { contains(column, row: Int($0)) }
         rows.sort { RowOrder.compareValues(column, Int($0), column, Int($1)) < 0 }
         rows = rows.indices.filter { $0 == 0 || !RowOrder.equal(column, Int(rows[$0 - 1]), column, Int(rows[$0])) }
             .map { rows[$0] }

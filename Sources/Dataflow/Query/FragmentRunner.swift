@@ -6,7 +6,7 @@ package final class FragmentRunner {
     private var worker: Worker?
     private let collector: RowCollector
     private let large: LargeBuffers = LargeBuffers()
-    private let room: MemoryBudget.Share?
+    private let reservation: MemoryBudget.Share?
     private let isCancelled: () -> Bool
     private let visible: ((Delta) -> Delta)?
     private let wanted: ((Delta) -> Delta)?
@@ -14,7 +14,7 @@ package final class FragmentRunner {
     private var kept: [Delta] = []
     private var (keptCount, keptBytes): (Int, Int) = (0, 0)
     /// Of a top-n, over its own columns.
-    private var firstRows: RowSieve = RowSieve()
+    private var firstRows: RowPrefilter = RowPrefilter()
     /// Of an analyzed query, all rows that it was given.
     private var given: [Delta] = []
     private var givenBytes: Int = 0
@@ -24,11 +24,12 @@ package final class FragmentRunner {
     /// Groups that take more memory are passed on, and new ones begin.
     private static let groupBytesMax: Int = 16 << 20
 
-    /// `isCancelled` is asked before each batch and between the parts of long work. `room` counts large batches.
+    /// `isCancelled` is asked before each batch and between the parts of long work. `reservation` counts large batches.
     package init(
-        _ fragment: QueryFragment, in room: MemoryBudget.Share? = nil, isCancelled: @escaping () -> Bool = { false }
+        _ fragment: QueryFragment, in reservation: MemoryBudget.Share? = nil,
+        isCancelled: @escaping () -> Bool = { false }
     ) throws(QueryError) {
-        (self.fragment, self.room, self.isCancelled) = (fragment, room, isCancelled)
+        (self.fragment, self.reservation, self.isCancelled) = (fragment, reservation, isCancelled)
         nodes = fragment.nodes.dropLast(fragment.top == nil ? 0 : 1)
         collector = RowCollector(nodes[nodes.count - 1].types)
         visible = try fragment.hidden?.filter()
@@ -39,10 +40,10 @@ package final class FragmentRunner {
     private func begin() throws(QueryError) {
         guard nodes.count > 1 else { return }
         let worker: Worker = try RowCollector.worker(nodes, output: nodes[nodes.count - 1].id, collector)
-        worker.pause = { [collector, large, room, isCancelled, unowned worker] in
+        worker.pause = { [collector, large, reservation, isCancelled, unowned worker] in
             let bytes: Int = large.byteCount
-            if collector.error == nil, bytes > 0, let room, !room.set(collector.bytes + bytes) {
-                collector.error = room.queryError
+            if collector.error == nil, bytes > 0, let reservation, !reservation.set(collector.bytes + bytes) {
+                collector.error = reservation.queryError
             }
             if collector.error == nil, isCancelled() { collector.error = .cancelled }
             if collector.error != nil { worker.end() }
@@ -58,11 +59,11 @@ package final class FragmentRunner {
     package var lastKey: Column? { firstRows.last.first?.value }
 
     /// What the rows that are still to come must be like to count.
-    package func sieve(_ access: RowAccess) -> RowSieve {
-        guard fragment.isAnalyzed != true else { return RowSieve() }
-        var sieve: RowSieve = access.sieve
-        sieve.last = zip(access.order, firstRows.last).map { ($0, $1.value) }
-        return sieve
+    package func prefilter(_ access: RowAccess) -> RowPrefilter {
+        guard fragment.isAnalyzed != true else { return RowPrefilter() }
+        var prefilter: RowPrefilter = access.prefilter
+        prefilter.last = zip(access.order, firstRows.last).map { ($0, $1.value) }
+        return prefilter
     }
 
     package func push(_ rows: [Delta]) throws(QueryError) {

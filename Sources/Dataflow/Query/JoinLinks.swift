@@ -2,10 +2,10 @@
 ///
 /// So a join of a few rows with a large table finds their partners by key or index, and only those travel.
 package struct JoinLinks: Sendable {
-    private typealias Place = (relation: RelationID, column: Int)
+    private typealias ColumnReference = (relation: RelationID, column: Int)
 
     /// Columns of scans. Rows of `target` matter only if `source` has their value.
-    private var links: [(source: Place, target: Place)] = []
+    private var links: [(source: ColumnReference, target: ColumnReference)] = []
 
     /// Set if the answer has a limit, and its order begins with these columns of one scan.
     package private(set) var leader: (relation: RelationID, order: [SortKey])?
@@ -24,7 +24,7 @@ package struct JoinLinks: Sendable {
         for input in plan.graph.nodes.flatMap(\.inputs) { readers[input, default: 0] += 1 }
         /// The scan that a node's column comes from. For a target, leaving out its rows of a value must only take the
         /// rows of that value from the node, and nothing from other nodes.
-        func trace(_ id: OperatorID, _ column: Int, isTarget: Bool) -> Place? {
+        func trace(_ id: OperatorID, _ column: Int, isTarget: Bool) -> ColumnReference? {
             guard let node: GraphNode = nodes[id], !isTarget || readers[id] == 1 else { return nil }
             var (port, column): (Int, Int) = (0, column)
             switch node.kind {
@@ -47,7 +47,7 @@ package struct JoinLinks: Sendable {
             return trace(node.inputs[port], column, isTarget: isTarget)
         }
         for var key in plan.limit == nil ? [] : plan.orderBy {
-            guard let place: Place = trace(plan.output, key.column, isTarget: true),
+            guard let place: ColumnReference = trace(plan.output, key.column, isTarget: true),
                 place.relation == leader?.relation ?? place.relation
             else { break }
             key.column = place.column
@@ -58,8 +58,9 @@ package struct JoinLinks: Sendable {
             let keys: [[Int]] = [join.leftKeys, join.rightKeys]
             for place in join.leftKeys.indices where !join.nullSafe.contains(place) {
                 for side in join.kind == .inner || join.kind == .semi ? [0, 1] : [1] {
-                    if let target: Place = trace(node.inputs[side], keys[side][place], isTarget: true),
-                        let source: Place = trace(node.inputs[1 - side], keys[1 - side][place], isTarget: false)
+                    if let target: ColumnReference = trace(node.inputs[side], keys[side][place], isTarget: true),
+                        let source: ColumnReference = trace(
+                            node.inputs[1 - side], keys[1 - side][place], isTarget: false)
                     {
                         links.append((source, target))
                     }

@@ -61,8 +61,8 @@ package struct LookUp: Sendable {
 }
 
 /// Tells the vnodes in which the rows of views lie, as far as their keys say.
-package struct ViewPlaces {
-    private var places = RowPlaces()
+package struct ViewPartitioning {
+    private var places = RowDistribution()
 
     /// Of all nodes in topological order.
     package init(_ nodes: [GraphNode]) { for node in nodes { places.add(node) } }

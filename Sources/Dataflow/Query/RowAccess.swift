@@ -16,7 +16,7 @@ package struct RowAccess: Sendable {
     /// How many rows of that order count.
     package var limit: Int? { wanted.limit }
     /// Of the ranges alone.
-    var sieve: RowSieve { RowSieve(ranges, types: types) }
+    var prefilter: RowPrefilter { RowPrefilter(ranges, types: types) }
     let wanted: WantedRows
     let types: [DataType]
     fileprivate let searches: [SortKey: SearchQuery]

@@ -1,5 +1,5 @@
 /// Collects the rows of a query's last node, and the first row error.
-final class RowCollector: OutletProvider, Outlet {
+final class RowCollector: OutputProvider, RowOutput {
     private(set) var rows: [Delta] = []
     private(set) var count = 0
     private(set) var bytes = 0
@@ -38,11 +38,11 @@ final class RowCollector: OutletProvider, Outlet {
         _ nodes: [GraphNode], output: OperatorID, _ collector: RowCollector
     ) throws(QueryError) -> Worker {
         let worker = Worker(index: 0, workerCount: 1)
-        let outlet = OperatorID((nodes.map(\.id.rawValue).max() ?? 0) + 1)
+        let rowOutput = OperatorID((nodes.map(\.id.rawValue).max() ?? 0) + 1)
         let view = GraphNode(
-            id: outlet, kind: .view(.init(id: "", key: [])), inputs: [output], types: collector.types, owner: "")
+            id: rowOutput, kind: .view(.init(id: "", key: [])), inputs: [output], types: collector.types, owner: "")
         do throws(GraphError) {
-            try worker.install(nodes + [view], outlets: collector)
+            try worker.install(nodes + [view], rowOutputs: collector)
         } catch {
             throw QueryError(code: .internalError, message: error.message)
         }
@@ -74,13 +74,13 @@ final class RowCollector: OutletProvider, Outlet {
         return rows
     }
 
-    func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { self }
+    func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput { self }
 
-    func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { self }
+    func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput { self }
 
-    func errorOutlet(owner: RelationID) -> any Outlet { ErrorOutlet(self) }
+    func errorOutput(owner: RelationID) -> any RowOutput { ErrorOutput(self) }
 
-    private final class ErrorOutlet: Outlet {
+    private final class ErrorOutput: RowOutput {
         private unowned let collector: RowCollector
 
         init(_ collector: RowCollector) { self.collector = collector }

@@ -19,7 +19,7 @@ package struct SortedRows {
             : deltas[0].columns.indices.map { index in Column.concatenating(deltas.map { $0.columns[index] }) }
         rows = Delta(columns: columns, weights: weights, count: deltas.reduce(0) { $0 + $1.count })
         let keys: [SortKey] = Self.breakingTies(orderBy, width: columns.count)
-        var order: [Int32] = RowSieve.all(0..<Int32(rows.count))
+        var order: [Int32] = RowPrefilter.all(0..<Int32(rows.count))
         var (comparisons, isOver): (Int, Bool) = (0, false)
         let (ranks, width): ([Int64], Int) = Self.ranks(of: columns, by: keys.prefix(min(max(orderBy.count, 1), 4)))
         let rest: [KeyValues] = keys.dropFirst(width).map { KeyValues($0, of: columns[$0.column]) }
@@ -152,6 +152,6 @@ extension Delta {
     /// Some rows that follow each other.
     package func slice(_ rows: Range<Int>) -> Delta {
         guard rows.count < count else { return self }
-        return RowSieve.all(Int32(rows.lowerBound)..<Int32(rows.upperBound)).withUnsafeBufferPointer { gather($0) }
+        return RowPrefilter.all(Int32(rows.lowerBound)..<Int32(rows.upperBound)).withUnsafeBufferPointer { gather($0) }
     }
 }

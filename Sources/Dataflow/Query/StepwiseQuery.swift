@@ -85,15 +85,15 @@ package struct StepwiseQuery: Sendable {
     }
 
     @concurrent
-    package func read(in room: MemoryBudget.Share, _ given: Fetch) async -> Rest? {
+    package func read(in reservation: MemoryBudget.Share, _ given: Fetch) async -> Rest? {
         var asked: [OperatorKind: QueryFragment] = [:]
         func fetch(_ id: RelationID, _ own: QueryFragment) async -> [Delta]? {
             if query.isAnalyzed == true { asked[own.nodes[0].kind] = own }
             var fragment: QueryFragment = own
             fragment.shares = query.shares
             guard let rows: [Delta] = await given(id, fragment),
-                room.set(rows.reduce(room.bytes) { $0 + $1.byteCount }),
-                room.bytes <= Self.bytesMax, !Task.isCancelled
+                reservation.set(rows.reduce(reservation.bytes) { $0 + $1.byteCount }),
+                reservation.bytes <= Self.bytesMax, !Task.isCancelled
             else { return nil }
             return rows
         }

@@ -1,19 +1,19 @@
 /// The rows of a table's former version, on their way from a snapshot into the new one.
 package struct CarriedRows {
     private let former: UpsertOperator
-    private let heir: UpsertOperator
+    private let successor: UpsertOperator
     private let plan: Inheritance.Rows
     private let own: [Bool]
     /// Takes them from the snapshot.
     package let table: StateTable
 
     /// Whether the key has other types now. Then a row of any former worker may be this one's.
-    package var moves: Bool { plan.key.map { plan.types[$0] } != heir.keys.encoder.types }
+    package var moves: Bool { plan.key.map { plan.types[$0] } != successor.keys.encoder.types }
 
     /// nil if the worker has no such upsert operator.
     package init?(_ plan: Inheritance.Rows, from old: OperatorID, to new: OperatorID, on worker: Worker) {
-        guard let heir: UpsertOperator = worker.nodes[new]?.operation as? UpsertOperator else { return nil }
-        (self.plan, self.heir, own) = (plan, heir, worker.ownVNodes)
+        guard let successor: UpsertOperator = worker.nodes[new]?.operation as? UpsertOperator else { return nil }
+        (self.plan, self.successor, own) = (plan, successor, worker.ownVNodes)
         former = UpsertOperator(key: plan.key, types: plan.types)
         var table: StateTable = former.tables[0]
         (table.name, table.place) = ("\(old.rawValue).0", .columns(plan.key))
@@ -38,11 +38,12 @@ package struct CarriedRows {
             guard problem == nil else { return }
             var converted: Delta = Delta(columns: columns, count: rows.count)
             if moves {
-                let keys: EncodedKeys = heir.keys.encoder.encode(heir.key.map { columns[$0] }, count: rows.count)
+                let keys: EncodedKeys = successor.keys.encoder.encode(
+                    successor.key.map { columns[$0] }, count: rows.count)
                 let shift: UInt64 = VNode.shift
                 converted = converted.kept { own[VNode.of(hash: keys.hash(at: $0), shift: shift)] }
             }
-            if converted.count > 0 { heir.takeBack(converted) }
+            if converted.count > 0 { successor.takeBack(converted) }
         }
         if let problem { throw StateError(problem) }
     }

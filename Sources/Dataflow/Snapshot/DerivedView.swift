@@ -41,9 +41,9 @@ package struct DerivedView {
 extension Worker {
     /// The views that may take over a former worker's rows, once the operators have taken over these tables. The others
     /// get all their rows from an operator that is read anew.
-    package func heirs(after inherited: Set<String>) -> [RelationID: StatePlace] {
+    package func successors(after inherited: Set<String>) -> [RelationID: StatePlacement] {
         let filled = Set(derivedViews.filter { !inherited.contains($0.source) }.map(\.id))
-        return outletPlaces.filter { !filled.contains($0.key) }
+        return outputPlaces.filter { !filled.contains($0.key) }
     }
 
     /// Fills the derived views while `load` reads the operators' tables.
@@ -69,12 +69,12 @@ extension Worker {
 
     /// Between two epochs. Only views whose rows are placed by their columns count: no move puts an exchange before them.
     package var derivedViews: [DerivedView] {
-        let places: RowPlaces = places
+        let places: RowDistribution = places
         return order.compactMap { id in
-            guard let outlet = nodes[id], case .view(let view) = outlet.spec.kind, !outlet.stop.isSet,
-                outlet.sieves.isEmpty, case .columns = places.place(of: outlet.spec.inputs[0])
+            guard let rowOutput = nodes[id], case .view(let view) = rowOutput.spec.kind, !rowOutput.stop.isSet,
+                rowOutput.prefilters.isEmpty, case .columns = places.place(of: rowOutput.spec.inputs[0])
             else { return nil }
-            var (steps, input): ([Operator], OperatorID) = ([], outlet.spec.inputs[0])
+            var (steps, input): ([Operator], OperatorID) = ([], rowOutput.spec.inputs[0])
             while let node = nodes[input], !node.stop.isSet {
                 let operation: Operator = node.operation
                 if operation.showsWhatItReads, case .columns = places.place(ofTable: 0, node.spec) {
@@ -82,7 +82,9 @@ extension Worker {
                         id: view.id, node: input, origin: operation, steps: steps.reversed(),
                         keepsAll: !steps.contains { $0 is FilterOperator })
                 }
-                guard operation is FilterOperator || operation is ProjectOperator, node.sieves.isEmpty else { break }
+                guard operation is FilterOperator || operation is ProjectOperator, node.prefilters.isEmpty else {
+                    break
+                }
                 steps.append(operation)
                 input = node.spec.inputs[0]
             }

@@ -1,7 +1,7 @@
 /// Takes back what workers have written of their state, whatever their number was.
 ///
 /// One former worker after the other, each from its newest file on: a key that a newer file has, or says is gone, is
-/// passed over in older ones. Changed rows of large keys wait until all files are read. Of each row ``StatePlace`` says
+/// passed over in older ones. Changed rows of large keys wait until all files are read. Of each row ``StatePlacement`` says
 /// whether it is for this worker.
 package final class StateLoader {
     private let worker: Int

@@ -1,7 +1,7 @@
 /// Writes what a worker's tables keep at one barrier, a little at a time, while they go on changing.
 ///
 /// A key that is about to change is written first (``KeyTable/willChange(_:)``), so that all rows are those of the
-/// barrier. The others come table by table, in runs of neighbouring slots that fit into the processor's cache. Each run
+/// barrier. The others come table by table, in runs of neighbouring slots that fit into the CPU's cache. Each run
 /// is sorted into bands of vnodes, so that a reader can pass over those of others. On the worker's thread.
 package final class StateSnapshot {
     private let put: (StateBlock) -> Void

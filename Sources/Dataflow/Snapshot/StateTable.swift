@@ -10,7 +10,7 @@ package struct StateTable: @unchecked Sendable {
     /// The same on every worker, for as long as the relation is there.
     package var name: String
     /// Which worker takes a row back.
-    package var place: StatePlace
+    package var place: StatePlacement
     /// Knows which keys have changed. Without it the table is written whole each time, at once.
     let keys: KeyTable?
     /// Where the columns of a key are among those of a row.
@@ -32,7 +32,7 @@ package struct StateTable: @unchecked Sendable {
     var removeKeys: ((_ slots: [Int32]) -> Void)?
     /// Is told of the changes that a move makes in ``cold``.
     var willChangeCold: ((Delta) -> Void)?
-    /// Brings what is kept of these keys into the processor's cache.
+    /// Brings what is kept of these keys into the CPU's cache.
     var prefetch: ((UnsafeBufferPointer<Int32>) -> Void)?
     /// Has the rows, if a key may have several.
     var store: RowStore?
@@ -66,7 +66,7 @@ package struct StateTable: @unchecked Sendable {
 
     /// One without keys, which is written whole each time. Rows of the first list have these types.
     package init(
-        name: String, place: StatePlace, types: [DataType],
+        name: String, place: StatePlacement, types: [DataType],
         write: @escaping ((_ list: Int, _ rows: Delta) -> Void) -> Void,
         read: @escaping (_ rows: Delta, _ list: Int) throws(StateError) -> Void
     ) {
@@ -94,7 +94,7 @@ package struct StateTable: @unchecked Sendable {
         return places.count == columns.count ? places : nil
     }
 
-    /// Passes on each slot with the vnode of its key. For `shift`, see ``StatePlace/vnodes(count:shift:column:)``.
+    /// Passes on each slot with the vnode of its key. For `shift`, see ``StatePlacement/vnodes(count:shift:column:)``.
     @inline(__always)
     func forVNodes(of slots: [Int32], shift: UInt64 = VNode.shift, _ body: (_ slot: Int32, _ vnode: Int) -> Void) {
         if case .vnode(let column) = place, let position: Int = key.firstIndex(of: column) {
@@ -225,7 +225,7 @@ extension RowStore {
                 numbers.append(number)
                 weights.append(weight)
                 if hasLongRows { bytes += textBytes(of: number) }
-                if numbers.count == Delta.rowsMax || bytes >= Pieces.bytesMax { pass() }
+                if numbers.count == Delta.rowsMax || bytes >= OutputChunker.bytesMax { pass() }
             }
             pass()
         }

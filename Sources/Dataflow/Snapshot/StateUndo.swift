@@ -67,7 +67,7 @@ package final class StateUndo {
             }
         }
         guard table.place != .everywhere, zip(held, own).contains(where: { $0 && !$1 }) else { return }
-        // In runs that stay in the processor's cache.
+        // In runs that stay in the CPU's cache.
         for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
             var leaving: [Int32] = []
             let slots = keys.liveSlots(in: start..<start + Int32(Delta.rowsMax))

@@ -590,13 +590,13 @@ final class Arrangement {
         }
         touched.removeAll(keepingCapacity: true)
         notes.flush()
-        rows.forEachPiece(of: changed) { piece in
-            let columns = changed[piece].withUnsafeBufferPointer { rows.gather($0) }
-            let weights = Column(type: .bigint, count: piece.count) { (out: UnsafeMutableBufferPointer<Int64>) in
-                for (row, number) in changed[piece].enumerated() { out[row] = links[Int(number)].weight }
+        rows.forEachChunk(of: changed) { chunk in
+            let columns = changed[chunk].withUnsafeBufferPointer { rows.gather($0) }
+            let weights = Column(type: .bigint, count: chunk.count) { (out: UnsafeMutableBufferPointer<Int64>) in
+                for (row, number) in changed[chunk].enumerated() { out[row] = links[Int(number)].weight }
             }
-            appeared[piece].withUnsafeBufferPointer {
-                body(Delta(columns: columns, weights: weights, count: piece.count), $0)
+            appeared[chunk].withUnsafeBufferPointer {
+                body(Delta(columns: columns, weights: weights, count: chunk.count), $0)
             }
         }
     }

@@ -1,5 +1,5 @@
 /// How a version of a table finds its columns in the rows that it has given to another version.
-struct FormerColumns {
+struct PreviousColumns {
     /// Over the other version's columns, followed by the dropped ones.
     let origins: ColumnOrigins
     /// The columns that the other version lacks, as they were when it took the rows. nil if there are none.
@@ -18,17 +18,17 @@ struct FormerColumns {
 package final class BorrowedRows: ShardRows, @unchecked Sendable {
     let own: TableRows
     let lender: TableRows
-    let columns: FormerColumns
+    let columns: PreviousColumns
     /// If the lender lacks some of the borrower's columns: the last epoch at which the borrower had the rows. Later epochs show these.
     package let lastEpoch: Int64?
     private let firstLayout: Int
     private let constants: [Int]
 
     package convenience init(_ own: TableRows, from lender: TableRows, as origins: ColumnOrigins) {
-        self.init(own, from: lender, FormerColumns(origins: origins, dropped: nil), lastEpoch: nil)
+        self.init(own, from: lender, PreviousColumns(origins: origins, dropped: nil), lastEpoch: nil)
     }
 
-    init(_ own: TableRows, from lender: TableRows, _ columns: FormerColumns, lastEpoch: Int64?) {
+    init(_ own: TableRows, from lender: TableRows, _ columns: PreviousColumns, lastEpoch: Int64?) {
         self.own = own
         self.lender = lender
         self.columns = columns
@@ -50,9 +50,11 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
     package let indexes = RowIndexes()
     package var cold: ColdRows? { nil }
 
-    package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, sieve: RowSieve) -> [Delta] {
+    package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, prefilter: RowPrefilter) -> [Delta] {
         let read: Set<Int>? = columns.origins.origins(of: needed?.union(key + [partition, partition + 1]))
-        return shown(asOf: [epoch]) { lender.rows(asOf: known(epoch), slots: slots, needed: read, sieve: RowSieve()) }
+        return shown(asOf: [epoch]) {
+            lender.rows(asOf: known(epoch), slots: slots, needed: read, prefilter: RowPrefilter())
+        }
     }
 
     package func rows(asOf epoch: Int64, key values: [Column]) -> [Delta] {
@@ -60,7 +62,7 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
     }
 
     package func rows(asOf epoch: Int64, indexed: [Int32], needed: Set<Int>?) -> (found: [Delta], others: [Delta]) {
-        ([], rows(asOf: epoch, slots: 0..<Int32.max, needed: needed, sieve: RowSieve()))
+        ([], rows(asOf: epoch, slots: 0..<Int32.max, needed: needed, prefilter: RowPrefilter()))
     }
 
     package func entries(in slots: Range<Int32>, columns: [Int]) -> (slots: [Int32], columns: [Column]) {
@@ -118,7 +120,7 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
     func rowsWithOwnValues() throws(GraphError) -> [Delta] {
         let now: Int64 = .max - 1
         var all: [Delta] = []
-        for taken in own.rows(asOf: now, slots: 0..<own.slotEnd, needed: nil, sieve: RowSieve()) {
+        for taken in own.rows(asOf: now, slots: 0..<own.slotEnd, needed: nil, prefilter: RowPrefilter()) {
             let present: [Delta] = rows(asOf: now, key: key.map { taken.columns[$0] })
             guard !present.contains(where: { isAhead($0, of: taken) }) else {
                 throw GraphError("a table's new version lacks the values of a row, so it must read its records again")

@@ -1,6 +1,6 @@
 internal import CXXHash
 
-/// Brings the beginnings of linked lists into the processor's cache. Walked one by one, each link would wait for the one
+/// Brings the beginnings of linked lists into the CPU's cache. Walked one by one, each link would wait for the one
 /// before. Side by side, the waits overlap. `next` says where a link names the next one: −1 at the end.
 @inline(__always)
 func prefetchChains(_ count: Int, first: (Int) -> Int32, next: (Int32) -> UnsafePointer<Int32>) {

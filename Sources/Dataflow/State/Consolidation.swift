@@ -36,14 +36,14 @@ package enum Consolidation {
     static func batches(
         of slots: [Int32], _ table: KeyTable, needed: Set<Int>? = nil, weight: (Int32) -> Int64
     ) -> [Delta] {
-        var pieces: [Range<Int>] = []
-        Pieces.forEach(of: slots.count, longest: table.encoder.stride == nil ? .max : 0) {
+        var chunks: [Range<Int>] = []
+        OutputChunker.forEach(of: slots.count, longest: table.encoder.stride == nil ? .max : 0) {
             table.length(of: slots[$0])
         } _: {
-            pieces.append($0)
+            chunks.append($0)
         }
-        return pieces.map { piece in
-            let part = Array(slots[piece])
+        return chunks.map { chunk in
+            let part = Array(slots[chunk])
             let columns = part.withUnsafeBufferPointer { table.decode($0, needed: needed) }
             guard part.contains(where: { weight($0) != 1 }) else { return Delta(columns: columns, count: part.count) }
             let weights = Column(type: .bigint, count: part.count) { (out: UnsafeMutableBufferPointer<Int64>) in

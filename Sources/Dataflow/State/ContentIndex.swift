@@ -12,7 +12,7 @@ final class ContentIndex {
         var hashes: [UInt32] = []
     }
 
-    private struct Place: BitwiseCopyable {
+    private struct Bucket: BitwiseCopyable {
         var row: Int32 = -1
         var hash: UInt32 = 0
     }
@@ -26,7 +26,7 @@ final class ContentIndex {
     private var spare = Found()
     private var spareCandidates: [Int32] = []
     /// Open addressing with linear probing.
-    private var places: UnsafeMutablePointer<Place>
+    private var places: UnsafeMutablePointer<Bucket>
     private var mask: Int = 15
     private(set) var count: Int = 0
     /// By row number.
@@ -37,12 +37,12 @@ final class ContentIndex {
         self.rows = rows
         encoder = KeyEncoder(types: rows.types, equality: .exact)
         places = StateMemory.allocate(16)
-        places.initialize(repeating: Place(), count: 16)
+        places.initialize(repeating: Bucket(), count: 16)
     }
 
     deinit { StateMemory.free(places, count: mask + 1) }
 
-    var byteCount: Int { (mask + 1) * MemoryLayout<Place>.stride + hashes.byteCount }
+    var byteCount: Int { (mask + 1) * MemoryLayout<Bucket>.stride + hashes.byteCount }
 
     func find(_ columns: [Column], count: Int) -> Found {
         if count <= Consolidation.fewRows, !rows.hasLongRows { return findFew(columns, count: count) }
@@ -95,7 +95,7 @@ final class ContentIndex {
     }
 
     private func addCandidates(for wanted: [UInt32], to found: inout [Int32]) {
-        let (places, mask): (UnsafeMutablePointer<Place>, Int) = (places, mask)
+        let (places, mask): (UnsafeMutablePointer<Bucket>, Int) = (places, mask)
         found.reserveCapacity(wanted.count)
         for (index, hash) in wanted.enumerated() {
             if index &+ 16 < wanted.count { cache_prefetch(places + Int(wanted[index &+ 16]) & mask) }
@@ -111,21 +111,21 @@ final class ContentIndex {
         if count * 8 >= mask * 5 { grow() }
         hashes.grow(to: Int(rows.rowEnd), with: 0)
         hashes[Int(row)] = hash
-        put(Place(row: row, hash: hash))
+        put(Bucket(row: row, hash: hash))
         count += 1
     }
 
     @inline(__always)
-    private func put(_ place: Place) {
+    private func put(_ place: Bucket) {
         var position: Int = Int(place.hash) & mask
         while places[position].row >= 0 { position = (position &+ 1) & mask }
         places[position] = place
     }
 
     private func grow() {
-        let (old, size): (UnsafeMutablePointer<Place>, Int) = (places, mask + 1)
+        let (old, size): (UnsafeMutablePointer<Bucket>, Int) = (places, mask + 1)
         places = StateMemory.allocate(2 * size, isHot: true)
-        places.initialize(repeating: Place(), count: 2 * size)
+        places.initialize(repeating: Bucket(), count: 2 * size)
         mask = 2 * size - 1
         for position in 0..<size where old[position].row >= 0 { put(old[position]) }
         StateMemory.free(old, count: size)
@@ -152,7 +152,7 @@ final class ContentIndex {
             }
             next = (next &+ 1) & mask
         }
-        places[gap] = Place()
+        places[gap] = Bucket()
         count -= 1
     }
 }

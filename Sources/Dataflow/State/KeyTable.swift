@@ -17,15 +17,15 @@ package final class KeyTable {
 
     /// An entry of the table: the slot + 1 (0 is empty, −1 a removed entry) and the upper half of the key's hash, so
     /// that keys are compared only if they are very likely equal.
-    struct Place: BitwiseCopyable {
+    struct Bucket: BitwiseCopyable {
         var slot: Int32
         var tag: UInt32
     }
-    private var table: UnsafeMutablePointer<Place>
+    private var table: UnsafeMutablePointer<Bucket>
     private var mask: Int
     private var occupied = 0
     /// See ``growAhead(of:)``.
-    private var next: NextPlaces?
+    private var next: NextHashTable?
     /// The least number of entries, and the share: if fewer than one in so many entries is in use, the table shrinks
     /// when it is rebuilt.
     private static let (placesMin, sparseShare) = (128, 8)
@@ -110,7 +110,7 @@ package final class KeyTable {
         mask = Self.placesMin - 1
         entryCapacity = 64
         table = StateMemory.allocate(Self.placesMin)
-        table.initialize(repeating: Place(slot: 0, tag: 0), count: Self.placesMin)
+        table.initialize(repeating: Bucket(slot: 0, tag: 0), count: Self.placesMin)
         entries = StateMemory.allocate(64)
         spans = StateMemory.allocate(encoder.stride == nil ? 64 : 1)
         arenaCapacity = encoder.stride.map { $0 * 64 } ?? 1024
@@ -142,7 +142,7 @@ package final class KeyTable {
     /// The blocks that a copy takes.
     @inline(__always)
     var blockSizes: [SpareMemory.Size] {
-        let (places, end) = ((mask + 1) * MemoryLayout<Place>.stride, Int(slotEnd))
+        let (places, end) = ((mask + 1) * MemoryLayout<Bucket>.stride, Int(slotEnd))
         let (entry, span) = (MemoryLayout<Entry>.stride, stride == nil ? MemoryLayout<Span>.stride : 0)
         return [
             (places, places), (entryCapacity * entry, end * entry), (entryCapacity * span, end * span),
@@ -161,14 +161,14 @@ package final class KeyTable {
 
     private var ownByteCount: Int {
         blockSizes.reduce(0) { $0 + StateMemory.bytes(used: $1.used, of: $1.bytes) }
-            + (next?.capacity ?? 0) * MemoryLayout<Place>.stride
+            + (next?.capacity ?? 0) * MemoryLayout<Bucket>.stride
             + (wides.isEmpty ? 0 : wides.values.reduce(0) { $0 + $1.capacity + 64 })
     }
 
     /// The part of ``byteCount`` that keys have taken so far. Large blocks take no memory before they are used.
     package var usedByteCount: Int {
         let perSlot = MemoryLayout<Entry>.stride + (stride ?? MemoryLayout<Span>.stride)
-        return (mask + 1) * MemoryLayout<Place>.stride + Int(slotEnd) * perSlot + (stride == nil ? arenaUsed : 0)
+        return (mask + 1) * MemoryLayout<Bucket>.stride + Int(slotEnd) * perSlot + (stride == nil ? arenaUsed : 0)
             + wides.values.reduce(0) { $0 + $1.capacity + 64 }
     }
 
@@ -303,7 +303,7 @@ package final class KeyTable {
         // Most keys are in one of their first two places. Slot 0 stands in for the others.
         func likelySlot(_ hash: UInt64) -> Int {
             let (position, tag): (Int, UInt32) = (Int(truncatingIfNeeded: hash), UInt32(truncatingIfNeeded: hash >> 32))
-            let place: Place = table[(position &+ (table[position & mask].tag == tag ? 0 : 1)) & mask]
+            let place: Bucket = table[(position &+ (table[position & mask].tag == tag ? 0 : 1)) & mask]
             return max(Int(place.slot) &* (place.tag == tag ? 1 : 0) &- 1, 0)
         }
         // A small table is in the cache.
@@ -351,7 +351,7 @@ package final class KeyTable {
         let start = keys.offsets[row]
         let slot = makeEntry(hash, keys.bytes + start, keys.offsets[row + 1] - start)
         if reusable < 0 { occupied += 1 }
-        table[reusable < 0 ? position : reusable] = Place(slot: slot + 1, tag: UInt32(truncatingIfNeeded: hash >> 32))
+        table[reusable < 0 ? position : reusable] = Bucket(slot: slot + 1, tag: UInt32(truncatingIfNeeded: hash >> 32))
         count += 1
         if let next, slot < next.end { next.add(slot, hash: hash) }
         return slot
@@ -370,7 +370,7 @@ package final class KeyTable {
         } else {
             table[position].slot = -1
         }
-        if let coming: NextPlaces = next, slot < coming.end {
+        if let coming: NextHashTable = next, slot < coming.end {
             if coming.removed > coming.capacity / 8 { next = nil } else { coming.remove(slot, hash: entry.hash) }
         }
         entries[Int(slot)].isLive = false
@@ -632,7 +632,8 @@ package final class KeyTable {
     /// So many keys of a move are about to come. A full table takes some more, and does their share of growing meanwhile.
     func growAhead(of coming: Int) {
         guard home == .state, next != nil || occupied + coming >= room else { return }
-        let new: NextPlaces = next ?? NextPlaces(capacity: (count + coming) * 3 > mask ? 2 * (mask + 1) : mask + 1)
+        let new: NextHashTable =
+            next ?? NextHashTable(capacity: (count + coming) * 3 > mask ? 2 * (mask + 1) : mask + 1)
         next = new
         guard new.advance(by: min(1, Double(coming) / Double(max(room - occupied - coming, 1))), self) else { return }
         new.replace(&table, count: mask + 1)
@@ -654,7 +655,7 @@ package final class KeyTable {
             StateMemory.free(table, count: mask + 1, in: home)
             table = StateMemory.allocate(capacity, isHot: home == .state, in: home)
         }
-        table.initialize(repeating: Place(slot: 0, tag: 0), count: capacity)
+        table.initialize(repeating: Bucket(slot: 0, tag: 0), count: capacity)
         mask = capacity - 1
         // The worker does nothing else meanwhile, so a large table must not wait for memory at each key.
         let (table, mask, entries, end) = (table, mask, entries, Int(slotEnd))
@@ -666,7 +667,7 @@ package final class KeyTable {
             let hash = entries[slot].hash
             var position = Int(truncatingIfNeeded: hash) & mask
             while table[position].slot != 0 { position = (position &+ 1) & mask }
-            table[position] = Place(
+            table[position] = Bucket(
                 slot: Int32(truncatingIfNeeded: slot &+ 1), tag: UInt32(truncatingIfNeeded: hash >> 32))
         }
         occupied = count

@@ -111,7 +111,7 @@ package final class RowIndex {
         guard let last: Int32 = slots.max() else { return }
         entries.grow(to: Int(min(last, slotEnd)) + 1, with: Entry(prefix: 0, row: -1, slot: 0))
         var numbers: [Int32] = Array(repeating: 0, count: slots.count)
-        RowSieve.all(0..<Int32(slots.count)).withUnsafeBufferPointer {
+        RowPrefilter.all(0..<Int32(slots.count)).withUnsafeBufferPointer {
             values.insert(columns, rows: $0, numbers: &numbers)
         }
         let prefixes: [Int64] = self.prefixes(of: columns[0])
@@ -323,7 +323,7 @@ package final class RowIndex {
         }
         let columns: [Column] = wanted + values.types[wanted.count...].map { Column(nulls: count, of: $0) }
         var rows: [Int32] = Array(repeating: 0, count: count)
-        RowSieve.all(0..<Int32(count)).withUnsafeBufferPointer { values.insert(columns, rows: $0, numbers: &rows) }
+        RowPrefilter.all(0..<Int32(count)).withUnsafeBufferPointer { values.insert(columns, rows: $0, numbers: &rows) }
         defer { for row in rows { values.remove(row) } }
         let keys: [SortKey] = Array(order.prefix(wanted.count))
         for (number, row) in rows.enumerated() {

@@ -70,8 +70,8 @@ package final class RowStore {
         }
 
         @inline(__always)
-        func place(_ number: Int32) -> TextPlace {
-            guard let codes else { return values.assumingMemoryBound(to: TextPlace.self)[Int(number)] }
+        func place(_ number: Int32) -> TextLocation {
+            guard let codes else { return values.assumingMemoryBound(to: TextLocation.self)[Int(number)] }
             return codes.places[Int(values.assumingMemoryBound(to: UInt8.self)[Int(number)])]
         }
     }
@@ -308,7 +308,7 @@ package final class RowStore {
             }
             columns[index].longest = longest
             reserveHeap(index, needed)
-            let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
+            let places = columns[index].values.assumingMemoryBound(to: TextLocation.self)
             let heap = columns[index].heap
             var used = columns[index].heapUsed
             let gaps: UnsafeMutablePointer<Int>? = columns[index].gaps
@@ -324,7 +324,7 @@ package final class RowStore {
                     used += length
                 }
                 memcpy(heap + offset, source + start, length)
-                places[Int(numbers[position])] = TextPlace(offset: offset, length: length)
+                places[Int(numbers[position])] = TextLocation(offset: offset, length: length)
             }
             columns[index].heapDead -= needed - (used - columns[index].heapUsed)
             columns[index].heapUsed = used
@@ -349,11 +349,11 @@ package final class RowStore {
             }
         }
         for index in heapColumns where !columns[index].isCoded {
-            let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
+            let places = columns[index].values.assumingMemoryBound(to: TextLocation.self)
             guard places[Int(number)].offset >= columns[index].heapShared else { continue }
             columns[index].heapDead += places[Int(number)].length
             if columns[index].heapUsed >= Self.gapsHeapMin { keepGap(places[Int(number)], index) }
-            places[Int(number)] = TextPlace(offset: 0, length: 0)
+            places[Int(number)] = TextLocation(offset: 0, length: 0)
             if columns[index].heapDead > max(1 << 16, Int(rowEnd)),
                 columns[index].heapDead * 2 > columns[index].heapUsed, !isLeaving
             {
@@ -379,7 +379,7 @@ package final class RowStore {
         cache_prefetch(columns[index].values + Int(number) &* columns[index].stride)
     }
 
-    private func keepGap(_ place: TextPlace, _ index: Int) {
+    private func keepGap(_ place: TextLocation, _ index: Int) {
         guard Self.gapLengths.contains(place.length) else { return }
         let gaps: UnsafeMutablePointer<Int> = columns[index].gaps ?? .allocate(capacity: Self.gapLengths.upperBound)
         if columns[index].gaps == nil {
@@ -392,7 +392,7 @@ package final class RowStore {
 
     private func packHeap(_ index: Int) {
         columns[index].gaps.take()?.deallocate()
-        let places = columns[index].values.assumingMemoryBound(to: TextPlace.self)
+        let places = columns[index].values.assumingMemoryBound(to: TextLocation.self)
         let live = columns[index].heapUsed - columns[index].heapDead
         let newCapacity = max(live + live / 2, 1024)
         let heap = StateMemory.allocate(newCapacity, of: UInt8.self)
@@ -401,7 +401,7 @@ package final class RowStore {
         var used: Int = shared
         for row in 0..<Int(rowEnd) where places[row].length > 0 && places[row].offset >= shared {
             (heap + used).update(from: columns[index].heap + places[row].offset, count: places[row].length)
-            places[row] = TextPlace(offset: used, length: places[row].length)
+            places[row] = TextLocation(offset: used, length: places[row].length)
             used += places[row].length
         }
         StateMemory.free(columns[index].heap, count: columns[index].heapCapacity)
@@ -456,14 +456,14 @@ package final class RowStore {
             // A short text is copied as 16 bytes, which needs no call.
             let bytes = ColumnBuffer(capacity: total + 16)
             let (base, heap, lastShort) = (bytes.base, storage.heap, storage.heapCapacity - 16)
-            // A scan reads neighbouring rows, which the processor fetches by itself.
+            // A scan reads neighbouring rows, which the CPU fetches by itself.
             let isScan: Bool = Int(numbers.last ?? 0) - Int(numbers.first ?? 0) == numbers.count - 1
             let prefetchEnd: Int = isScan || storage.isCoded ? 0 : numbers.count - 12
             for position in 0..<numbers.count {
                 if position < prefetchEnd {
                     cache_prefetch(heap + storage.place(numbers[position &+ 12]).offset)
                 }
-                let place: TextPlace = storage.place(numbers[position])
+                let place: TextLocation = storage.place(numbers[position])
                 if place.length <= 16, place.offset <= lastShort {
                     memcpy(base + Int(target[position]), heap + place.offset, 16)
                 } else {

@@ -56,7 +56,7 @@ struct StateArray<Element>: ~Copyable {
     @inline(__always)
     func prefetch(_ index: Int) { memory_touch(base + index, MemoryLayout<Element>.size) }
 
-    /// These elements will be read soon. The processor waits for many of them at once here.
+    /// These elements will be read soon. The CPU waits for many of them at once here.
     @inline(__always)
     func prefetch(_ slots: UnsafeBufferPointer<Int32>) {
         for slot in slots { memory_touch(base + Int(slot), MemoryLayout<Element>.size) }

@@ -12,7 +12,7 @@ struct TableLookup {
     let columns: [Int]
     let key: [Int]
     /// While the join builds a slice.
-    let sieve: SliceSieve?
+    let prefilter: SlicePrefilter?
 
     /// Passes on the pairs of these keys and the table's rows, if there are any.
     ///
@@ -36,10 +36,10 @@ struct TableLookup {
             table.findFlushedRows(of: keys, numbers)
             skipped?.find(keys, places)
             keep(keys.count) { numbers[$0] >= 0 && (skipped == nil || places[$0] < 0) ? Int32($0) : nil }
-            if let sieve, !sieve.takesAll, count > 0 {
+            if let prefilter, !prefilter.takesAll, count > 0 {
                 let found = UnsafeBufferPointer(start: numbers, count: count)
                 let rows: [Column] = columns.indices.map { table.rows.gather(column: stored?[$0] ?? $0, found) }
-                let passes: [Bool] = sieve.passes(rows, count: count)
+                let passes: [Bool] = prefilter.passes(rows, count: count)
                 keep(passes.count) { passes[$0] ? places[$0] : nil }
             }
             guard count > 0 else { return }
@@ -104,7 +104,7 @@ extension Worker {
         node.operation.lookup = found
     }
 
-    /// A lane beside the main one cannot tell whether such an input is a table. Both must choose the same side.
+    /// A dataflow beside the main one cannot tell whether such an input is a table. Both must choose the same side.
     private func isStandIn(behind id: OperatorID) -> Bool {
         switch nodes[id]?.spec.kind {
         case .scan, nil: true
@@ -117,8 +117,8 @@ extension Worker {
         var (columns, input): ([Int], OperatorID) = (Array(join.inputs[port].indices), join.spec.inputs[port])
         while let node: Node = nodes[input] {
             if case .upsert(let own, _) = node.spec.kind, !key.isEmpty, key.map({ columns[$0] }) == own {
-                let sieve: SliceSieve? = join.sieves.isEmpty ? nil : join.sieves[port]
-                return TableLookup(port: port, node: node, columns: columns, key: key, sieve: sieve)
+                let prefilter: SlicePrefilter? = join.prefilters.isEmpty ? nil : join.prefilters[port]
+                return TableLookup(port: port, node: node, columns: columns, key: key, prefilter: prefilter)
             }
             guard case .project(let values) = node.spec.kind else { return nil }
             let chosen: [Int] = values.compactMap { if case .column(let place, _) = $0 { place } else { nil } }

@@ -14,7 +14,7 @@ package final class TableRows: ShardRows {
     /// Tells the epoch of the changes that are about to be noted.
     package var epochOfChange: () -> Int64 = { .min }
     private var upsert: UpsertOperator
-    private var lives: StateArray<Life> = StateArray()
+    private var visibilities: StateArray<Visibility> = StateArray()
     private var pages: [Page] = []
     private var history: [Change] = []
     private var unread: [UnreadColumn]
@@ -26,7 +26,7 @@ package final class TableRows: ShardRows {
     final class Hold {}
 
     /// A row is seen from the end of epoch `first` until before the end of epoch `end`.
-    private struct Life: BitwiseCopyable {
+    private struct Visibility: BitwiseCopyable {
         var first: Int64 = .max
         var end: Int64 = .max
 
@@ -59,7 +59,7 @@ package final class TableRows: ShardRows {
     /// Goes on with the operator that replaces the present one. Its rows count as if they had always been there.
     func follow(_ next: UpsertOperator) {
         (upsert.reader, next.reader, upsert) = (nil, self, next)
-        lives = StateArray()
+        visibilities = StateArray()
         (pages, history, cold) = ([], [], nil)
         moves += 1
         indexes.clear()
@@ -79,7 +79,7 @@ package final class TableRows: ShardRows {
     /// the indexes whose columns keep their places. The other version has no rows afterwards.
     func follow(_ next: UpsertOperator, after other: TableRows, _ origins: ColumnOrigins) {
         follow(UpsertOperator(key: key, types: types))
-        swap(&lives, &other.lives)
+        swap(&visibilities, &other.visibilities)
         swap(&pages, &other.pages)
         swap(&history, &other.history)
         swap(&indexes, &other.indexes)
@@ -108,7 +108,7 @@ package final class TableRows: ShardRows {
         let epoch: Int64 = epochOfChange()
         stamp(added, epoch: epoch)
         for row in removed {
-            lives[Int(row)].end = epoch
+            visibilities[Int(row)].end = epoch
             pages[Int(row) / Delta.rowsMax].rows -= 1
             pages[Int(row) / Delta.rowsMax].changed = epoch
         }
@@ -118,11 +118,11 @@ package final class TableRows: ShardRows {
     }
 
     private func stamp(_ rows: [Int32], epoch: Int64) {
-        lives.grow(to: Int(upsert.rows.rowEnd), with: Life())
-        while pages.count * Delta.rowsMax < lives.count { pages.append(Page()) }
+        visibilities.grow(to: Int(upsert.rows.rowEnd), with: Visibility())
+        while pages.count * Delta.rowsMax < visibilities.count { pages.append(Page()) }
         pages.withUnsafeMutableBufferPointer { pages in
             for row in rows {
-                lives[Int(row)] = Life(first: epoch)
+                visibilities[Int(row)] = Visibility(first: epoch)
                 pages[Int(row) / Delta.rowsMax].rows += 1
                 pages[Int(row) / Delta.rowsMax].changed = epoch
             }
@@ -153,7 +153,7 @@ package final class TableRows: ShardRows {
         }
         let store: RowStore = upsert.rows
         for change in history[..<count] {
-            for row in change.removed { lives[Int(row)] = Life() }
+            for row in change.removed { visibilities[Int(row)] = Visibility() }
             store.remove(all: change.removed)
             indexes.remove(change.removed)
         }
@@ -180,16 +180,16 @@ package final class TableRows: ShardRows {
     /// What it takes besides the operator and the indexes.
     package var byteCount: Int {
         if let cold { return cold.byteCount }
-        return history.reduce(lives.byteCount) {
+        return history.reduce(visibilities.byteCount) {
             $0 + 4 * $1.added.count + 12 * $1.removed.count
         }
     }
 
     // MARK: Reading
 
-    package var slotEnd: Int32 { cold?.slotEnd ?? Int32(lives.count) }
+    package var slotEnd: Int32 { cold?.slotEnd ?? Int32(visibilities.count) }
 
-    package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, sieve: RowSieve) -> [Delta] {
+    package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, prefilter: RowPrefilter) -> [Delta] {
         if let cold { return cold.rows(asOf: epoch, slots: slots, needed: needed) }
         let (slots, store): (Range<Int32>, RowStore) = (slots.clamped(to: 0..<slotEnd), upsert.rows)
         var (found, start): ([Delta], Int32) = ([], slots.lowerBound)
@@ -199,8 +199,9 @@ package final class TableRows: ShardRows {
             start = range.upperBound
             let seen: [Int32] =
                 pages[number].rows == Delta.rowsMax && pages[number].changed <= epoch
-                ? sieve.candidates(range) { (store, $0) } : KeyTable.select(range) { lives[Int($0)].covers(epoch) }
-            found += batches(sieve.narrow(seen) { store.gather(column: $0, $1) }, needed)
+                ? prefilter.candidates(range) { (store, $0) }
+                : KeyTable.select(range) { visibilities[Int($0)].covers(epoch) }
+            found += batches(prefilter.narrow(seen) { store.gather(column: $0, $1) }, needed)
         }
         return found
     }
@@ -211,7 +212,7 @@ package final class TableRows: ShardRows {
         var (found, missed): ([Int32], Set<UInt64>) = ([], [])
         for (place, row) in upsert.flushedRows(of: wanted).enumerated() {
             for column in types.indices where row >= 0 { upsert.rows.prefetch(column: column, row: row) }
-            if row >= 0, lives[Int(row)].covers(epoch) {
+            if row >= 0, visibilities[Int(row)].covers(epoch) {
                 found.append(row)
             } else {
                 missed.insert(wanted.hash(at: place))
@@ -221,7 +222,7 @@ package final class TableRows: ShardRows {
             guard change.epoch > epoch, !missed.isEmpty else { break }
             let only: UInt64? = missed.count == 1 ? missed.first : nil
             for (row, hash) in zip(change.removed, change.hashes)
-            where (only.map { $0 == hash } ?? missed.contains(hash)) && lives[Int(row)].covers(epoch) {
+            where (only.map { $0 == hash } ?? missed.contains(hash)) && visibilities[Int(row)].covers(epoch) {
                 found.append(row)
             }
         }
@@ -231,12 +232,12 @@ package final class TableRows: ShardRows {
     package func rows(
         asOf epoch: Int64, indexed slots: [Int32], needed: Set<Int>?
     ) -> (found: [Delta], others: [Delta]) {
-        (batches(KeyTable.select(slots) { lives[Int($0)].covers(epoch) }, needed), [])
+        (batches(KeyTable.select(slots) { visibilities[Int($0)].covers(epoch) }, needed), [])
     }
 
     /// An index has the replaced rows too, for as long as they are kept.
     package func entries(in slots: Range<Int32>, columns: [Int]) -> (slots: [Int32], columns: [Column]) {
-        let kept: [Int32] = KeyTable.select(slots.clamped(to: 0..<slotEnd)) { lives[Int($0)].first != .max }
+        let kept: [Int32] = KeyTable.select(slots.clamped(to: 0..<slotEnd)) { visibilities[Int($0)].first != .max }
         return (kept, kept.withUnsafeBufferPointer { kept in columns.map { upsert.rows.gather(column: $0, kept) } })
     }
 
@@ -244,23 +245,23 @@ package final class TableRows: ShardRows {
         if let cold { return cold.changes(from: from, to: to) }
         var (added, removed): ([Int32], [Int32]) = ([], [])
         for change in history where change.epoch > from && change.epoch <= to {
-            added += change.added.filter { lives[Int($0)].covers(to) }
-            removed += change.removed.filter { lives[Int($0)].covers(from) }
+            added += change.added.filter { visibilities[Int($0)].covers(to) }
+            removed += change.removed.filter { visibilities[Int($0)].covers(from) }
         }
         return batches(removed, nil).map { $0.negated() } + batches(added, nil)
     }
 
     private func batches(_ rows: [Int32], _ needed: Set<Int>?) -> [Delta] {
         var made: [Delta] = []
-        upsert.rows.forEachPiece(of: rows) { piece in
-            let columns: [Column] = rows[piece].withUnsafeBufferPointer { rows in
+        upsert.rows.forEachChunk(of: rows) { chunk in
+            let columns: [Column] = rows[chunk].withUnsafeBufferPointer { rows in
                 types.indices.map { column in
                     needed?.contains(column) == false
                         ? unread[column].column(count: rows.count) : upsert.rows.gather(column: column, rows)
                 }
             }
-            let more: [Column] = rows[piece].withUnsafeBufferPointer { appended?.gather($0) ?? [] }
-            made.append(Delta(columns: more.isEmpty ? columns : columns + more, count: piece.count))
+            let more: [Column] = rows[chunk].withUnsafeBufferPointer { appended?.gather($0) ?? [] }
+            made.append(Delta(columns: more.isEmpty ? columns : columns + more, count: chunk.count))
         }
         return made
     }

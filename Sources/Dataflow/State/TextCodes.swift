@@ -2,7 +2,7 @@ internal import CXXHash
 import Glibc
 
 /// Where a ``RowStore``'s heap has a text value.
-struct TextPlace: BitwiseCopyable {
+struct TextLocation: BitwiseCopyable {
     // Three halves instead of two words.
     private var low, high, size: UInt32
 
@@ -19,7 +19,7 @@ struct TextPlace: BitwiseCopyable {
 /// The first few different texts of a column, such as states or countries. Each has a code of one byte.
 struct TextCodes: BitwiseCopyable {
     /// By code. Codes that are not in use have the empty text.
-    let places: UnsafeMutablePointer<TextPlace>
+    let places: UnsafeMutablePointer<TextLocation>
     /// By hash, the codes; −1 for none.
     private let table: UnsafeMutablePointer<Int16>
     private var count: Int = 0
@@ -29,11 +29,11 @@ struct TextCodes: BitwiseCopyable {
     private static var tableCount: Int { 2 * countMax }
     /// All texts together have at most so many bytes.
     static var heapBytesMax: Int { countMax * lengthMax }
-    static var byteCount: Int { countMax * MemoryLayout<TextPlace>.stride + 2 * tableCount }
+    static var byteCount: Int { countMax * MemoryLayout<TextLocation>.stride + 2 * tableCount }
 
     init() {
         (places, table) = (.allocate(capacity: Self.countMax), .allocate(capacity: Self.tableCount))
-        places.initialize(repeating: TextPlace(offset: 0, length: 0), count: Self.countMax)
+        places.initialize(repeating: TextLocation(offset: 0, length: 0), count: Self.countMax)
         table.initialize(repeating: -1, count: Self.tableCount)
     }
 
@@ -51,7 +51,7 @@ struct TextCodes: BitwiseCopyable {
         let hash: UInt64 = length == 1 ? UInt64(text[0]) : xxh3_inline(text, length)
         var position: Int = Int(truncatingIfNeeded: hash) & (Self.tableCount - 1)
         while table[position] >= 0 {
-            let place: TextPlace = places[Int(table[position])]
+            let place: TextLocation = places[Int(table[position])]
             if place.length == length,
                 length == 1 ? heap[place.offset] == text[0] : memcmp(heap + place.offset, text, length) == 0
             {
@@ -61,7 +61,7 @@ struct TextCodes: BitwiseCopyable {
         }
         guard count < Self.countMax else { return nil }
         memcpy(heap + used, text, length)
-        (places[count], table[position]) = (TextPlace(offset: used, length: length), Int16(count))
+        (places[count], table[position]) = (TextLocation(offset: used, length: length), Int16(count))
         (used, count) = (used + length, count + 1)
         return UInt8(count - 1)
     }

@@ -199,8 +199,8 @@ package final class ViewTable: ShardRows {
         return Consolidation.consolidate(batches(touched, nil) + undone, types: types) + batches(others, needed)
     }
 
-    /// Rows are kept whole, so a sieve would spare nothing.
-    package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, sieve: RowSieve) -> [Delta] {
+    /// Rows are kept whole, so a prefilter would spare nothing.
+    package func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, prefilter: RowPrefilter) -> [Delta] {
         rows(asOf: epoch, slots: slots, needed: needed)
     }
 
@@ -280,7 +280,7 @@ package final class ViewTable: ShardRows {
     /// The newest rows, for snapshots. It takes them back as those of a finished epoch.
     ///
     /// - Parameter epoch: for a move. The rows that it loses or gets are changes of this epoch.
-    package func stateTable(name: String, place: StatePlace, epoch: Int64? = nil) -> StateTable {
+    package func stateTable(name: String, place: StatePlacement, epoch: Int64? = nil) -> StateTable {
         if let cold {
             var table: StateTable = StateTable(cold.store, key: order, types: types)
             (table.name, table.place) = (name, place)
@@ -312,14 +312,14 @@ package final class ViewTable: ShardRows {
         return table
     }
 
-    /// The blocks that an heir takes.
+    /// The blocks that a successor takes.
     package var blockSizes: [SpareMemory.Size] { rows.blockSizes + [(weights.capacity * 8, weights.count * 8)] }
 
     /// Before the first epoch: takes the rows that a former table had at a snapshot, if `undo` leads there.
     ///
     /// They are copied, because queries read the former table until this one has caught up.
     package func inherit(
-        _ former: ViewTable, name: String, place: StatePlace, _ undo: StateUndo, on worker: Worker,
+        _ former: ViewTable, name: String, place: StatePlacement, _ undo: StateUndo, on worker: Worker,
         spare: SpareMemory? = nil
     )
         -> Bool

@@ -45,8 +45,8 @@ final class TableCursor {
             let store: RowStore = upsert.rows
             let next = Array(numbers[rowsRead...].prefix(Delta.rowsMax))
             rowsRead += next.count
-            store.forEachPiece(of: next) { piece in
-                func rows(_ needs: [Need]?) -> Delta { partial.gather(next[piece], of: store, needs) }
+            store.forEachChunk(of: next) { chunk in
+                func rows(_ needs: [Need]?) -> Delta { partial.gather(next[chunk], of: store, needs) }
                 guard let needs = worker.needs(of: source) else { return worker.push(rows(nil), source: source) }
                 worker.push(rows(needs), source: source) { rows(nil) }
             }

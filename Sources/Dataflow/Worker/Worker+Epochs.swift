@@ -159,8 +159,8 @@ extension Worker {
             pause?()
         }
         guard !node.stop.isSet else { return }
-        guard !node.sieves.isEmpty else { return process(delta, in: node, port: port) }
-        let kept = node.sieves[port].rows(of: delta)
+        guard !node.prefilters.isEmpty else { return process(delta, in: node, port: port) }
+        let kept = node.prefilters[port].rows(of: delta)
         if kept.count > 0 { process(kept, in: node, port: port) }
     }
 
@@ -209,7 +209,7 @@ extension Worker {
     /// If the rows are only updates, `changed` may name the columns in which they differ.
     func emit(_ delta: Delta, from node: Node, changed: ColumnSet = .all) {
         node.rowsOut += Int64(delta.count)
-        for place in node.taps.indices { node.taps[place].add(delta) }
+        for place in node.imports.indices { node.imports[place].add(delta) }
         node.isEmitting = true
         defer { node.isEmitting = false }
         let edges: [Edge] = node.consumers

@@ -79,7 +79,7 @@ package final class OperatorReaders: Sendable {
 }
 
 /// Shows other threads which operator a worker's thread is in. One batch may keep it there for minutes.
-package final class WorkSign: Sendable {
+package final class WorkerActivity: Sendable {
     /// -1 for none.
     private let id: Atomic<Int> = Atomic(-1)
     private let since: Atomic<Int64> = Atomic(0)

@@ -26,7 +26,7 @@ extension Worker {
         return nil
     }
 
-    /// Call this after a change of the graph, its taps or its sieves.
+    /// Call this after a change of the graph, its imports or its prefilters.
     func forgetDemands() { for node in exchange(&demanded, with: []) { node.demand = nil } }
 
     func demand(of node: Node) -> Demand {
@@ -48,7 +48,7 @@ extension Worker {
     ///
     /// An operator that may fail reads its whole input, because its errors show that.
     private func findReads(of node: Node) -> ColumnSet {
-        var all: ColumnSet = node.taps.isEmpty ? .empty : .all
+        var all: ColumnSet = node.imports.isEmpty ? .empty : .all
         for (place, edge) in node.consumers.enumerated() {
             let reads: ColumnSet =
                 edge.node.takesPartialRows ? edge.node.spec.kind.reads(for: findReads(of: edge.node)) : .all
@@ -59,8 +59,8 @@ extension Worker {
     }
 
     private func findNeeds(of node: Node, _ errors: Operator.HeldErrors) -> [Need] {
-        var needs: [Need] = node.spec.types.map { _ in node.taps.isEmpty ? .nothing : .whole }
-        for consumer in node.consumers.lazy.map(\.node) where consumer.outlet(for: .ofTable) == nil {
+        var needs: [Need] = node.spec.types.map { _ in node.imports.isEmpty ? .nothing : .whole }
+        for consumer in node.consumers.lazy.map(\.node) where consumer.rowOutput(for: .ofTable) == nil {
             guard consumer.takesPartialRows else {
                 needs = needs.map { _ in .whole }
                 continue
@@ -75,10 +75,10 @@ extension Worker {
 
     /// See ``Operator/visibleNeeds``. With them, `unnest` does not copy its array for each element.
     private func visibleNeeds(of node: Node) -> [Need]? {
-        guard node.taps.isEmpty else { return nil }
+        guard node.imports.isEmpty else { return nil }
         var needs: [Need] = node.spec.types.map { _ in .nothing }
         for consumer in node.consumers.lazy.map(\.node) {
-            guard consumer.sieves.isEmpty, case .project(let expressions) = consumer.spec.kind,
+            guard consumer.prefilters.isEmpty, case .project(let expressions) = consumer.spec.kind,
                 consumer.operation is ProjectOperator, !showsFailedRows || expressions.allSatisfy(\.children.isEmpty)
             else { return nil }
             for column in expressions.flatMap(\.columns) { needs[column] = .whole }
@@ -128,8 +128,8 @@ extension Worker {
 }
 
 extension Worker.Node {
-    /// A sieve may read any column.
-    fileprivate var takesPartialRows: Bool { spec.kind.isRowByRow && sieves.isEmpty }
+    /// A prefilter may read any column.
+    fileprivate var takesPartialRows: Bool { spec.kind.isRowByRow && prefilters.isEmpty }
 }
 
 extension OperatorKind {

@@ -53,9 +53,9 @@ extension Worker {
         /// Set when the node's relations have been given up.
         let stop: StopFlag
         /// While it builds only a slice: what it takes on each input. Otherwise it is empty.
-        var sieves: [SliceSieve] = []
-        /// These get its rows for operators of other lanes.
-        var taps: [TappedRows] = []
+        var prefilters: [SlicePrefilter] = []
+        /// These get its rows for operators of other dataflows.
+        var imports: [ImportedRows] = []
         let role: Role
         private let schedule: Schedule
 
@@ -111,7 +111,7 @@ extension Worker {
     }
 }
 
-/// Between small epochs, the graph leaves the processor's cache. This asks for an object's first lines all at once.
+/// Between small epochs, the graph leaves the CPU's cache. This asks for an object's first lines all at once.
 @inline(__always)
 private func prefetchObject(_ object: some AnyObject) {
     let start = Unmanaged.passUnretained(object).toOpaque()

@@ -2,7 +2,7 @@
 extension Worker {
     /// Decides where the row errors of changed nodes go: those of a table's operators go to the table, others to every
     /// relation that needs the rows. There may be several, since views share operators.
-    package func route(errors outlet: (RelationID) -> (any Outlet)?) {
+    package func route(errors rowOutput: (RelationID) -> (any RowOutput)?) {
         var touched: [OperatorID: Node] = [:]
         func add(_ readers: Set<RelationID>, behind node: Node) {
             for case let input? in node.spec.inputs.map({ nodes[$0] }) where !answersAlone(input) {
@@ -24,8 +24,8 @@ extension Worker {
         unrouted = []
         for node in touched.values {
             readers.set(node.readers, of: node.spec.id)
-            let outlets = node.readers.sorted().compactMap { sinkOfErrors($0) ?? outlet($0) }
-            node.operation.errors = outlets.count == 1 ? outlets[0] : ManyOutlet(outlets)
+            let rowOutputs = node.readers.sorted().compactMap { sinkOfErrors($0) ?? rowOutput($0) }
+            node.operation.errors = rowOutputs.count == 1 ? rowOutputs[0] : FanOutOutput(rowOutputs)
         }
     }
 

@@ -3,11 +3,11 @@ extension Worker {
     /// The tables of all operators, between two epochs. An operator that was given up has none.
     package var stateTables: [StateTable] { stateTables(places) }
 
-    private func stateTables(_ places: RowPlaces) -> [StateTable] {
+    private func stateTables(_ places: RowDistribution) -> [StateTable] {
         installed.flatMap { Self.tables(of: $0.operation, $0.spec, places) }
     }
 
-    static func tables(of operation: Operator?, _ spec: GraphNode, _ places: RowPlaces) -> [StateTable] {
+    static func tables(of operation: Operator?, _ spec: GraphNode, _ places: RowDistribution) -> [StateTable] {
         (operation?.tables ?? []).enumerated().map { number, table in
             var table = table
             table.name = "\(spec.id.rawValue).\(number)"
@@ -45,10 +45,10 @@ extension Worker {
     }
 
     /// Where the rows lie that views and sinks read, by their names.
-    package var outletPlaces: [RelationID: StatePlace] { outletPlaces(places) }
+    package var outputPlaces: [RelationID: StatePlacement] { outputPlaces(places) }
 
-    private func outletPlaces(_ places: RowPlaces) -> [RelationID: StatePlace] {
-        var found: [RelationID: StatePlace] = [:]
+    private func outputPlaces(_ places: RowDistribution) -> [RelationID: StatePlacement] {
+        var found: [RelationID: StatePlacement] = [:]
         for case let node? in order.lazy.map({ self.nodes[$0] }) {
             switch node.spec.kind {
             case .view(let view): found[view.id] = places.place(of: node.spec.inputs[0])
@@ -67,7 +67,7 @@ extension Worker {
     ///
     /// - Parameter table: gives the name of a view's table.
     package func tablesMoved(since spread: Set<OperatorID>, table: (RelationID) -> String) -> Set<String> {
-        var before = RowPlaces()
+        var before = RowDistribution()
         for (spec, _) in installed {
             if let node = Self.node(behind: spec.id), !spread.contains(node) {
                 before.pass(spec)
@@ -75,9 +75,9 @@ extension Worker {
                 before.add(spec)
             }
         }
-        let (tables, outlets) = (zip(stateTables, stateTables(before)), outletPlaces(before))
+        let (tables, rowOutputs) = (zip(stateTables, stateTables(before)), outputPlaces(before))
         return Set(tables.filter { $0.place != $1.place }.map(\.0.name))
-            .union(outletPlaces.filter { outlets[$0.key] != $0.value }.keys.map(table))
+            .union(outputPlaces.filter { rowOutputs[$0.key] != $0.value }.keys.map(table))
     }
 
     /// Puts exchanges before nodes that are to be spread; see ``StateMove``.
@@ -118,9 +118,9 @@ extension Worker {
         return nodes.union(exchanges.filter { $0.rawValue < 0 && self.nodes[$0] != nil })
     }
 
-    var places: RowPlaces {
+    var places: RowDistribution {
         if let knownPlaces { return knownPlaces }
-        var places = RowPlaces()
+        var places = RowDistribution()
         places.given = givenPlaces
         for id in order { if let node = nodes[id] { places.add(node.spec) } }
         knownPlaces = places

@@ -18,8 +18,8 @@ package final class Worker {
     /// The nodes at which rows have come in, by the last bits of their ids. So a batch needs no dictionary.
     private var entries: ContiguousArray<Node?> = []
     /// See ``places``.
-    var knownPlaces: RowPlaces?
-    var givenPlaces: [OperatorID: RowPlaces.Output] = [:]
+    var knownPlaces: RowDistribution?
+    var givenPlaces: [OperatorID: RowDistribution.Output] = [:]
     /// The source node of each table.
     private(set) var sources: [RelationID: OperatorID] = [:]
     /// The nodes of each relation.
@@ -41,7 +41,7 @@ package final class Worker {
     var fed: [Node] = []
     package let readers = OperatorReaders()
     let stop = StopFlag()
-    let kept = KeptBuffers()
+    let kept = BufferPool()
     let large: LargeBuffers
     /// Called before the batches that operators get and between the parts of long work. It may give relations up or ``end()`` the work, but
     /// not change the graph.
@@ -61,9 +61,9 @@ package final class Worker {
     package var clock: (() -> Int64)?
     /// The node that works now, and since when.
     var working: (node: Node, since: Int64)? {
-        didSet { sign?.show(working) }
+        didSet { activity?.show(working) }
     }
-    package var sign: WorkSign?
+    package var activity: WorkerActivity?
     /// Before this time, small batches need no ``pause``.
     var pausesAt: Int64 = .min
     /// Whether semi and anti joins may look up their left rows in tables. Release 0.6.0 expects these rows in snapshots and moves.
@@ -126,7 +126,7 @@ package final class Worker {
     ///
     /// `spread` names nodes whose state has moved: see ``StateMove``.
     package func install(
-        _ added: [GraphNode], spread: Set<OperatorID> = [], outlets: any OutletProvider
+        _ added: [GraphNode], spread: Set<OperatorID> = [], rowOutputs: any OutputProvider
     ) throws(GraphError) {
         precondition(isEpochComplete, "nodes are installed between epochs")
         let added = spread.isEmpty ? added : spreading(added, spread)
@@ -135,16 +135,16 @@ package final class Worker {
             let inputs = spec.inputs.map { types[$0] ?? nodes[$0]?.spec.types ?? [] }
             let operation: Operator
             switch spec.kind {
-            case .view(let view): operation = OutletOperator(outlets.outlet(view: view, types: spec.types))
+            case .view(let view): operation = OutputOperator(rowOutputs.rowOutput(view: view, types: spec.types))
             case .sink(let sink):
-                let outlet: any Outlet = outlets.outlet(sink: sink, types: spec.types)
-                operation = sink.deadLetters.map { DeadLetterSink(outlet, $0) } ?? OutletOperator(outlet)
+                let rowOutput: any RowOutput = rowOutputs.rowOutput(sink: sink, types: spec.types)
+                operation = sink.deadLetters.map { DeadLetterSink(rowOutput, $0) } ?? OutputOperator(rowOutput)
             case let kind where kind.expressions.contains(where: \.isVolatile) && inputs.count == 1:
                 operation = DrawingOperator(
                     try makeOperator(spec, inputs), types: inputs[0], waits: mayTakeBack(spec.inputs[0]))
             default: operation = try makeOperator(spec, inputs)
             }
-            operation.errors = outlets.errorOutlet(owner: spec.owner)
+            operation.errors = rowOutputs.errorOutput(owner: spec.owner)
             add(Node(spec, operation, inputs: inputs, in: self))
         }
     }
@@ -350,7 +350,7 @@ package final class Worker {
     package func reown(_ names: Set<RelationID>) {
         let left: [Node] = names.flatMap { owned.removeValue(forKey: $0) ?? [] }.sorted { $0.rank > $1.rank }
         for node in left {
-            if let heir: RelationID = node.consumers.first?.node.spec.owner { node.spec.owner = heir }
+            if let successor: RelationID = node.consumers.first?.node.spec.owner { node.spec.owner = successor }
             owned[node.spec.owner, default: []].append(node)
         }
         unrouted += withFeeders(left)
@@ -369,7 +369,7 @@ package final class Worker {
             let operation = node.spec.kind.isExchange ? makeExchange(node.spec) : node.operation
             let moved = Node(node.spec, operation, inputs: node.inputs, in: self)
             moved.clock = node.clock
-            (moved.sieves, moved.meter) = (node.sieves, node.meter)
+            (moved.prefilters, moved.meter) = (node.prefilters, node.meter)
             (moved.rowsIn, moved.rowsOut, moved.nanoseconds) = (node.rowsIn, node.rowsOut, node.nanoseconds)
             add(moved)
         }

@@ -5,7 +5,7 @@ internal import Session
 
 /// The statements that look after relations, connectors and topics.
 package struct AdministrationFeature: Feature {
-    package let statements: [any OwnStatement.Type] = [
+    package let statements: [any CustomStatement.Type] = [
         ShowStatistics.self, ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self, OrderSink.self,
         Verify.self, Vacuum.self, Analyze.self, Analyse.self, Checkpoint.self, RefreshView.self, SetSchema.self,
         ShowCreate.self, SetConstraints.self, OrderSource.self, SetSourceOptions.self, ShowOffsets.self,

@@ -3,7 +3,7 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-struct AlterSequence: OwnStatement {
+struct AlterSequence: CustomStatement {
     static let form: String = "ALTER SEQUENCE [IF EXISTS] name {RESTART [WITH n] | OWNED BY column}"
 
     private let ifExists: Bool

@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 /// Pauses a source, lets a paused or stopped one go on, or lets it read everything again.
-struct OrderSource: OwnStatement {
+struct OrderSource: CustomStatement {
     static let form: String = "ALTER SOURCE name PAUSE | RESUME | RESET"
     private let name: NameSyntax
     private let verb: Verb
@@ -17,7 +17,7 @@ struct OrderSource: OwnStatement {
     }
 
     /// How long PAUSE waits for the tasks to end.
-    private static let patience: Duration = .seconds(10)
+    private static let timeout: Duration = .seconds(10)
 
     init(_ parser: inout StatementParser) throws(Failure) {
         name = try parser.name()
@@ -81,7 +81,7 @@ struct OrderSource: OwnStatement {
             try await context.caller.require(
                 group.tables.map(Demand.steer), context.rights, for: "pause \(source.name)")
             try await order([source.schema?.topic]) { $0.isPaused = true }
-            let hasEnded: Bool = await context.services.statusNews().wait(atMost: OrderSource.patience) {
+            let hasEnded: Bool = await context.services.statusWatch().wait(atMost: OrderSource.timeout) {
                 await status.map { $0.state == .paused || $0.state == .stopped } != false
             }
             guard hasEnded else { return "some tasks of \"\(source.name)\" have not ended yet" }
@@ -90,7 +90,7 @@ struct OrderSource: OwnStatement {
 
         func resume() async throws -> String? {
             let isStopped: Bool = await status.map { ($0.tasks ?? [$0]).contains(where: \.isFailing) } == true
-            let lack: String? = context.platform.lastPolicy?.lackOfUsage(bySourceOf: group.tables).map {
+            let lack: String? = context.backend.lastPolicy?.lackOfUsage(bySourceOf: group.tables).map {
                 "source \"\(source.name)\" stays paused: \(Rights.pausePrefix), and \($0)"
             }
             guard group.isPaused || isStopped else {
@@ -118,7 +118,7 @@ struct OrderSource: OwnStatement {
     }
 }
 
-struct SetSourceOptions: OwnStatement {
+struct SetSourceOptions: CustomStatement {
     static let form: String = "ALTER SOURCE name {SET | RESET} (option, …)"
     private let alteration: ColumnAlteration
 
@@ -131,7 +131,7 @@ struct SetSourceOptions: OwnStatement {
     }
 }
 
-struct ShowOffsets: OwnStatement {
+struct ShowOffsets: CustomStatement {
     static let form: String = "SHOW OFFSETS FROM source"
     private let name: NameSyntax
 
@@ -156,7 +156,7 @@ struct ShowOffsets: OwnStatement {
 }
 
 /// Tries a connection, a source or a sink, or a source that these options would make.
-struct CheckConnector: OwnStatement {
+struct CheckConnector: CustomStatement {
     static let form: String = "CHECK CONNECTOR [name] [WITH (option = '…', …)]"
     private let name: NameSyntax?
     private let options: [OptionSyntax]
@@ -230,7 +230,7 @@ struct CheckConnector: OwnStatement {
     }
 }
 
-struct ShowConnections: OwnStatement {
+struct ShowConnections: CustomStatement {
     static let form: String = "SHOW CONNECTIONS"
     private static let columns: [(name: String, type: DataType)] = [
         ("name", .text), ("connector", .text), ("owner", .text), ("used_by", .text), ("definition", .text),

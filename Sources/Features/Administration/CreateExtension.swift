@@ -3,7 +3,7 @@ internal import SQL
 internal import Session
 
 /// Applications begin with it. The type `vector` is always there.
-struct CreateExtension: OwnStatement {
+struct CreateExtension: CustomStatement {
     static let form: String = "CREATE EXTENSION [IF NOT EXISTS] vector"
 
     init(_ parser: inout StatementParser) throws(Failure) {

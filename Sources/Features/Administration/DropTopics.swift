@@ -4,7 +4,7 @@ internal import SQL
 internal import Session
 
 /// Deletes topics that no table reads.
-struct DropTopic: OwnStatement {
+struct DropTopic: CustomStatement {
     static let form: String = "DROP TOPIC [IF EXISTS] name [, ...]"
     private let ifExists: Bool
     private var names: [String] = []
@@ -26,7 +26,7 @@ struct DropTopic: OwnStatement {
 }
 
 /// Lets Dataprism trim and delete a topic in Kafka that it has not made.
-struct AdoptTopic: OwnStatement {
+struct AdoptTopic: CustomStatement {
     static let form: String = "ADOPT TOPIC name"
 
     private let name: String
@@ -41,7 +41,7 @@ struct AdoptTopic: OwnStatement {
     }
 }
 
-struct DropUnreadTopics: OwnStatement {
+struct DropUnreadTopics: CustomStatement {
     static let form: String = "DROP UNREAD TOPICS"
 
     init(_ parser: inout StatementParser) {}

@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 /// Pauses a sink, lets a paused or suspended one go on, or skips the row that its target refuses.
-struct OrderSink: OwnStatement {
+struct OrderSink: CustomStatement {
     static let form: String = "ALTER SINK name PAUSE | RESUME | SKIP"
     private let name: NameSyntax
     private let verb: Verb
@@ -17,10 +17,10 @@ struct OrderSink: OwnStatement {
     }
 
     /// How long SKIP waits for the sink to pass the row.
-    private static let skipPatience: Duration = .seconds(10)
+    private static let skipTimeout: Duration = .seconds(10)
 
     /// How long RESUME waits to see whether a sink that has failed does so again.
-    private static let retryPatience: Duration = .milliseconds(500)
+    private static let retryTimeout: Duration = .milliseconds(500)
 
     init(_ parser: inout StatementParser) throws(Failure) {
         name = try parser.name()
@@ -66,14 +66,14 @@ struct OrderSink: OwnStatement {
             _ = try await context.services.resume(sink.id)
             return nil
         }
-        if let policy: Policy = context.platform.lastPolicy, policy.standing(ofSink: sink) != .allowed {
+        if let policy: Policy = context.backend.lastPolicy, policy.authorization(ofSink: sink) != .allowed {
             let reason: String = await status(of: sink, context)?.lastError ?? "its owner lacks a right"
             return "sink \"\(sink.name)\" stays paused: \(reason)"
         }
         if await status(of: sink, context)?.state == .stopped {
             // Any order lets a sink that has failed try again.
             if !isPaused { try await order(sink, context) { _ in } }
-            try await Task.sleep(for: retryPatience)
+            try await Task.sleep(for: retryTimeout)
             guard let status: ConnectorStatus = await status(of: sink, context), status.state == .stopped else {
                 return nil
             }
@@ -92,8 +92,8 @@ struct OrderSink: OwnStatement {
                 hint: "dataprism status shows what it does.")
         }
         try await order(sink, context) { $0.skipped = place }
-        let hasPassed: Bool = await context.services.statusNews().wait(
-            atMost: before.state == .paused ? .zero : skipPatience
+        let hasPassed: Bool = await context.services.statusWatch().wait(
+            atMost: before.state == .paused ? .zero : skipTimeout
         ) {
             await status(of: sink, context)?.refusedAt != place
         }

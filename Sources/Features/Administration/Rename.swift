@@ -3,7 +3,7 @@ internal import SQL
 internal import Session
 
 /// Gives a relation another name. Its rows, its readers, and a table's topic and a sink's files stay as they are.
-struct Rename: OwnStatement {
+struct Rename: CustomStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name RENAME TO new_name"
     private let kind: AlteredKind
     private let ifExists: Bool

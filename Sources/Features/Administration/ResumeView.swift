@@ -4,7 +4,7 @@ internal import SQL
 internal import Session
 
 /// Lets a suspended view go on.
-struct ResumeView: OwnStatement {
+struct ResumeView: CustomStatement {
     static let form = "ALTER MATERIALIZED VIEW name RESUME"
     private let ifExists: Bool
     private let name: NameSyntax

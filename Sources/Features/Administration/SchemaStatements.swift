@@ -4,7 +4,7 @@ internal import SQL
 internal import Session
 
 /// Moves a relation into another schema. As with a rename, its rows, its readers and a table's topic stay.
-struct SetSchema: OwnStatement {
+struct SetSchema: CustomStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name SET SCHEMA schema"
     private let kind: AlteredKind
     private let ifExists: Bool
@@ -33,7 +33,7 @@ struct SetSchema: OwnStatement {
 }
 
 /// A definition may tell what a view hides, so it is for the relation's owner and for operators.
-struct ShowCreate: OwnStatement {
+struct ShowCreate: CustomStatement {
     static let form: String = "SHOW CREATE [TABLE | VIEW | MATERIALIZED VIEW | SINK] name"
     private let kind: DefinitionKind?
     private let name: NameSyntax
@@ -58,7 +58,7 @@ struct ShowCreate: OwnStatement {
 }
 
 /// Says when the transaction checks its deferrable unique and foreign keys.
-struct SetConstraints: OwnStatement {
+struct SetConstraints: CustomStatement {
     static let form: String = "SET CONSTRAINTS {ALL | name, …} {DEFERRED | IMMEDIATE}"
 
     /// Empty for all.

@@ -3,7 +3,7 @@ internal import SQL
 internal import Session
 
 /// Says how long a table's dead letters stay.
-struct SetDeadLetters: OwnStatement {
+struct SetDeadLetters: CustomStatement {
     static let form: String = "ALTER TABLE name SET (dead_letters = 'retention' | 'forever')"
     private let name: NameSyntax
     private let options: [OptionSyntax]

@@ -4,7 +4,7 @@ internal import SQL
 internal import Session
 
 /// What the planner knows of a relation's columns.
-struct ShowStatistics: OwnStatement {
+struct ShowStatistics: CustomStatement {
     static let form: String = "SHOW STATISTICS FOR relation"
 
     private let name: NameSyntax

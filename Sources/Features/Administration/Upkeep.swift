@@ -37,7 +37,7 @@ private struct Upkeep {
     }
 }
 
-struct Vacuum: OwnStatement {
+struct Vacuum: CustomStatement {
     static let form: String = "VACUUM [(options)] [tables]"
     private let upkeep: Upkeep
 
@@ -46,7 +46,7 @@ struct Vacuum: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try upkeep.bind("VACUUM", binder) }
 }
 
-struct Analyze: OwnStatement {
+struct Analyze: CustomStatement {
     static let form: String = "ANALYZE [(options)] [tables]"
     private let upkeep: Upkeep
 
@@ -55,7 +55,7 @@ struct Analyze: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try upkeep.bind("ANALYZE", binder) }
 }
 
-struct Analyse: OwnStatement {
+struct Analyse: CustomStatement {
     static let form: String = "ANALYSE [(options)] [tables]"
     private let upkeep: Upkeep
 
@@ -65,7 +65,7 @@ struct Analyse: OwnStatement {
 }
 
 /// Every write is durable before it is acknowledged, so there is nothing to do.
-struct Checkpoint: OwnStatement {
+struct Checkpoint: CustomStatement {
     static let form: String = "CHECKPOINT"
 
     init(_ parser: inout StatementParser) {}
@@ -76,7 +76,7 @@ struct Checkpoint: OwnStatement {
 }
 
 /// A view is always kept up to date. So this only waits for one that is still being built.
-struct RefreshView: OwnStatement {
+struct RefreshView: CustomStatement {
     static let form: String = "REFRESH MATERIALIZED VIEW [CONCURRENTLY] name"
     private let name: NameSyntax
 

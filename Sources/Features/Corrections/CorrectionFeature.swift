@@ -5,7 +5,7 @@ package import Session
 
 /// Amends, replays and erases what the log has.
 package struct CorrectionFeature: AmendingFeature {
-    package let statements: [any OwnStatement.Type] = [
+    package let statements: [any CustomStatement.Type] = [
         Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,
         Erase.self, AlterTable.self,
     ]
@@ -43,14 +43,14 @@ package struct CorrectionFeature: AmendingFeature {
             of: tables, catalog, narrows: false, acceptsLoss: acceptsLoss)
         let operations: [CatalogOperation]
         do throws(SessionError) {
-            operations = try await context.drafts.operations(of: draft, catalog, context.platform) ?? []
+            operations = try await context.drafts.operations(of: draft, catalog, context.backend) ?? []
         } catch {
             throw error.code == .objectInUse ? SQLSession.concurrent("another change of its tables has begun") : error
         }
         guard case .job(.release(let release))? = operations.last else {
             throw SQLSession.concurrent("its tables were changed")
         }
-        return (operations, [told] + catalog.fates(ofRivalsOf: release))
+        return (operations, [told] + catalog.dispositions(ofRivalsOf: release))
     }
 }
 

@@ -5,7 +5,7 @@ package import Session
 
 /// Alerts, and the answers to "why is it slow?" and "what stops if this stops?".
 package struct QualityFeature: Feature {
-    package let statements: [any OwnStatement.Type] = [ExplainWhy.self, ExplainStop.self]
+    package let statements: [any CustomStatement.Type] = [ExplainWhy.self, ExplainStop.self]
 
     package init() {}
 
@@ -15,10 +15,10 @@ package struct QualityFeature: Feature {
         }
     }
 
-    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform)
+    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ backend: SessionBackend)
         async throws(SessionError) -> [ReleaseEffect]
     {
-        try await platform.sessions.abandonedFirings(of: operations, catalog)
+        try await backend.sessions.abandonedFirings(of: operations, catalog)
     }
 
     package func willChange(_ operations: [CatalogOperation], _ catalog: Catalog, _ sessions: Sessions) async {

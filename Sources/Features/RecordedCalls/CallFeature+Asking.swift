@@ -6,7 +6,7 @@ package import SQL
 package import Session
 
 /// A query that lacks an answer makes the call itself, and runs again. That is for trying a function, one argument at a time.
-extension CallFeature: AskingFeature {
+extension CallFeature: FunctionCallingFeature {
     package func ask(
         for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: inout Catalog,
         in session: isolated SQLSession
@@ -14,7 +14,7 @@ extension CallFeature: AskingFeature {
         async throws(SessionError)
     {
         let all: [Recording] = read.compactMap { catalog[$0] }.compactMap {
-            Recording($0, catalog, session.platform.sessions)
+            Recording($0, catalog, session.backend.sessions)
         }
         guard session.settings.asOf == nil, !session.hasPinnedEpoch, asked.count < SQLSession.callsMax,
             let message: String = error.question, asked.insert(Array(message.utf8)).inserted,
@@ -23,13 +23,13 @@ extension CallFeature: AskingFeature {
         else { throw error }
         do {
             guard own.options.isOn("record_queries") else {
-                let turn: TableTurn? = own.spacing > .zero ? try await turn(for: question, own, session) : nil
-                defer { withExtendedLifetime(turn) {} }
+                let tableLock: TableLock? = own.spacing > .zero ? try await tableLock(for: question, own, session) : nil
+                defer { withExtendedLifetime(tableLock) {} }
                 return catalog.answers[own.table.id, default: []].append(
                     (question.arguments, try await result(of: question, own)))
             }
             try await answer(question, message, own, catalog, session)
-            session.seen = session.seen.merging(try await session.platform.sessions.services.end(of: own.schema))
+            session.seen = session.seen.merging(try await session.backend.sessions.services.end(of: own.schema))
         } catch let failure as CallFailure {
             let isShown: Bool = session.rights?.allows(.read(own.table.id)) != false
             let reason: String = isShown ? failure.message : RecordedFunction.hiddenFailure
@@ -44,19 +44,19 @@ extension CallFeature: AskingFeature {
     private func answer(
         _ question: Question, _ message: String, _ own: Recording, _ catalog: Catalog, _ session: isolated SQLSession
     ) async throws {
-        let sessions: Sessions = session.platform.sessions
+        let sessions: Sessions = session.backend.sessions
         let services: CallServices = sessions.services
         for caller in catalog.callers(of: own.table.id) where await !services.isSuspended(caller.id) {
             let query: String =
                 "SELECT 1 FROM \(caller.waitingRows) WHERE message = \(SQLText.literal(message)) LIMIT 1"
-            let news: News = services.news(of: .epochs)
+            let watch: EventWatch = services.watch(of: .epochs)
             while try await !services.isBeingBuilt(caller.id), try await !sessions.open().rows(of: query).isEmpty {
                 guard .now < session.deadline else { throw SessionError.late }
-                try await news.wait(within: min(session.deadline - .now, .seconds(1)))
+                try await watch.wait(within: min(session.deadline - .now, .seconds(1)))
             }
         }
-        let turn: TableTurn = try await turn(for: question, own, session)
-        defer { withExtendedLifetime(turn) {} }
+        let tableLock: TableLock = try await tableLock(for: question, own, session)
+        defer { withExtendedLifetime(tableLock) {} }
         try await services.catchUp(with: own.schema)
         guard try await !own.hasAnswer(to: question, sessions) else { return }
         if let most: Int = own.dailyCalls, try await own.callsToday(sessions) >= most { throw own.spent }
@@ -67,16 +67,18 @@ extension CallFeature: AskingFeature {
         }
     }
 
-    private func turn(for question: Question, _ own: Recording, _ session: isolated SQLSession) async throws
-        -> TableTurn
+    private func tableLock(for question: Question, _ own: Recording, _ session: isolated SQLSession) async throws
+        -> TableLock
     {
         let lock: String = "\(own.schema.topic) \(question.slot(among: own.spacing > .zero ? 1 : own.concurrency))"
-        let turn: TableTurn = session.platform.sessions.services.makeTurn()
-        guard case .taken = try await turn.take(lock, waits: true, until: min(session.deadline, .now + .seconds(600)))
+        let tableLock: TableLock = session.backend.sessions.services.makeLock()
+        guard
+            case .taken = try await tableLock.take(
+                lock, waits: true, until: min(session.deadline, .now + .seconds(600)))
         else {
             throw SessionError.late
         }
-        return turn
+        return tableLock
     }
 
     private func result(of question: Question, _ own: Recording) async throws -> Datum {

@@ -5,7 +5,7 @@ package import Session
 
 /// Calls the functions whose answers are records of the log.
 package struct CallFeature: Feature {
-    package let statements: [any OwnStatement.Type] = [WaitForAnswers.self]
+    package let statements: [any CustomStatement.Type] = [WaitForAnswers.self]
 
     package init() {}
 
@@ -13,7 +13,7 @@ package struct CallFeature: Feature {
         catalog.relations(with: .recorded).map { table in
             JobOrder(
                 "calls", of: table.firstName, key: table.questionPrefix,
-                Chore { await sessions.ask(table.questionPrefix) })
+                StatelessJob { await sessions.ask(table.questionPrefix) })
         }
     }
 }

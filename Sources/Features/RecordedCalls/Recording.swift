@@ -15,7 +15,7 @@ struct Recording: Sendable {
     let function: RecordedFunction
     let options: OptionValues
     private let sessions: Sessions
-    private let service: (any Answerer)?
+    private let service: (any FunctionClient)?
 
     init?(_ table: Relation, _ catalog: Catalog, _ sessions: Sessions) {
         guard let function: RecordedFunction = table.recorded, let schema: TableSchema = table.schema else {
@@ -29,7 +29,8 @@ struct Recording: Sendable {
             table.name, catalog.state.connected(function.options).merging(["max_bytes": "\(16 << 20)"]) { $1 },
             RecordedFunction.commonOptions + RecordedFunction.serviceOptions)
         service = (sessions.services.connectors.kind(named: RecordedFunction.connector) as? any ServiceConnector)?
-            .answerer(parameters: table.parameters.map(\.name), result: table.columns[table.parameters.count], options)
+            .functionClient(
+                parameters: table.parameters.map(\.name), result: table.columns[table.parameters.count], options)
     }
 
     var batch: Int { function.batch }
@@ -46,15 +47,17 @@ struct Recording: Sendable {
         if let lack: String = sessions.services.lastPolicy?.lackOfUsage(by: table) {
             throw CallFailure(.outage, "\(Rights.pausePrefix), and \(lack)")
         }
-        let code: (any Answerer)? = function.code.flatMap { PluginRegistry.entry(key: $0)?.body as? any Answerer }
-        guard let answerer: any Answerer = function.code == nil ? service : code else {
+        let code: (any FunctionClient)? = function.code.flatMap {
+            PluginRegistry.entry(key: $0)?.body as? any FunctionClient
+        }
+        guard let functionClient: any FunctionClient = function.code == nil ? service : code else {
             throw CallFailure(
                 .outage,
                 "the node that makes the calls lacks \(PluginSignature.titles(table.plugins ?? [])); start all nodes with the plug-in"
             )
         }
         let modifier: TypeModifier? = table.columns[table.parameters.count].modifier
-        return try await answerer.answer(columns(of: questions.map(\.arguments))).map { outcome in
+        return try await functionClient.answer(columns(of: questions.map(\.arguments))).map { outcome in
             outcome.flatMap { value in
                 Result { () throws(RowFailure) in try modifier?.applied(to: value, isExplicit: false) ?? value }
                     .mapError { CallFailure(.lasting, $0.message) }

@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 /// Waits until the rows that wait now have their answers. Later queries of the session see these.
-struct WaitForAnswers: OwnStatement {
+struct WaitForAnswers: CustomStatement {
     static let form: String = "WAIT FOR ANSWERS OF view"
     private let name: NameSyntax
 
@@ -25,14 +25,14 @@ struct WaitForAnswers: OwnStatement {
     {
         var own = SessionSettings()
         own.after = session.settings.after.merging(session.seen)
-        let reader: SQLSession = session.platform.sessions.open(own)
-        let news: News = session.platform.sessions.services.news(of: .epochs)
+        let reader: SQLSession = session.backend.sessions.open(own)
+        let watch: EventWatch = session.backend.sessions.services.watch(of: .epochs)
         for caller in callers {
             let query: String = "SELECT DISTINCT md5(message) FROM \(caller.waitingRows)"
             var open = Set(try await reader.rows(of: query))
             while !open.isEmpty {
                 guard .now < session.deadline else { throw .late }
-                try await news.wait(within: min(session.deadline - .now, .seconds(1)))
+                try await watch.wait(within: min(session.deadline - .now, .seconds(1)))
                 open.formIntersection(try await reader.rows(of: query))
             }
         }

@@ -4,21 +4,21 @@ internal import SQL
 package import Session
 
 extension Action.Context {
-    package var releaser: Releaser { Releaser(platform) }
+    package var releaser: Releaser { Releaser(backend) }
 
     /// Releases new versions that are computed from the log. Returns what becomes of other releases.
     func rebuild(_ draft: ReleaseDraft) async throws(SessionError) -> [String] {
         let (own, notes): (Release?, [String]) = try await releaser.runWithNotes(draft)
         guard let own else { throw SessionError.changedMeanwhile("what it builds") }
         // The client's next statement finds their versions again, unless they wait for something else.
-        let news: News = services.news(of: .catalog)
+        let watch: EventWatch = services.watch(of: .catalog)
         while case let catalog = await services.catalog().0,
             catalog.rivals(of: own).contains(where: {
                 $0.isOutdated && catalog.releases[own.number]?.isKept == true
                     || ReleaseWorkflow.isDue(toRebuild: $0, in: catalog)
             })
         {
-            guard await news.next() else { break }
+            guard await watch.next() else { break }
         }
         return notes
     }

@@ -82,8 +82,8 @@ struct BuildMeter {
     ) async throws(SessionError) {
         let new: Relation = version.new.relation
         guard !new.isInlined, new.kind != .sink else { return (line.seconds, line.bytes) = (0, 0) }
-        let kept: Set<OperatorID> = Set(version.outlook.kept.map(\.id).filter { $0.rawValue < catalog.nextOperator })
-        (line.operatorsKept, line.operatorsBuilt) = (kept.count, version.outlook.built.count)
+        let kept: Set<OperatorID> = Set(version.estimate.kept.map(\.id).filter { $0.rawValue < catalog.nextOperator })
+        (line.operatorsKept, line.operatorsBuilt) = (kept.count, version.estimate.built.count)
         if let schema: TableSchema = new.schema {
             let old: TableSchema? = version.old?.schema.flatMap { $0.topic == schema.topic ? $0 : nil }
             let trials: [TableTrial] = try await read([schema] + (old.map { [$0] } ?? []), most.new)
@@ -94,7 +94,7 @@ struct BuildMeter {
             }
         }
         var reading: Double = 0
-        for table in version.outlook.tablesRead.map({ plan.after[$0] ?? new }) {
+        for table in version.estimate.tablesRead.map({ plan.after[$0] ?? new }) {
             guard let schema: TableSchema = table.schema else { continue }
             if topics[schema.topic] == nil { _ = try await read([schema], most.other) }
             let sources: [GraphNode] = plan.after.nodes.filter { $0.owner == table.id && $0.inputs.isEmpty }
@@ -125,8 +125,8 @@ struct BuildMeter {
     private func projected(_ version: ReleasePlan.Version, _ replaced: [OperatorStatistics]) -> (Double?, Int?)? {
         let own: [GraphNode] = version.new.graph.nodes.filter { !$0.inputs.isEmpty }
         guard var cost: BuildProjection.Cost = projection.cost(of: own.map(\.id)) else { return nil }
-        if !version.outlook.tablesRead.isEmpty {
-            let again: [GraphNode] = version.outlook.kept.filter { !version.outlook.fromState.contains($0.owner) }
+        if !version.estimate.tablesRead.isEmpty {
+            let again: [GraphNode] = version.estimate.kept.filter { !version.estimate.fromState.contains($0.owner) }
             cost.seconds += projection.cost(of: again.map(\.id))?.seconds ?? 0
         }
         // If both versions grow alike, the new one is projected as wrongly as the old one.

@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 /// The owner's decision about a view or a sink that ``UpgradeCorrections`` cannot compute again by itself.
-struct Correct: OwnStatement {
+struct Correct: CustomStatement {
     static let form: String = "CORRECT name [ACCEPT LOSS | KEEP ROWS]"
 
     private let name: NameSyntax
@@ -20,7 +20,7 @@ struct Correct: OwnStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let relation: Relation = try binder.relation(name, "materialized view or sink") {
-            $0.isReviewable && $0.standby == nil
+            $0.isReviewable && $0.inactive == nil
         }
         let outdated: OutdatedRelation? = binder.catalog.state.outdated.first { $0.relation.id == relation.id }
         return .action(

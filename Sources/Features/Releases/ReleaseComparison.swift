@@ -13,11 +13,11 @@ struct ReleaseComparison {
     /// The most parts in which a relation is compared that one query cannot hold.
     private static let partsMax: Int = 4_096
 
-    init(_ release: Release, _ catalog: Catalog, _ platform: Platform) {
+    init(_ release: Release, _ catalog: Catalog, _ backend: SessionBackend) {
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = .seconds(86_400)
         (self.release, self.catalog) = (release, catalog)
-        session = platform.sessions.open(settings, for: platform.caller.client)
+        session = backend.sessions.open(settings, for: backend.caller.client)
     }
 
     /// The two versions of a relation. One is missing if it is added or dropped.

@@ -5,7 +5,7 @@ package import Session
 
 /// New versions of relations: planning, comparing, switching and rolling back.
 package struct ReleaseFeature: DraftFeature {
-    package let statements: [any OwnStatement.Type] = [
+    package let statements: [any CustomStatement.Type] = [
         PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
         RollbackRelease.self, DiscardRelease.self, FinishRelease.self, ShowReleases.self, Replan.self,
         CreateSources.self, CreateSinks.self, AcceptChanges.self, DeclineColumns.self, Correct.self, ShowChanges.self,
@@ -22,16 +22,17 @@ package struct ReleaseFeature: DraftFeature {
                 ? [] : [JobOrder("corrections", UpgradeCorrections(sessions))])
     }
 
-    package func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ platform: Platform) async throws(SessionError)
+    package func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ backend: SessionBackend)
+        async throws(SessionError)
         -> [CatalogOperation]?
     {
-        try await Releaser(platform).atOnce(draft, catalog)
+        try await Releaser(backend).atOnce(draft, catalog)
     }
 
-    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ platform: Platform)
+    package func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ backend: SessionBackend)
         async throws(SessionError) -> [ReleaseEffect]
     {
-        let releaser = Releaser(platform)
+        let releaser = Releaser(backend)
         let effects: [ReleaseEffect] = try await releaser.effects(onPlanned: TableChange.all(of: operations, catalog))
         var dropped: Set<RelationID> = []
         for case .drop(let ids) in operations { dropped.formUnion(ids) }
@@ -40,22 +41,22 @@ package struct ReleaseFeature: DraftFeature {
         return try await releaser.countingLosses(effects, ofTransaction: operations, catalog) + ended
     }
 
-    package func tryViews(of operations: [CatalogOperation], after version: Int64, _ platform: Platform)
+    package func tryViews(of operations: [CatalogOperation], after version: Int64, _ backend: SessionBackend)
         async throws(SessionError)
     {
-        try await Releaser(platform).tryViews(of: operations, after: version)
+        try await Releaser(backend).tryViews(of: operations, after: version)
     }
 
     package func commit(
         _ operations: [CatalogOperation], access: [AccessOperation], after version: Int64, in session: SQLSession,
-        _ platform: Platform, checkConsent: @Sendable () async throws(SessionError) -> Void
+        _ backend: SessionBackend, checkConsent: @Sendable () async throws(SessionError) -> Void
     ) async throws(SessionError) -> [String] {
-        try await Releaser(platform).commit(
+        try await Releaser(backend).commit(
             operations, access: access, after: version, in: session, checkConsent: checkConsent)
     }
 
-    package func didCommit(creating created: Set<RelationID>, _ platform: Platform) async -> [String] {
-        await Releaser(platform.sessions, for: .node).didCommit(creating: created)
+    package func didCommit(creating created: Set<RelationID>, _ backend: SessionBackend) async -> [String] {
+        await Releaser(backend.sessions, for: .node).didCommit(creating: created)
     }
 
     package func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]? {
@@ -74,14 +75,14 @@ package struct ReleaseFeature: DraftFeature {
         return try await use.newPlan(of: view, catalog, sessions)
     }
 
-    package func drop(_ operations: [CatalogOperation], after version: Int64, _ platform: Platform)
+    package func drop(_ operations: [CatalogOperation], after version: Int64, _ backend: SessionBackend)
         async throws(SessionError)
     {
-        try await Releaser(platform).drop(operations, after: version)
+        try await Releaser(backend).drop(operations, after: version)
     }
 
-    package func awaitEnd(of running: JobRecord, _ platform: Platform) async throws(SessionError) {
-        try await Releaser(platform).awaitEnd(of: running)
+    package func awaitEnd(of running: JobRecord, _ backend: SessionBackend) async throws(SessionError) {
+        try await Releaser(backend).awaitEnd(of: running)
     }
 }
 

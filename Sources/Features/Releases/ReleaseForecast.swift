@@ -61,7 +61,7 @@ extension Releaser {
         try await retrying { catalog, version async throws(SessionError) in
             do throws(SessionError) { return try await plan(given, catalog, measuring: measuring) } catch {
                 // A source may have followed its other side meanwhile.
-                guard error.origin == .node(.relationUnknown), await platform.catalog().version != version else {
+                guard error.origin == .node(.relationUnknown), await backend.catalog().version != version else {
                     throw error
                 }
                 return nil
@@ -75,9 +75,9 @@ extension Releaser {
         var draft: ReleaseDraft = try await completed(given, catalog)
         if measuring { draft = try await comparedWithOtherSides(draft, catalog) }
         let (plan, rights): (ReleasePlan, Rights?) = (
-            try await permitted(draft, catalog).plan, try await platform.caller.rights()
+            try await permitted(draft, catalog).plan, try await backend.caller.rights()
         )
-        if measuring { try await platform.checkTopics(for: plan.staging(isAutomatic: false)) }
+        if measuring { try await backend.checkTopics(for: plan.staging(isAutomatic: false)) }
         var forecast: ReleaseForecast = ReleaseForecast(rules: draft.rules.map(\.text), notes: plan.notes)
         forecast.others = (plan.prelude + plan.additions).map { $0.text(plan.after) }
         if let file: Release.File = plan.release.file {

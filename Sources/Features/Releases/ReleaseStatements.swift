@@ -28,7 +28,7 @@ package struct ReleaseOptions: Sendable {
     package var measure: Bool = true
     package var samples: Int = ReleaseDiff.standardSamples
     var origin = Release.Origin()
-    var former = FormerDefinitions()
+    var former = PreviousDefinitions()
 
     /// Those of all steps that take a text.
     package static let ofText: [String] = ["file", "consent", "accept", "accept_once", "all_grants", "schema"]
@@ -76,7 +76,7 @@ package struct ReleaseOptions: Sendable {
         do throws(SQLError) {
             var draft: ReleaseDraft = try ReleaseDraft(
                 text: text, file: file.map { PipelineName($0, folder: folder) },
-                own: releaser.platform.sessions.features.statements)
+                own: releaser.backend.sessions.features.statements)
             draft.keep = keep
             draft.takesOver = force
             setTerms(of: &draft)
@@ -336,7 +336,7 @@ struct FinishRelease: RowStatement {
     }
 }
 
-struct ShowReleases: OwnStatement {
+struct ShowReleases: CustomStatement {
     static let form: String = "SHOW RELEASES"
     private let call: ReleaseCall
 

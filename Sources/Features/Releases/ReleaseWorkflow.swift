@@ -134,7 +134,7 @@ package struct ReleaseWorkflow: Workflow {
         } else if await !releaser.services.isSwitching {
             let shown: Catalog = await releaser.services.catalogForQueries()
             facts.isInEffect = release.ids.compactMap { catalog[$0] }.allSatisfy {
-                $0.standby != nil || shown[named: $0.name]?.id == $0.id
+                $0.inactive != nil || shown[named: $0.name]?.id == $0.id
             }
         }
         return facts

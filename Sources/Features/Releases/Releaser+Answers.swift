@@ -36,7 +36,7 @@ extension Releaser {
         guard release.isOpen, !release.onlyRebuilds else { return [] }
         let new: Set<RelationID> = Set(release.members.compactMap(\.new?.id))
         return catalog.relations(with: .recorded).flatMap { catalog.callers(of: $0.id) }.filter {
-            new.contains($0.id) && $0.standby != nil
+            new.contains($0.id) && $0.inactive != nil
         }
     }
 
@@ -46,14 +46,14 @@ extension Releaser {
             var query: String = "SELECT DISTINCT message FROM \(view.waitingRows)"
             let measures: Measures = await services.measures()
             let calls: [Measures.Calls] = measures.calls ?? []
-            if let old: Relation = view.standby?.serving.flatMap({ catalog[$0] }),
+            if let old: Relation = view.inactive?.serving.flatMap({ catalog[$0] }),
                 calls.contains(where: { $0.waits[old.id] != nil })
             {
                 query += " EXCEPT SELECT message FROM \(old.waitingRows)"
             }
             let count: Datum
             do {
-                count = try await platform.sessions.open().rows(of: "SELECT count(*) FROM (\(query)) AS w")[0][0]
+                count = try await backend.sessions.open().rows(of: "SELECT count(*) FROM (\(query)) AS w")[0][0]
             } catch {
                 // The names may be switching, or not have reached this node's queries yet.
                 if Task.isCancelled { throw .cancelled }
@@ -72,13 +72,13 @@ extension Releaser {
     /// Which new versions lack rows because calls have failed.
     func failureNotes(of release: Release) async -> [String] {
         let (catalog, new): (Catalog, Set<RelationID>) = (
-            await platform.catalogForQueries(), Set(release.members.compactMap(\.new?.id))
+            await backend.catalogForQueries(), Set(release.members.compactMap(\.new?.id))
         )
         let callers: [Relation] = catalog.relations(with: .recorded).flatMap { catalog.callers(of: $0.id) }
         var notes: [String] = []
         for view in catalog.relations(among: new.intersection(callers.map(\.id))) {
             let dead: String = view.deadRows
-            let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
+            let session: SQLSession = backend.sessions.open(SessionSettings(), for: backend.caller.client)
             let count: Datum
             do {
                 count = try await session.rows(
@@ -94,15 +94,15 @@ extension Releaser {
     /// Waits for them, and tells the client.
     func awaitAnswers(of number: Int) async throws(SessionError) {
         var due: ContinuousClock.Instant = .now + .seconds(2)
-        while case let catalog = await platform.catalog().0, let release: Release = catalog.releases[number] {
+        while case let catalog = await backend.catalog().0, let release: Release = catalog.releases[number] {
             let began: ContinuousClock.Instant = .now
             guard let lack: String = try await awaitedAnswers(of: release, catalog) else { return }
             _ = try await progress(of: release)
             if .now >= due {
-                platform.connection?.ask(.notice(lack))
+                backend.connection?.ask(.notice(lack))
                 due = .now + .seconds(5)
             }
-            await Doorbell().wait(atMost: max(.milliseconds(100), (.now - began) * 10))
+            await AsyncSignal().wait(atMost: max(.milliseconds(100), (.now - began) * 10))
             if Task.isCancelled { throw .cancelled }
         }
     }

@@ -31,7 +31,7 @@ extension Releaser {
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = .seconds(86_400)
         // No policy may hide a row from the check.
-        let session: SQLSession = platform.sessions.open(settings, for: .node)
+        let session: SQLSession = backend.sessions.open(settings, for: .node)
         var failure: SessionError?
         do throws(SessionError) {
             try await session.lockAndCheck(added, alsoLocking: tables)

@@ -42,14 +42,14 @@ extension Releaser {
     /// - Throws: if a source has not gone on for a while.
     func awaitCopies(of number: Int) async throws(SessionError) {
         var (due, failures): (ContinuousClock.Instant, Int) = (.now + .seconds(2), 0)
-        let news: News = services.news(of: .log)
-        while case let catalog = await platform.catalog().0, let release: Release = catalog.releases[number] {
+        let watch: EventWatch = services.watch(of: .log)
+        while case let catalog = await backend.catalog().0, let release: Release = catalog.releases[number] {
             let awaited: [Relation] = await awaitedCopies(of: release, catalog)
             guard let table: Relation = awaited.first else { return }
-            try await news.wait(within: due - .now)
+            try await watch.wait(within: due - .now)
             guard .now >= due else { continue }
             due = .now + .seconds(5)
-            let name: String = catalog.name(of: table.standby?.serving ?? table.id)
+            let name: String = catalog.name(of: table.inactive?.serving ?? table.id)
             let status: ConnectorStatus? = await services.status(isBrief: true).connectors[name]
             let reason: String? =
                 status?.state == .paused ? "it is paused" : status?.isFailing == true ? status?.lastError : nil
@@ -61,7 +61,7 @@ extension Releaser {
                 )
             }
             let count: Int = copiedTables(of: release, catalog).count
-            platform.connection?.ask(
+            backend.connection?.ask(
                 .notice(
                     "\"\(name)\" is being copied\(reason.map { ", but waits: \($0)" } ?? "")"
                         + (count > 1 ? " (\(count - awaited.count) of \(count) tables are done)" : "")))
@@ -73,7 +73,7 @@ extension Releaser {
     ///
     /// - Throws: if the file must wait, and the source does not go on.
     package func mayStart(_ file: ReleaseDraft, beside open: Release) async throws(SessionError) -> Bool {
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         guard await awaitedCopy(of: open, catalog) != nil else { return false }
         let plan: ReleasePlan = try await permitted(try await completed(file, catalog), catalog).plan
         if open.file == nil ? plan.isEmpty : plan.release.digest == open.digest { return true }
@@ -83,11 +83,11 @@ extension Releaser {
 
     /// What a release that has just switched cannot show in its new columns.
     func copyNotes(of release: Release) async -> [String] {
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         var notes: [String] = []
         for table in copiedTables(of: release, catalog).compactMap({ catalog[$0]?.schema }) {
             let isPaused: Bool = await services.sourceGroup(of: table.id)?.isPaused == true
-            guard isPaused || table.primaryKey.isEmpty, let note: String = platform.copyNotice(of: table, catalog)
+            guard isPaused || table.primaryKey.isEmpty, let note: String = backend.copyNotice(of: table, catalog)
             else { continue }
             notes.append(note)
         }

@@ -16,7 +16,7 @@ extension Releaser {
                 // As in a statement, a table that names its topic asks for that topic's records.
                 isPushed(schema), !table.namesTopic,
                 catalog.relations(with: .topic(schema.topic)).allSatisfy({
-                    $0.standby != nil || release.ids.contains($0.id)
+                    $0.inactive != nil || release.ids.contains($0.id)
                 }), try await hasRecords(in: schema.topic, before: release.staged.time),
                 // The topic of another system never had a table that could be dropped.
                 await services.reasonToKeep(topic: schema.topic) == nil

@@ -19,7 +19,7 @@ extension Releaser {
     func step(_ exchange: ReleaseExchange, written: [ParsedStatement]? = nil) async throws(SessionError) -> ReleaseStep
     {
         var step = ReleaseStep(exchange: exchange)
-        await services.readAccessNews()
+        await services.readAccessUpdates()
         let rights: Rights? = try await rights(toExchange: exchange.release)
         do throws(SQLError) {
             step.effects = try await SQLCompiler.binding {
@@ -75,7 +75,7 @@ extension Releaser {
         }
         if toNew, terms.hasAllRights {
             let ids: [RelationID] = (step.exchange.release.file?.relations ?? []).compactMap { catalog[named: $0]?.id }
-            try await platform.caller.require(ids.map(Demand.own), rights, in: catalog, for: "revoke")
+            try await backend.caller.require(ids.map(Demand.own), rights, in: catalog, for: "revoke")
             try take(access.clearing(Set(ids.map(\.rawValue))))
         }
         if toNew { try take(try await takingBackRights(in: step.exchange, access, rights)) }
@@ -101,13 +101,13 @@ extension Releaser {
         do throws(SQLError) {
             bound = try await SQLCompiler.inBackground(bytes: text.utf8.count) { () throws(SQLError) in
                 try SQLCompiler.bind(
-                    try SQLCompiler.parse(text, own: platform.sessions.features.statements)[0],
+                    try SQLCompiler.parse(text, own: backend.sessions.features.statements)[0],
                     catalog: catalog.limited(to: rights))
             }
         } catch { throw SessionError(error) }
         guard case .action(let action) = bound else { return [] }
         let held = HeldGrant(after: access)
-        let context = Action.Context(platform, rights: rights, holding: held)
+        let context = Action.Context(backend, rights: rights, holding: held)
         _ = try await Action.run(action, context, catalog, isInTransaction: false)
         let (operations, needs) = held.change.withLock { $0 }
         // Only administrators create roles. If none has done so, a grant to the role fails.
@@ -118,10 +118,10 @@ extension Releaser {
             guard operations.contains(limit), let role: Role = access[role: name], role.sendsNoSQL != true else {
                 return []
             }
-            try await platform.caller.require(needs, rights, in: catalog, for: text)
+            try await backend.caller.require(needs, rights, in: catalog, for: text)
             return [limit]
         }
-        try await platform.caller.require(needs, rights, in: catalog, for: text)
+        try await backend.caller.require(needs, rights, in: catalog, for: text)
         return operations
     }
 
@@ -181,7 +181,7 @@ extension Releaser {
     private static func undoing(_ exchange: ReleaseExchange, from access: Access, to before: Access) -> [String] {
         var back: Access = access
         back.follow(
-            exchange.operations.handovers.map { .standBy($0.to, Standby(.staged, serving: $0.from)) },
+            exchange.operations.handovers.map { .setInactive($0.to, InactiveVersion(.staged, serving: $0.from)) },
             exchange.catalog.state)
         let found: Set<RightsFact> = RightsFact.all(back, exchange.before)
         let wanted: Set<RightsFact> = RightsFact.all(before, exchange.before)

@@ -17,9 +17,9 @@ extension Releaser {
         let former: Set<StatedRight> = try await self.stated(by: deleted, exchange.before, before, rights)
         // An error in the file's own statements is reported later, with its position.
         let kept: Set<StatedRight> = try await self.stated(by: stated, exchange.catalog, access, nil)
-        let heirs = Dictionary(exchange.operations.handovers.map { ($0.from, $0.to) }) { $1 }
+        let successors = Dictionary(exchange.operations.handovers.map { ($0.from, $0.to) }) { $1 }
         let gone: [StatedRight] = former.compactMap {
-            $0.followed(by: heirs, from: exchange.before, to: exchange.catalog)
+            $0.followed(by: successors, from: exchange.before, to: exchange.catalog)
         }
         .filter { !kept.contains($0) && $0.roles.allSatisfy { access[role: $0] != nil } }
         let operations: [AccessOperation] = gone.map(\.ending).sorted {
@@ -76,18 +76,20 @@ private enum StatedRight: Hashable {
     }
 
     /// The same right on the version that serves after the switch. nil if its relation or its column is dropped.
-    func followed(by heirs: [RelationID: RelationID], from before: Catalog, to after: Catalog) -> StatedRight? {
+    func followed(by successors: [RelationID: RelationID], from before: Catalog, to after: Catalog) -> StatedRight? {
         switch self {
         case .grant(var grant, let role) where Right.ofRelations.contains(grant.right):
             let id = RelationID(grant.object ?? "")
-            guard let old: Relation = before[id], let new: Relation = after.entry(heirs[id] ?? id) else { return nil }
+            guard let old: Relation = before[id], let new: Relation = after.entry(successors[id] ?? id) else {
+                return nil
+            }
             grant.object = new.id.rawValue
             if let column: String = grant.column {
-                guard let heir: String = old.columnNames(in: new)[column] else { return nil }
-                grant.column = heir
+                guard let successor: String = old.columnNames(in: new)[column] else { return nil }
+                grant.column = successor
             }
             return .grant(grant, to: role)
-        case .policy(let id, let name): return after.entry(heirs[id] ?? id).map { .policy($0.id, name: name) }
+        case .policy(let id, let name): return after.entry(successors[id] ?? id).map { .policy($0.id, name: name) }
         case .grant, .member: return self
         }
     }

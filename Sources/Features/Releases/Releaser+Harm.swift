@@ -11,7 +11,7 @@ internal import Session
 extension Releaser {
     /// The effects of the next switch or rollback of a release whose versions are built, with their verdicts.
     func effects(onRowsOf release: Release) async throws(SessionError) -> [ReleaseEffect] {
-        let catalog: Catalog = await platform.catalogForQueries()
+        let catalog: Catalog = await backend.catalogForQueries()
         let isRollback: Bool = release.state == .switched
         // Missing history is an effect of its own.
         let withoutHistory: [String] = isRollback ? [] : release.losses(in: catalog)
@@ -27,7 +27,7 @@ extension Releaser {
                 seed.dependencies.isEmpty || !release.isAutomatic
             else { continue }
             let reason: Datum = try await rows(of: "SELECT min(message) FROM \(seed.deadRows)")[0][0]
-            if !reason.isNull { effects.append(Self.misfit(ofSeed: member.name, TextFormat.string(reason))) }
+            if !reason.isNull { effects.append(Self.schemaMismatch(ofSeed: member.name, TextFormat.string(reason))) }
         }
         if !isRollback { effects += try await returningRows(of: release, catalog) }
         return consent(to: release, isRollback: isRollback).judge(effects)
@@ -42,11 +42,13 @@ extension Releaser {
             guard let seed: Relation = member.new?.id.flatMap({ plan.after[$0] }), seed.dependencies.isEmpty,
                 Self.isSeed(seed, member, plan.after)
             else { continue }
-            let session: SQLSession = platform.sessions.open(.patient, for: platform.caller.client)
+            let session: SQLSession = backend.sessions.open(.withoutTimeouts, for: backend.caller.client)
             do throws(SessionError) { _ = try await session.rows(of: SQLText.query(of: seed, in: plan.after)) } catch {
                 guard error.isFinal else { throw error }
                 // SQLSTATE class 22 is for values that do not fit.
-                if error.code.text.hasPrefix("22") { effects.append(Self.misfit(ofSeed: member.name, error.message)) }
+                if error.code.text.hasPrefix("22") {
+                    effects.append(Self.schemaMismatch(ofSeed: member.name, error.message))
+                }
             }
         }
         effects += try await returningRows(of: plan.release, plan.after)
@@ -67,7 +69,7 @@ extension Releaser {
         // The other system keeps the records of an external table.
         guard isStored(change.servingSchema) else { return [] }
         let id: String = "rows:\(change.name)"
-        // The version that stands by may differ until the switch gives it copies of the rows.
+        // The version that is inactive may differ until the switch gives it copies of the rows.
         let getsCopies: Bool = await !keyChanges(among: [change]).isEmpty
         if getsCopies, change.changesOnlyKey { return [] }
         let lost: Int64
@@ -207,7 +209,7 @@ extension Releaser {
             && !relation.dependencies.contains { catalog[$0]?.isQueryable == true || catalog[$0]?.isInlined == true }
     }
 
-    private static func misfit(ofSeed name: String, _ reason: String) -> ReleaseEffect {
+    private static func schemaMismatch(ofSeed name: String, _ reason: String) -> ReleaseEffect {
         ReleaseEffect("rows:\(name)", "\"\(name)\" would lack some of its rows: \(reason)", .blocked)
     }
 
@@ -244,13 +246,13 @@ extension Releaser {
     }
 
     private func forEachBatch(of query: String, _ body: (Delta) -> Void) async throws(SessionError) {
-        let session: SQLSession = platform.sessions.open(.patient)
+        let session: SQLSession = backend.sessions.open(.withoutTimeouts)
         let result: StatementResult? = try await session.execute(query).first
         while let batch: Delta = try await result?.rows?.pull() { body(batch) }
     }
 
     func rows(of query: String) async throws(SessionError) -> [[Datum]] {
-        try await platform.sessions.open(.patient).rows(of: query)
+        try await backend.sessions.open(.withoutTimeouts).rows(of: query)
     }
 
     /// The `bigint` that a query gives, or 0 for NULL.

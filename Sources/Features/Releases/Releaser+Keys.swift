@@ -26,7 +26,7 @@ extension Releaser {
             }
         } else {
             try await checkRowsFitKey(of: change)
-            let catalog: Catalog = await platform.catalog().0
+            let catalog: Catalog = await backend.catalog().0
             // Once the next version is built, only a comparison tells whether the rows must be copied.
             if catalog[change.next.id] == nil, let refusal: SessionError = try await refusal(toCopy: change, catalog),
                 try await mayHaveOtherRows(change)

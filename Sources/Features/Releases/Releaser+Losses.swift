@@ -15,7 +15,7 @@ extension Releaser {
     {
         guard effects.contains(where: \.isLoss) else { return effects }
         var counter = LossCounter(
-            self, release, planned: planned, await platform.catalogForQueries(), try await platform.caller.rights())
+            self, release, planned: planned, await backend.catalogForQueries(), try await backend.caller.rights())
         var counted: [ReleaseEffect] = []
         for var effect in effects {
             if effect.isLoss, let numbers: String = try await counter.describe(effect.id) {
@@ -238,7 +238,7 @@ private struct LossCounter {
 
     /// nil if the versions cannot be compared now.
     private func compare(_ member: Release.Member, key: [String]) async throws(SessionError) -> Count? {
-        let comparison = ReleaseComparison(release, catalog, Platform(releaser.platform.sessions, for: .node))
+        let comparison = ReleaseComparison(release, catalog, SessionBackend(releaser.backend.sessions, for: .node))
         let found: ReleaseDiff.Relation?
         do throws(SessionError) { found = try await comparison.difference(of: member, key: key) } catch {
             guard !Task.isCancelled else { throw error }

@@ -21,17 +21,17 @@ extension Releaser {
         guard !given.lackingColumns.isEmpty || !given.families.isEmpty else { return draft }
         // The sources may use connections of the same file.
         var prelude: [CatalogOperation] = given.prelude(catalog, services.connectors.descriptions)
-        if let rights: Rights = try await platform.caller.rights() {
+        if let rights: Rights = try await backend.caller.rights() {
             prelude =
-                try await platform.caller.permit(.change(prelude, tag: ""), rights, catalog).0
+                try await backend.caller.permit(.change(prelude, tag: ""), rights, catalog).0
                 .operations ?? []
         }
         var known: Catalog = catalog
         for operation in prelude { known.apply(operation) }
-        for own in try await Asking(self, given, catalog).changed { known.apply(.connection(own.name, own)) }
+        for own in try await DraftProbe(self, given, catalog).changed { known.apply(.connection(own.name, own)) }
         try await addFamilies(to: &draft, known)
         for (place, statement) in draft.lackingColumns {
-            let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
+            let session: SQLSession = backend.sessions.open(SessionSettings(), for: backend.caller.client)
             draft.statements[place].text = try await session.withColumns(statement, known).text
         }
         return draft
@@ -44,14 +44,14 @@ extension Releaser {
     }
 
     private func compileOnce(_ draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleasePlan {
-        let rights: Rights? = try await platform.caller.rights()
-        let act: Release.Act = try await platform.caller.act()
+        let rights: Rights? = try await backend.caller.rights()
+        let act: Release.Act = try await backend.caller.act()
         let connectors: [ConnectorDescription] = services.connectors.descriptions
-        var whole: Catalog = catalog.with(platform.sessions.system.objects)
+        var whole: Catalog = catalog.with(backend.sessions.system.objects)
         whole.refusal = nil
         let bytes: Int = draft.statements.reduce(0) { $0 + $1.text.utf8.count }
         // A node must start, and finish what it has accepted, whatever queries hold.
-        let budget: MemoryBudget? = platform.caller.client.identity == .node ? nil : services.memory
+        let budget: MemoryBudget? = backend.caller.client.identity == .node ? nil : services.memory
         do throws(SQLError) {
             return try await SQLCompiler.inBackground(bytes: bytes, budget: budget) {
                 [whole, draft] () throws(SQLError) in
@@ -70,9 +70,9 @@ extension Releaser {
     ) async throws(SessionError) -> (plan: ReleasePlan, prelude: [CatalogOperation]) {
         var catalog: Catalog = given
         let plan: ReleasePlan = try await compile(draft, catalog)
-        guard let rights: Rights = try await platform.caller.rights() else { return (plan, plan.prelude) }
+        guard let rights: Rights = try await backend.caller.rights() else { return (plan, plan.prelude) }
         func permit(_ operations: [CatalogOperation], _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
-            try await platform.caller.permit(.change(operations, tag: ""), rights, catalog).0
+            try await backend.caller.permit(.change(operations, tag: ""), rights, catalog).0
         }
         let prelude: [CatalogOperation] = try await permit(plan.prelude, catalog).operations ?? []
         for operation in prelude { catalog.apply(operation) }
@@ -81,7 +81,7 @@ extension Releaser {
         let names: [String] = touched.compactMap(\.old?.name) + (draft.terms?.findings ?? []).compactMap(\.source)
         let owned: [Demand] = names.compactMap { catalog[named: $0] }.map { .own($0.id) }
         // A single statement may reach relations that its client has not named.
-        try await platform.caller.require(
+        try await backend.caller.require(
             owned, rights, in: draft.terms == nil ? catalog.limited(to: rights) : catalog,
             for: "release \(draft.source)")
         for version in plan.versions where version.change == .added || version.change == .changed {
@@ -111,7 +111,7 @@ extension Releaser {
             exchange = try await SQLCompiler.inBackground(bytes: 0) { () throws(SQLError) in try plan.exchange() }
         } catch { throw SessionError(error) }
         let step: ReleaseStep = try await step(exchange, written: draft.rights)
-        _ = try await platform.followPolicies(exchange.operations, step.access, exchange.before)
+        _ = try await backend.followPolicies(exchange.operations, step.access, exchange.before)
         return step
     }
 

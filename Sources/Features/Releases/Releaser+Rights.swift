@@ -8,8 +8,8 @@ internal import Session
 extension Releaser {
     /// Whoever owns what a release changes may compare, discard or finish it.
     func require(_ release: Release, _ catalog: Catalog) async throws(SessionError) {
-        guard let rights: Rights = try await platform.caller.rights() else { return }
-        try await platform.caller.require(
+        guard let rights: Rights = try await backend.caller.rights() else { return }
+        try await backend.caller.require(
             Self.ownership(of: release, rights, catalog), rights, in: catalog, for: "release \(release.number)")
     }
 
@@ -22,7 +22,7 @@ extension Releaser {
     func require(_ exchange: ReleaseExchange, of release: Release, toNew: Bool, _ catalog: Catalog)
         async throws(SessionError)
     {
-        await services.readAccessNews()
+        await services.readAccessUpdates()
         guard let rights: Rights = try await rights(toExchange: release), !rights.mayDoAll else { return }
         var demands: [Demand] = Self.ownership(of: release, rights, catalog)
         let changed: [Release.Member] = release.members.filter { $0.change != .follows }
@@ -36,12 +36,12 @@ extension Releaser {
                 let new: Deployment = standing.map({ Deployment(relation: $0, graph: Graph(nodes: [])) })
                     ?? exchange.operations.deployments.first(where: { $0.relation.name == to.name })
             else { continue }
-            demands += platform.caller.reach(of: new, after: from?.id.flatMap { catalog[$0] })
+            demands += backend.caller.reach(of: new, after: from?.id.flatMap { catalog[$0] })
             demands += Caller.sway(of: new, catalog) + Self.reading(of: new, besides: own, catalog)
         }
-        demands += exchange.operations.flatMap { platform.caller.reach(ofOptionsIn: $0, catalog) }
+        demands += exchange.operations.flatMap { backend.caller.reach(ofOptionsIn: $0, catalog) }
         for case .connection(let name, let own?) in exchange.operations {
-            demands += [.ownConnection(name)] + platform.caller.reach(own.connector, own.options)
+            demands += [.ownConnection(name)] + backend.caller.reach(own.connector, own.options)
         }
         for case .order(let id, _) in exchange.operations where !own.contains(id) { demands.append(.own(id)) }
         for addition in exchange.additions {
@@ -54,7 +54,7 @@ extension Releaser {
         if isGuessing(for: release), !demands.allSatisfy({ rights.allows($0, in: catalog) }) {
             throw SessionError(CoordinationError(.notReady, "release \(release.number) waits for its client"))
         }
-        try await platform.caller.require(demands, rights, in: catalog, for: "release \(release.number)")
+        try await backend.caller.require(demands, rights, in: catalog, for: "release \(release.number)")
     }
 
     private static func reading(of new: Deployment, besides own: Set<RelationID>, _ catalog: Catalog) -> [Demand] {
@@ -80,14 +80,14 @@ extension Releaser {
 
     /// Only the client knows the roles of an identity provider's user. The driver takes the one that owns the release.
     private func isGuessing(for release: Release) -> Bool {
-        platform.caller.client.identity == .node && (release.staged.login ?? release.staged.user).contains(":")
+        backend.caller.client.identity == .node && (release.staged.login ?? release.staged.user).contains(":")
     }
 
     /// The driver switches with the rights of the user who has staged the release. nil if no rule holds.
     func rights(toExchange release: Release) async throws(SessionError) -> Rights? {
         let user: String = release.staged.user
-        guard platform.caller.client.identity == .node, user != Access.admin else {
-            return try await platform.caller.rights()
+        guard backend.caller.client.identity == .node, user != Access.admin else {
+            return try await backend.caller.rights()
         }
         let policy: Policy
         do throws(CoordinationError) { policy = try await services.policy() } catch { throw SessionError(error) }

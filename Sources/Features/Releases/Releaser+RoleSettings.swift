@@ -9,7 +9,7 @@ extension Releaser {
     /// Whoever releases a file next must not move or rebuild its relations by that alone. So `public` comes before the role's
     /// search path, and only new relations get the role's time zone and date style.
     func applyRoleSettings(to draft: inout ReleaseDraft, _ catalog: Catalog) async throws(SessionError) {
-        guard draft.terms != nil, let (schemas, style) = try await platform.readingOfRole() else { return }
+        guard draft.terms != nil, let (schemas, style) = try await backend.readingOfRole() else { return }
         for (index, created) in draft.created.enumerated()
         where draft.statements[index].position != nil && draft.statements[index].searchPath == nil {
             draft.statements[index].searchPath = [Namespace.standard] + schemas.filter { $0 != Namespace.standard }

@@ -12,8 +12,8 @@ internal import Session
 /// The next version gets an amendment that admits these, and that makes all earlier records void. So it is still a function of
 /// the log, and a copy that is cut short changes nothing.
 ///
-/// The version that stands by reads later records under its own key, and may come to differ. So a switch or a rollback compares
-/// the two versions while the writers wait. If they differ, it copies the rows, and builds the side that stands by again.
+/// The version that is inactive reads later records under its own key, and may come to differ. So a switch or a rollback compares
+/// the two versions while the writers wait. If they differ, it copies the rows, and builds the side that is inactive again.
 extension Releaser {
     /// Those of the changes that give their tables another key, and that can begin with copies.
     func keyChanges(among changes: [TableChange]) async -> [TableChange] {
@@ -88,7 +88,7 @@ extension Releaser {
             } else {
                 try await rebuild(given, fromCopiesOf: different, after: version)
             }
-            let (catalog, present): (Catalog, Int64) = await platform.catalog()
+            let (catalog, present): (Catalog, Int64) = await backend.catalog()
             let release: Release = try Self.release(given.number, in: catalog)
             guard release.state == given.state, release.isKept, !release.isOutdated else {
                 throw SessionError(CoordinationError(.conflict, "the release has changed"))
@@ -198,7 +198,7 @@ extension Releaser {
             try await services.forEachBatch(of: table.topic, at: OffsetSet(ranges)) { batch, partition in
                 guard !isFound, batch.records.lengths.contains(where: { $0.key > 0 }) else { return }
                 isFound = zip(batch.firstOffset..., batch.records.records).contains { offset, record in
-                    offset >= starts[partition] ?? 0 && FormerKey.hash(in: record.key) != nil
+                    offset >= starts[partition] ?? 0 && PreviousKey.hash(in: record.key) != nil
                 }
             }
         } catch { throw SessionError(reading: error) }
@@ -232,7 +232,7 @@ extension Releaser {
 
     // MARK: Copying
 
-    /// Replaces the versions of a release that stand by, and waits until their successors have their rows.
+    /// Replaces the versions of a release that are inactive, and waits until their successors have their rows.
     private func rebuild(_ release: Release, fromCopiesOf changes: [TableChange], after version: Int64)
         async throws(SessionError)
     {
@@ -271,14 +271,14 @@ extension Releaser {
     ///
     /// - Parameter readers: those of them that have changed from now on keep their starts.
     private func copyRows(of change: TableChange, for readers: [Relation]) async throws(SessionError) -> Amendment {
-        if let refusal: SessionError = try await refusal(toCopy: change, await platform.catalog().0) { throw refusal }
+        if let refusal: SessionError = try await refusal(toCopy: change, await backend.catalog().0) { throw refusal }
         let table: TableSchema = change.servingSchema
         guard let topic: ControlState.Topic = await services.topic(of: table) else {
             throw SessionError.changedMeanwhile("\"\(change.name)\"")
         }
         try await services.catchUp(beforeAmending: table)
         let starts: [[Int64]] = readers.flatMap { $0.startOffsets(in: table) }
-        var copier = RowCopier(change, topic: topic, user: try await platform.caller.act().user, platform)
+        var copier = RowCopier(change, topic: topic, user: try await backend.caller.act().user, backend)
         return try await copier.run(keeping: Set(starts.filter { $0.count == topic.partitionCount }))
     }
 

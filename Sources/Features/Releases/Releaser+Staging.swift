@@ -15,7 +15,7 @@ extension Releaser {
     func begin(
         _ given: ReleaseDraft, isAutomatic: Bool, replacing: Bool = false
     ) async throws(SessionError) -> (release: Release?, notes: [String]) {
-        let user: String = try await platform.caller.act().user
+        let user: String = try await backend.caller.act().user
         var start: FixedStart?
         return try await retrying { catalog, version async throws(SessionError) in
             var draft: ReleaseDraft = try await completed(given, catalog)
@@ -95,11 +95,11 @@ extension Releaser {
                 try await checkingRows(of: plan.release, plan.additions, catalog) { () async throws(SessionError) in
                     try await add(plan, prelude, draft, after: version)
                 }
-                return (await platform.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes)
+                return (await backend.catalog().0.releases[plan.release.number] ?? plan.release, plan.notes)
             }
 
-            let fates: [String] =
-                isAutomatic ? catalog.fates(ofRivalsOf: plan.release) : [plan.schemaNote].compactMap { $0 }
+            let dispositions: [String] =
+                isAutomatic ? catalog.dispositions(ofRivalsOf: plan.release) : [plan.schemaNote].compactMap { $0 }
             try checkLimits(isAutomatic: isAutomatic, catalog)
             var staged: ReleasePlan = plan
             if let copying: ReleaseDraft = try await startingFromRows(draft, plannedAs: plan) {
@@ -107,8 +107,8 @@ extension Releaser {
             }
             try await stage(staged, prelude, isAutomatic: isAutomatic, after: version)
             return (
-                await platform.catalog().0.releases[plan.release.number] ?? plan.release,
-                plan.notes + fates + catalog.undoNotes(of: plan.release)
+                await backend.catalog().0.releases[plan.release.number] ?? plan.release,
+                plan.notes + dispositions + catalog.undoNotes(of: plan.release)
             )
         }
     }
@@ -150,7 +150,7 @@ extension Releaser {
             guard [.node(.indefinite), .node(.stopped)].contains(error.origin) else { throw error }
             let failure: SessionError = error
             do throws(CoordinationError) { try await services.readControlLog() } catch { throw failure }
-            guard await platform.catalog().0.releases[plan.release.number]?.staged == plan.release.staged else {
+            guard await backend.catalog().0.releases[plan.release.number]?.staged == plan.release.staged else {
                 throw failure
             }
         }
@@ -169,14 +169,14 @@ extension Releaser {
         var version: Int64 = version
         for step in steps + [plan.additions] where !step.isEmpty {
             try await change(step, of: plan.release, after: version)
-            version = await platform.catalog().version
+            version = await backend.catalog().version
         }
         // Sinks have got other ids than in the plan's switch.
         let rest: ReleaseStep? =
             draft.copySchema != nil
                 || draft.rights.isEmpty && draft.terms?.hasAllRights != true && plan.release.formerFile?.rights == nil
             ? nil
-            : try await step(of: try await compile(draft, await platform.catalog().0), draft)
+            : try await step(of: try await compile(draft, await backend.catalog().0), draft)
         try await record(plan, access: rest?.access ?? [], after: version)
     }
 

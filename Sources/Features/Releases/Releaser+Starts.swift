@@ -52,7 +52,7 @@ extension Releaser {
             guard error.code == .refused, await !services.keepsSnapshots else { throw error }
             let pinned: PinnedEpoch = try await services.pin(
                 for: [], after: Frontier(), needsClock: false, timeout: .seconds(30))
-            return (pinned.moment.frontier, nil)
+            return (pinned.logPosition.frontier, nil)
         }
         try await services.readControlLog()
         guard

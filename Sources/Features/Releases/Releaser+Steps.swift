@@ -78,7 +78,7 @@ extension Releaser {
 
     /// The releases that the client may see, the newest last.
     package func list() async throws(SessionError) -> [ReleaseLine] {
-        let (rights, catalog): (Rights?, Catalog) = (try await platform.caller.rights(), await platform.catalog().0)
+        let (rights, catalog): (Rights?, Catalog) = (try await backend.caller.rights(), await backend.catalog().0)
         var lines: [ReleaseLine] = []
         for job in catalog.releases.jobs {
             let names: [String] = job.members.map(\.name)
@@ -116,11 +116,11 @@ extension Releaser {
         return line
     }
 
-    /// The release with a version that stands by, if the client may take its steps.
+    /// The release with a version that is inactive, if the client may take its steps.
     private func kept(
         _ number: Int?, lack: String, where fits: (Release) -> Bool
     ) async throws(SessionError) -> (Release, Catalog) {
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         var all: [Release] = catalog.releases.all.filter { number == nil || $0.number == number }
         if number == nil, let project {
             let own: [Release] = all.filter { $0.source == PipelineName(project: project, folder: nil).name }
@@ -161,7 +161,7 @@ extension Releaser {
     /// changed names last. So a step that is sent twice never reaches an older release.
     private func meant(among all: [Release], where fits: (Release) -> Bool) async throws(SessionError) -> Release? {
         guard all.count > 1 else { return all.first { $0.isKept && fits($0) } }
-        let user: String = try await platform.caller.act().user
+        let user: String = try await backend.caller.act().user
         var open: [Release] = all.filter { $0.isOpen && !$0.keepsRivals && fits($0) }
         if open.contains(where: { $0.staged.user == user }) { open.removeAll { $0.staged.user != user } }
         guard open.count <= 1 else {
@@ -205,11 +205,11 @@ extension Releaser {
         let meant: Release = try await kept(number, lack: "there are no two versions to compare") { _ in true }.0
         try await wait(for: meant.number, withFormer: true)
         var diff: ReleaseDiff = try await withPresentKeyCopies(of: meant.number) { () async throws(SessionError) in
-            let catalog: Catalog = await platform.catalog().0
-            return try await ReleaseComparison(catalog.releases[meant.number] ?? meant, catalog, platform)
+            let catalog: Catalog = await backend.catalog().0
+            return try await ReleaseComparison(catalog.releases[meant.number] ?? meant, catalog, backend)
                 .run(samples: samples, onlyRuled: known != nil)
         }
-        let release: Release = await platform.catalog().0.releases[meant.number] ?? meant
+        let release: Release = await backend.catalog().0.releases[meant.number] ?? meant
         if isForced { diff.rules = [] }
         diff.effects = known
         do throws(SessionError) { if known == nil { diff.effects = try await effects(of: release) } } catch {
@@ -264,7 +264,7 @@ extension Releaser {
         }
         func attempt() async throws(SessionError) -> [ReleaseEffect] {
             try await wait(for: release.number, withCopies: false, withFormer: true)
-            let counted: Frontier = try await ends(of: Self.release(release.number, in: await platform.catalog().0))
+            let counted: Frontier = try await ends(of: Self.release(release.number, in: await backend.catalog().0))
             let effects: [ReleaseEffect] = release.keep > 0 ? try await self.effects(of: release) : []
             try consent(to: release, isRollback: true).check(effects)
             _ = try await exchange(release.number, toNew: false, counted: counted)
@@ -311,11 +311,11 @@ extension Releaser {
 
     /// Drops the new version, which does not serve. With its number, it also stops a partial replay.
     package func discard(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         if let number, let replay: ReplayRecord = catalog.releases.replays.first(where: { $0.head.number == number }) {
-            try await platform.caller.require(
+            try await backend.caller.require(
                 replay.views.map { view in view.id.flatMap { catalog[$0] }.map { .own($0.id) } ?? .ownAs(view.owner) },
-                try await platform.caller.rights(), in: catalog, for: "release \(number)")
+                try await backend.caller.rights(), in: catalog, for: "release \(number)")
             do { try await services.discardReplay(number, note: nil) } catch { throw SessionError(any: error) }
             return try await outcome(number)
         }

@@ -44,9 +44,9 @@ extension Releaser {
                     try await checked(own, toNew: toNew, note: note, now)
                 }
             }
-            return await platform.catalog().0.releases[number] ?? release
+            return await backend.catalog().0.releases[number] ?? release
         }
-        if platform.caller.client.identity != .node || !release.isAutomatic {
+        if backend.caller.client.identity != .node || !release.isAutomatic {
             await awaitReaders(of: release, toNew: toNew)
         }
         return release
@@ -56,7 +56,7 @@ extension Releaser {
     func makeWay(for release: Release, toNew: Bool, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
         let step: ReleaseStep = try await checked(release, toNew: toNew, note: nil, catalog)
         if release.isRunning { try await checkRows(of: release) }
-        _ = try await platform.followPolicies(step.exchange.operations, step.access, catalog)
+        _ = try await backend.followPolicies(step.exchange.operations, step.access, catalog)
         try await drop(catalog.makingWay(for: release), after: version)
     }
 
@@ -78,7 +78,7 @@ extension Releaser {
 
     /// What the next switch or rollback of a release would do.
     func effects(of release: Release) async throws(SessionError) -> [ReleaseEffect] {
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         let own: Release = catalog.releases[release.number] ?? release
         let step: ReleaseStep = try await step(
             try await exchange(of: own, toNew: own.state != .switched, note: nil, catalog))
@@ -88,8 +88,8 @@ extension Releaser {
     private func exchange(of release: Release, toNew: Bool, note: String?, _ catalog: Catalog)
         async throws(SessionError) -> ReleaseExchange
     {
-        var act: Release.Act = try await platform.caller.act()
-        if platform.caller.client.identity == .node { act.user = release.staged.user }
+        var act: Release.Act = try await backend.caller.act()
+        if backend.caller.client.identity == .node { act.user = release.staged.user }
         var release: Release = release
         if toNew {
             release.spend(acceptedOnce)

@@ -16,7 +16,7 @@ extension Releaser {
         guard Self.takesViewsAway(operations, catalog) else { return }
         var trial = Release(
             number: catalog.releases.nextNumber, source: "a trial of a transaction's views",
-            staged: try await platform.caller.act())
+            staged: try await backend.caller.act())
         let versions: [Deployment] = Self.versions(toTry: operations, catalog, release: trial.number)
         guard versions.contains(where: { $0.relation.kind == .materializedView }) else { return }
         trial.members = versions.map(\.relation).map { new in
@@ -34,7 +34,7 @@ extension Releaser {
         }
         // A task of its own, because this one may have been cancelled.
         _ = await Task { [trial, failure] in
-            guard await platform.catalog().0.releases[trial.number]?.staged == trial.staged else { return }
+            guard await backend.catalog().0.releases[trial.number]?.staged == trial.staged else { return }
             try await end(trial.number, note: failure?.message ?? "the views can be built")
         }.result
         if let failure { throw failure }
@@ -43,7 +43,7 @@ extension Releaser {
     /// Drops the views that a transaction has kept, if those that it has created run. Otherwise it says how to get them back.
     func didCommit(creating created: Set<RelationID>) async -> [String] {
         var notices: [String] = []
-        for release in await platform.catalog().0.releases.kept
+        for release in await backend.catalog().0.releases.kept
         where release.isOfTransaction && !created.isDisjoint(with: release.ids) {
             let troubles: [String] = await services.troubles(of: release.members.compactMap(\.new?.id))
             if !troubles.isEmpty {
@@ -61,7 +61,7 @@ extension Releaser {
 
     /// Whether the new versions of a release have their rows, also those that its transaction has written.
     func newVersionsRun(of release: Release) async -> Bool {
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         for case let id? in release.members.map(\.new?.id) where catalog[id]?.hasShards == true {
             do throws(CoordinationError) {
                 guard !catalog.state.awaitsCommit(id), try await !services.isBeingBuilt(id) else { return false }
@@ -72,7 +72,7 @@ extension Releaser {
 
     /// - Throws: a conflict if the catalog has another version by now.
     func catalog(at version: Int64) async throws(SessionError) -> Catalog {
-        let (catalog, present): (Catalog, Int64) = await platform.catalog()
+        let (catalog, present): (Catalog, Int64) = await backend.catalog()
         guard present == version else { throw SessionError(CoordinationError(.conflict, "the catalog has changed")) }
         return catalog
     }
@@ -85,7 +85,7 @@ extension Releaser {
         return leaving.contains { catalog.entry($0)?.kind == .materializedView }
     }
 
-    /// The relations of the change that can stand by now, under other names. A new table has no rows before the commit, so it and
+    /// The relations of the change that can be inactive now, under other names. A new table has no rows before the commit, so it and
     /// its readers are left out. So are sinks, and the views for which COMMIT does not wait.
     private static func versions(toTry operations: [CatalogOperation], _ catalog: Catalog, release: Int) -> [Deployment]
     {
@@ -100,7 +100,7 @@ extension Releaser {
                 !dropped.contains(relation.id), relation.dependencies.allSatisfy({ known[$0] != nil }),
                 inputs.allSatisfy({ known.state.node($0) != nil })
             else { continue }
-            new.relation.standBy(Standby(.staged, serving: nil), in: "trial_\(release)_\(versions.count)")
+            new.relation.setInactive(InactiveVersion(.staged, serving: nil), in: "trial_\(release)_\(versions.count)")
             // A schema of their own would take a number that the new relations have already.
             new.relation.schemaName = Namespace.standard
             new.isBackground = true

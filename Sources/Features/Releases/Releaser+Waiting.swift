@@ -10,11 +10,11 @@ extension Releaser {
     /// How long a step waits for a cluster that recovers.
     private static let recoveryLimit: Duration = .seconds(600)
 
-    /// How far the versions are that stand by. nil if all have their rows.
+    /// How far the inactive versions are. nil if all have their rows.
     ///
     /// - Throws: if one will get none.
     func progress(of release: Release) async throws(SessionError) -> Progress? {
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         var found: Progress? = release.isOutdated ? Progress(done: 0, total: 0) : nil
         for id in release.ids where catalog.standsBy(id) && catalog[id]?.isInlined != true {
             do throws(CoordinationError) {
@@ -33,9 +33,9 @@ extension Releaser {
     /// are built again.
     package func wait(for number: Int, withCopies: Bool = true, withFormer: Bool = false) async throws(SessionError) {
         if withCopies { try await awaitCopies(of: number) }
-        var watch = BuildWatch([], services, platform.connection)
+        var watch = BuildWatch([], services, backend.connection)
         while true {
-            let catalog: Catalog = await platform.catalog().0
+            let catalog: Catalog = await backend.catalog().0
             let release: Release = try Self.release(number, in: catalog)
             guard release.isKept, release.state != .switched || withFormer, try await progress(of: release) != nil
             else {
@@ -43,7 +43,7 @@ extension Releaser {
                 if withCopies { try await awaitAnswers(of: number) }
                 return
             }
-            watch.views = release.ids.compactMap { catalog[$0] }.filter { $0.standby != nil && $0.hasShards }
+            watch.views = release.ids.compactMap { catalog[$0] }.filter { $0.inactive != nil && $0.hasShards }
             guard await watch.pause() else { throw .cancelled }
         }
     }
@@ -51,22 +51,22 @@ extension Releaser {
     /// Waits until the driver has switched an automatic release, and queries see that.
     private func awaitSwitch(of begun: Release) async throws(SessionError) -> Release {
         // Only the client knows the roles of an identity provider's user.
-        if case .guest = platform.caller.client.identity { return try await exchange(begun.number, toNew: true) }
-        let news: News = services.news(of: .catalog)
+        if case .guest = backend.caller.client.identity { return try await exchange(begun.number, toNew: true) }
+        let watch: EventWatch = services.watch(of: .catalog)
         while true {
-            let catalog: Catalog = await platform.catalog().0
+            let catalog: Catalog = await backend.catalog().0
             let release: Release = try Self.release(begun.number, in: catalog)
             guard release.isOpen else {
-                if platform.caller.isAudited {
-                    await platform.caller.record(
-                        CatalogOperation.release(release).text(catalog), try await platform.caller.rights(),
+                if backend.caller.isAudited {
+                    await backend.caller.record(
+                        CatalogOperation.release(release).text(catalog), try await backend.caller.rights(),
                         failure: nil)
                 }
                 await awaitReaders(of: release, toNew: true)
                 return release
             }
             _ = try await progress(of: release)
-            try await news.wait()
+            try await watch.wait()
         }
     }
 
@@ -89,7 +89,7 @@ extension Releaser {
             return (begun, notes)
         }
         var firstFailure: ContinuousClock.Instant?
-        let news: News = services.news(of: .catalog)
+        let watch: EventWatch = services.watch(of: .catalog)
         while true {
             do throws(SessionError) {
                 try await wait(for: begun.number)
@@ -116,28 +116,28 @@ extension Releaser {
                         hint: "Do not run the statement again. SHOW RELEASES says when it is switched.")
                 }
                 firstFailure = since
-                try await news.wait(within: .seconds(1))
+                try await watch.wait(within: .seconds(1))
             }
         }
     }
 
     /// Why sinks of a release that has switched could not follow it.
     func sinkNotes(of release: Release) async -> [String] {
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         return await services.troubles(
             of: release.members.compactMap { catalog[named: $0.name] }.filter { $0.kind == .sink }.map(\.id))
     }
 
     /// Waits until a job that goes on by itself is over. One that waits for a copy may take hours, so that is refused.
     package func awaitEnd(of running: JobRecord) async throws(SessionError) {
-        let news: News = services.news(of: .catalog)
-        while case let catalog = await platform.catalog().0,
+        let watch: EventWatch = services.watch(of: .catalog)
+        while case let catalog = await backend.catalog().0,
             catalog.releases.job(running.head.number)?.isRunning == true
         {
             if let release: Release = running.release, await awaitedCopy(of: release, catalog) != nil {
                 throw SessionError.busy(with: running)
             }
-            try await news.wait()
+            try await watch.wait()
         }
     }
 
@@ -145,18 +145,18 @@ extension Releaser {
     /// ones until the next generation has caught up, and that may have to build the new ones again.
     func awaitReaders(of release: Release, toNew: Bool) async {
         let end: ContinuousClock.Instant = .now + Self.recoveryLimit
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         let versions: [Release.Version] = release.members.compactMap { toNew ? $0.new : $0.old }
         for case let id? in versions.map({ $0.id ?? catalog[named: $0.name]?.id }) {
-            await services.news(of: .catalog).wait(atMost: end - .now) { await !isUnseen(id) }
+            await services.watch(of: .catalog).wait(atMost: end - .now) { await !isUnseen(id) }
         }
         _ = await services.spread(Frontier(), created: versions.compactMap(\.id), until: end)
     }
 
     private func isUnseen(_ id: RelationID) async -> Bool {
         // Another release may have replaced it already.
-        guard let relation: Relation = await platform.catalog().0.entry(id) else { return false }
-        if await platform.catalogForQueries()[named: relation.name]?.id != id { return true }
+        guard let relation: Relation = await backend.catalog().0.entry(id) else { return false }
+        if await backend.catalogForQueries()[named: relation.name]?.id != id { return true }
         guard relation.hasShards || relation.schema != nil || relation.kind == .sink else { return false }
         do throws(CoordinationError) { return try await services.isBeingBuilt(id) } catch {
             return error.code == .notReady

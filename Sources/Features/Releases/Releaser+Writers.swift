@@ -47,15 +47,15 @@ extension Releaser {
         let changes: [TableChange] = written(TableChange.all(of: operations, catalog))
         let counted: Frontier = try await ends(of: changes)
         try await checkConsent()
-        var all: [CatalogOperation] = catalog.keepingDroppedViews(of: operations, by: try await platform.caller.act())
+        var all: [CatalogOperation] = catalog.keepingDroppedViews(of: operations, by: try await backend.caller.act())
         let tables: [Relation] = changes.map(\.serving) + Self.retimed(by: operations, catalog)
-        guard !tables.isEmpty else { return try await platform.change(all, access: access, after: version) }
+        guard !tables.isEmpty else { return try await backend.change(all, access: access, after: version) }
         try await session.holdWriters(of: tables)
         all = try await startingFromRows(all, of: changes)
         var troubles: [String] = []
         try await switching(tables, to: changes, in: session, after: version) { () async throws(SessionError) in
             if try await mayLoseRows(changes, behind: counted) { try await checkConsent() }
-            troubles = try await platform.change(all, access: access, after: version)
+            troubles = try await backend.change(all, access: access, after: version)
         }
         return troubles
     }
@@ -73,7 +73,7 @@ extension Releaser {
 
     /// Where the topics end whose writers must wait for the next switch or rollback of a release.
     func ends(of release: Release) async throws(SessionError) -> Frontier {
-        try await ends(of: written(TableChange.all(of: release, in: await platform.catalog().0)))
+        try await ends(of: written(TableChange.all(of: release, in: await backend.catalog().0)))
     }
 
     private func ends(of changes: [TableChange]) async throws(SessionError) -> Frontier {
@@ -148,15 +148,15 @@ extension Releaser {
     ) async throws(SessionError) {
         let next: [RelationID] = changes.map(\.next.id)
         let watcher: Task<Void, Never> = Task {
-            let news: News = services.news(of: .catalog)
-            while await platform.catalog().version == version {
-                guard await news.next(within: .seconds(1)) else { return }
+            let watch: EventWatch = services.watch(of: .catalog)
+            while await backend.catalog().version == version {
+                guard await watch.next(within: .seconds(1)) else { return }
             }
             // Another change may have come first.
-            let catalog: Catalog = await platform.catalog().0
+            let catalog: Catalog = await backend.catalog().0
             guard next.allSatisfy({ catalog.entry($0) != nil }) else { return }
             while awaitsNames, await !queriesGet(next) {
-                guard await news.next(within: .milliseconds(100)) else { return }
+                guard await watch.next(within: .milliseconds(100)) else { return }
             }
             _ = await services.spread(Frontier(), created: next, until: .now + Self.spreadLimit)
             await session.releaseWriters()
@@ -171,8 +171,8 @@ extension Releaser {
 
     /// Whether queries get these versions by their names, as far as they still serve.
     private func queriesGet(_ versions: [RelationID]) async -> Bool {
-        let catalog: Catalog = await platform.catalog().0
-        let shown: Catalog = await platform.catalogForQueries()
+        let catalog: Catalog = await backend.catalog().0
+        let shown: Catalog = await backend.catalogForQueries()
         return versions.compactMap { catalog.entry($0) }.allSatisfy { shown[named: $0.name]?.id == $0.id }
     }
 }
@@ -181,7 +181,7 @@ extension TableChange {
     /// Whether a record that is appended now tells by itself if the next version loses its row. Otherwise that depends on
     /// earlier records, or the record is read by the former columns and then converted.
     fileprivate var judgesRecordsSingly: Bool {
-        !changesKey && !changesNewestBy && nextSchema.lineage?.eras.contains { $0.ends == nil } != true
+        !changesKey && !changesNewestBy && nextSchema.lineage?.schemaVersions.contains { $0.ends == nil } != true
             && zip(serving.key, next.key).allSatisfy { serving.columns[$0].type == next.columns[$1].type }
             && !mayFindOtherRecordsLate
     }
@@ -198,10 +198,10 @@ extension TableChange {
     /// Whether the next version refuses a record that the version that serves accepts.
     fileprivate func losesRecords(of batch: RecordBatch) -> Bool {
         func refused(by table: TableSchema) -> Set<Int> {
-            Set(Verdict(batch.records, tables: [table], appendTime: batch.appendTime).problems.map(\.record))
+            Set(AppendValidation(batch.records, tables: [table], appendTime: batch.appendTime).problems.map(\.record))
         }
         let byNext: Set<Int> = refused(by: nextSchema)
-        return byNext.count >= Verdict.problemsMax
+        return byNext.count >= AppendValidation.problemsMax
             || !byNext.isEmpty && !byNext.isSubset(of: refused(by: servingSchema))
     }
 }

@@ -8,7 +8,7 @@ package import Session
 /// Works on releases with the rights of one client, and keeps no state. This file has how each step changes the catalog.
 /// ``ReleaseWorkflow`` says what follows by itself.
 package struct Releaser: Sendable {
-    let platform: Platform
+    let backend: SessionBackend
     /// The one in whose folder the client is. Steps without a number mean its releases.
     package var project: String?
     /// What the client agrees to with this step, besides what the release has.
@@ -17,15 +17,15 @@ package struct Releaser: Sendable {
     var acceptedOnce: [String] = []
     /// Whether the gate's rules do not count. That accepts no effect.
     var isForced: Bool = false
-    var services: ReleaseServices { platform.sessions.services }
+    var services: ReleaseServices { backend.sessions.services }
 
     /// For how many microseconds the other version of a file's release runs on, unless the user says otherwise.
     package static let standardKeep: Int64 = 3_600_000_000
     private static let conflictsMax: Int = 100
 
-    package init(_ platform: Platform) { self.platform = platform }
+    package init(_ backend: SessionBackend) { self.backend = backend }
 
-    package init(_ sessions: Sessions, for client: Client) { platform = Platform(sessions, for: client) }
+    package init(_ sessions: Sessions, for client: Client) { backend = SessionBackend(sessions, for: client) }
 
     package func agreeing(to options: ReleaseOptions) -> Releaser {
         var releaser: Releaser = self
@@ -41,7 +41,7 @@ package struct Releaser: Sendable {
     ) async throws(SessionError) -> Value {
         var conflicts: Int = 0
         while !Task.isCancelled {
-            let (catalog, version): (Catalog, Int64) = await platform.catalog()
+            let (catalog, version): (Catalog, Int64) = await backend.catalog()
             do {
                 if let value: Value = try await step(catalog, version) { return value }
             } catch {
@@ -63,15 +63,15 @@ package struct Releaser: Sendable {
         after version: Int64
     ) async throws(SessionError) {
         guard !operations.isEmpty else { return }
-        try await platform.change(operations, access: access, of: release, after: version)
-        let news: News = services.news(of: .catalog)
-        while await platform.catalog().version == version { try await news.wait() }
+        try await backend.change(operations, access: access, of: release, after: version)
+        let watch: EventWatch = services.watch(of: .catalog)
+        while await backend.catalog().version == version { try await watch.wait() }
     }
 
     /// The same for a change that drops versions.
     package func drop(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
         // A view that was built from the rows of a join needs that join until a snapshot has the view.
-        let state: CatalogState = await platform.catalog().0.state
+        let state: CatalogState = await backend.catalog().0.state
         let dropped = Set(operations.dropped)
         if !state.joinInputs(lentTo: state.nodes.filter { !dropped.contains($0.owner) }).isEmpty {
             do throws(CoordinationError) { _ = try await services.makeSnapshot() } catch { throw SessionError(error) }

@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 /// Gives views the plans that they would get now. Each is built beside the old one, and has the same rows.
-struct Replan: OwnStatement {
+struct Replan: CustomStatement {
     static let form: String = "REPLAN view | ALL"
 
     /// nil for all.
@@ -19,7 +19,7 @@ struct Replan: OwnStatement {
     }
 
     private static func hasPlan(_ view: Relation) -> Bool {
-        view.kind == .materializedView && view.standby == nil
+        view.kind == .materializedView && view.inactive == nil
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {

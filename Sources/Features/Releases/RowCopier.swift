@@ -17,7 +17,7 @@ struct RowCopier {
     private static let appendBytes: Int = 4 << 20
 
     /// Where a record is.
-    private struct Place: Hashable {
+    private struct Location: Hashable {
         let partition: Int
         let offset: Int64
     }
@@ -28,22 +28,22 @@ struct RowCopier {
 
     private let change: TableChange
     private let topic: ControlState.Topic
-    private let platform: Platform
+    private let backend: SessionBackend
     private var amendment: Amendment
     /// By partition, the copies that are not appended yet.
     private var waiting: [Int: [[UInt8]]] = [:]
     private var waitingBytes: Int = 0
     /// By partition, the record that each copy of a row stands for, in the order of the copies.
-    private var originals: [Int: [Place]] = [:]
+    private var originals: [Int: [Location]] = [:]
 
-    private var services: ReleaseServices { platform.sessions.services }
+    private var services: ReleaseServices { backend.sessions.services }
     private var table: TableSchema { change.servingSchema }
     private var partitions: Range<Int> { 0..<topic.partitionCount }
 
-    init(_ change: TableChange, topic: ControlState.Topic, user: String, _ platform: Platform) {
+    init(_ change: TableChange, topic: ControlState.Topic, user: String, _ backend: SessionBackend) {
         self.change = change
         self.topic = topic
-        self.platform = platform
+        self.backend = backend
         amendment = Amendment(.rekey, time: WallClock.microseconds, user: user)
         amendment.keyChange = KeyChange(after: change.servingSchema)
     }
@@ -60,7 +60,7 @@ struct RowCopier {
 
         let copied = Count()
         let total: Int = batches.reduce(0) { $0 + $1.count }
-        let watch: Task<Void, Never>? = platform.connection?.tellProgress { [name = change.name] in
+        let watch: Task<Void, Never>? = backend.connection?.tellProgress { [name = change.name] in
             "\"\(name)\" is being copied for its new key: \(copied.rows.load(ordering: .relaxed)) of \(total) rows"
         }
         defer { watch?.cancel() }
@@ -101,7 +101,7 @@ struct RowCopier {
             for (row, record) in records.records.enumerated() {
                 waiting[targets[row], default: []].append(record.value ?? [])
                 originals[targets[row], default: []].append(
-                    Place(partition: places[row].partition, offset: places[row].offset))
+                    Location(partition: places[row].partition, offset: places[row].offset))
             }
             waitingBytes += records.bytes.count
             if waitingBytes >= Self.appendBytes { try await appendWaiting() }
@@ -138,9 +138,11 @@ struct RowCopier {
     private mutating func giveWayToLaterRecords(_ copies: OffsetSet, behind ends: [Int64]) async throws(SessionError) {
         guard try await services.recordCount(of: table, behind: ends) > amendment.admitted.count else { return }
         try await services.catchUp(beforeAmending: table)
-        var present: Set<Place> = []
+        var present: Set<Location> = []
         for batch in try await read(["_partition", "_offset"], from: SQLText.typed(change.serving)).batches {
-            for place in batch.places(at: 0) { present.insert(Place(partition: place.partition, offset: place.offset)) }
+            for place in batch.places(at: 0) {
+                present.insert(Location(partition: place.partition, offset: place.offset))
+            }
         }
         if let start: [Int64] = amendment.keyChange?.movedStarts.last?.present,
             present.contains(where: { $0.offset >= ends[$0.partition] && $0.offset < start[$0.partition] })
@@ -171,7 +173,7 @@ struct RowCopier {
         -> (batches: [Delta], frontier: Frontier)
     {
         let query: String = "SELECT \(columns.joined(separator: ", ")) FROM \(relation)"
-        let result: StatementResult? = try await platform.sessions.open(.patient).execute(query).first
+        let result: StatementResult? = try await backend.sessions.open(.withoutTimeouts).execute(query).first
         var batches: [Delta] = []
         while let rows: Delta = try await result?.rows?.pull() { if rows.count > 0 { batches.append(rows) } }
         guard let frontier: Frontier = result?.frontier else {

@@ -57,7 +57,7 @@ struct TableChange {
         guard !topics.isEmpty else { return [] }
         let after: Catalog = before.applying(operations)
         return topics.sorted().flatMap { after.relations(with: .topic($0)) }.compactMap { next in
-            guard next.standby == nil, before[next.id] == nil else { return nil }
+            guard next.inactive == nil, before[next.id] == nil else { return nil }
             return TableChange(
                 named: next.name, from: next.inheritance.flatMap { before[$0.from] }, to: next, in: after)
         }

@@ -20,7 +20,7 @@ struct UpgradeCorrections: Job {
     func step() async throws -> Wake {
         guard await releaser.services.correctsResults else { return .on(.catalog, within: .seconds(1)) }
         let (catalog, version): (Catalog, Int64) = await releaser.services.catalog()
-        let outdated: [OutdatedRelation] = catalog.state.outdated.filter { $0.relation.standby == nil }
+        let outdated: [OutdatedRelation] = catalog.state.outdated.filter { $0.relation.inactive == nil }
         let began: ContinuousClock.Instant = .now
         // Marks come before any long work, so that right rows are not called stale while others are computed.
         var reviews: [CatalogOperation] = catalog.state.relations(with: .unreviewed)
@@ -70,7 +70,7 @@ struct UpgradeCorrections: Job {
         let owners: Set<RelationID> = Set(
             catalog.state.feeders(of: Set([relation.node].compactMap(\.self))).map(\.owner))
         for owner in catalog.state.relations(among: owners) {
-            let session: SQLSession = releaser.platform.sessions.open(.patient)
+            let session: SQLSession = releaser.backend.sessions.open(.withoutTimeouts)
             do throws(SessionError) {
                 if try await !session.rows(of: "SELECT 1 FROM \(owner.deadRows) LIMIT 1").isEmpty { return true }
             } catch {
@@ -85,7 +85,7 @@ struct UpgradeCorrections: Job {
 extension Releaser {
     /// Gives a relation the plan of this release, and returns when the new version serves.
     func correct(_ outdated: OutdatedRelation, acceptsLoss: Bool) async throws(SessionError) {
-        if await isRight(outdated, await platform.catalog().0) {
+        if await isRight(outdated, await backend.catalog().0) {
             return try await store(.passed, of: outdated.relation.id)
         }
         guard outdated.relation.isMaintained else {
@@ -100,7 +100,7 @@ extension Releaser {
             _ = try await runWithNotes(draft)
         }
         if outdated.faults.contains(where: \.isInTarget) {
-            _ = try await platform.sessions.open(.patient).execute(
+            _ = try await backend.sessions.open(.withoutTimeouts).execute(
                 "ALTER SINK \(SQLText.typed(outdated.relation)) RESYNC")
         }
     }
@@ -108,7 +108,7 @@ extension Releaser {
     /// Refuses a correction that loses history, or else makes it a release that accepts the loss and can be rolled back.
     private func settleLostHistory(of draft: inout ReleaseDraft, isAccepted: Bool) async throws(SessionError) {
         draft.acceptsLoss = isAccepted
-        let plan: ReleasePlan = try await compile(draft, await platform.catalog().0)
+        let plan: ReleasePlan = try await compile(draft, await backend.catalog().0)
         let losing: [String] = plan.release.losses(in: plan.after).map { "\"\($0)\"" }
         guard !losing.isEmpty else { return }
         guard !isAccepted else {
@@ -125,7 +125,7 @@ extension Releaser {
 
     /// false also if this release cannot compile the relation. The correction itself then says why.
     fileprivate func isRight(_ outdated: OutdatedRelation, _ catalog: Catalog) async -> Bool {
-        let whole: Catalog = catalog.with(platform.sessions.system.objects)
+        let whole: Catalog = catalog.with(backend.sessions.system.objects)
         let connectors: [ConnectorDescription] = services.connectors.descriptions
         do throws(SQLError) {
             return try await SQLCompiler.inBackground(bytes: outdated.relation.statement.utf8.count) {

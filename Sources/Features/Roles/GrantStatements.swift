@@ -222,7 +222,7 @@ private struct Granting: Sendable {
     private func run(
         _ operations: [AccessOperation], needs: [Demand], _ named: [Grant], _ tag: String, _ context: Action.Context
     ) async throws -> StatementResult {
-        await context.services.readAccessNews()
+        await context.services.readAccessUpdates()
         let before: Policy = try context.services.lastPolicy ?? context.policy
         // Nodes of earlier builds may be members as long as nobody has an option.
         let hasOptions: Bool = before.access.roleNames.contains { name in
@@ -275,10 +275,11 @@ extension Action.Context {
         var refused: [RelationID] = []
         var outdated: [RelationID] = []
         for sink in policy.catalog.relations(with: .sink) where sink.owner != nil {
-            guard let former: Relation = before.catalog[sink.id], before.standing(ofSink: former) == .allowed else {
+            guard let former: Relation = before.catalog[sink.id], before.authorization(ofSink: former) == .allowed
+            else {
                 continue
             }
-            switch policy.standing(ofSink: sink) {
+            switch policy.authorization(ofSink: sink) {
             case .allowed: break
             case .refused: refused.append(sink.id)
             case .outdated: outdated.append(sink.id)

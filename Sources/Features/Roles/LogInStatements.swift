@@ -5,14 +5,14 @@ internal import SQL
 internal import Session
 
 /// Its answer is the only place where the token's secret ever is.
-struct CreateToken: OwnStatement {
+struct CreateToken: CustomStatement {
     static let columns: [(name: String, type: DataType)] = [("id", .text), ("token", .text), ("expires", .timestamptz)]
     static let form: String = "CREATE TOKEN [name] [FOR user] [WITH (scope = 'role, …', expires = '90 days')]"
     private static let day: Int64 = Timestamp.microsecondsPerDay
     private var name: String = ""
     private var user: String?
     private var scope: [String]?
-    private var life: Int64 = 90 * day
+    private var lifetime: Int64 = 90 * day
 
     init(_ parser: inout StatementParser) throws(Failure) {
         let location: Int = parser.location
@@ -32,12 +32,12 @@ struct CreateToken: OwnStatement {
             scope = names.sorted()
         }
         if let option: OptionSyntax = given["expires"] {
-            guard Double(option.value) == nil, let life: Int64 = OptionType.microseconds(option.value),
-                (1...3_660 * Self.day).contains(life)
+            guard Double(option.value) == nil, let lifetime: Int64 = OptionType.microseconds(option.value),
+                (1...3_660 * Self.day).contains(lifetime)
             else {
                 throw option.refusal("a time of up to 3660 days, such as '30 days' or '12 hours'")
             }
-            self.life = life
+            self.lifetime = lifetime
         }
     }
 
@@ -52,7 +52,7 @@ struct CreateToken: OwnStatement {
             let (secret, now): (String, Int64) = (Token.make(), WallClock.microseconds)
             // Otherwise a token could prolong itself for ever.
             let expires: Int64 = min(
-                now + life, context.allows(.right(.admin)) ? .max : context.rights?.expires ?? .max)
+                now + lifetime, context.allows(.right(.admin)) ? .max : context.rights?.expires ?? .max)
             let token: Token = Token(
                 secret, name: name, user: user ?? context.user, scope: scope, created: now, expires: expires)
             var result: StatementResult = try await context.change(
@@ -68,7 +68,7 @@ struct CreateToken: OwnStatement {
     }
 }
 
-struct DropToken: OwnStatement {
+struct DropToken: CustomStatement {
     static let form: String = "DROP TOKEN 'id'"
     private let id: String
 
@@ -77,7 +77,7 @@ struct DropToken: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         .access("DROP TOKEN") { given in
             let context: Action.Context = given.withoutStoredRole
-            await context.services.readAccessNews()
+            await context.services.readAccessUpdates()
             // Whoever finds a token can end it.
             let isSecret: Bool = id.hasPrefix(Token.prefix)
             let tokens: [String: Token] = (try context.services.lastPolicy ?? context.policy).access.tokens
@@ -90,7 +90,7 @@ struct DropToken: OwnStatement {
     }
 }
 
-struct CreateIdentityProvider: OwnStatement {
+struct CreateIdentityProvider: CustomStatement {
     static let form: String =
         "CREATE IDENTITY PROVIDER name WITH ({issuer = '…', audience = '…' [, client_secret = 'env:…'] | secret = 'env:…' | public_key = '…'}"
         + " [, user_claim = 'sub', roles_claim = 'roles', role = '…'])"
@@ -159,7 +159,7 @@ struct CreateIdentityProvider: OwnStatement {
 }
 
 /// Gives an application another key. Its users keep their names.
-struct AlterIdentityProvider: OwnStatement {
+struct AlterIdentityProvider: CustomStatement {
     static let form: String =
         "ALTER IDENTITY PROVIDER name SET ({secret = 'env:…' [, former_secret = 'env:…'] | public_key = '…'})"
     private let name: String
@@ -183,7 +183,7 @@ struct AlterIdentityProvider: OwnStatement {
         let tag: String = "ALTER IDENTITY PROVIDER"
         return .access(tag) { context in
             try await context.caller.require([.right(.admin)], context.rights, for: "alter identity provider \(name)")
-            await context.services.readAccessNews()
+            await context.services.readAccessUpdates()
             let providers: [IdentityProvider] = (try context.services.lastPolicy ?? context.policy).access.providers
             guard var provider: IdentityProvider = providers.first(where: { $0.name == name }) else {
                 throw SessionError(.statement, .undefinedObject, "identity provider \"\(name)\" does not exist")
@@ -201,7 +201,7 @@ struct AlterIdentityProvider: OwnStatement {
     }
 }
 
-struct DropIdentityProvider: OwnStatement {
+struct DropIdentityProvider: CustomStatement {
     static let form: String = "DROP IDENTITY PROVIDER name"
     private let name: String
 

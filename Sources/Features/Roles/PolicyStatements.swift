@@ -3,7 +3,7 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-struct CreatePolicy: OwnStatement {
+struct CreatePolicy: CustomStatement {
     static let form: String = "CREATE POLICY name ON relation [AS RESTRICTIVE] [FOR command] \(PolicyClauses.form)"
     private var policy: RowPolicy
     private let relation: NameSyntax
@@ -32,7 +32,7 @@ struct CreatePolicy: OwnStatement {
     }
 }
 
-struct AlterPolicy: OwnStatement {
+struct AlterPolicy: CustomStatement {
     static let form: String = "ALTER POLICY name ON relation {RENAME TO name | \(PolicyClauses.form)}"
     private let name: String
     private let relation: NameSyntax
@@ -61,7 +61,7 @@ struct AlterPolicy: OwnStatement {
     }
 }
 
-struct DropPolicy: OwnStatement {
+struct DropPolicy: CustomStatement {
     static let form: String = "DROP POLICY [IF EXISTS] name ON relation"
     private let ifExists: Bool
     private let name: String
@@ -86,7 +86,7 @@ struct DropPolicy: OwnStatement {
     }
 }
 
-struct SetRowSecurity: OwnStatement {
+struct SetRowSecurity: CustomStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW} name {ENABLE | DISABLE} ROW LEVEL SECURITY"
     private let kind: String
     private let ifExists: Bool
@@ -201,7 +201,7 @@ extension StatementBinder {
         return .access(tag) { [catalog] context in
             try await context.caller.require(
                 [.own(relation.id)], context.rights, in: catalog, for: "\(tag): \(relation.name)")
-            await context.services.readAccessNews()
+            await context.services.readAccessUpdates()
             let before: Policy = try context.services.lastPolicy ?? context.policy
             let security: RowSecurity? = (context.held?.access ?? before.access).rowSecurity?[relation.id.rawValue]
             // In a release, a policy replaces the one of its name.

@@ -5,7 +5,7 @@ package import Session
 
 /// The statements about roles, rights, policies and log-ins. `Session` checks the rights.
 package struct RoleFeature: Feature {
-    package let statements: [any OwnStatement.Type] = [
+    package let statements: [any CustomStatement.Type] = [
         SetRowSecurity.self, CreateRole.self, AlterRoleSetting.self, AlterDatabaseSetting.self,
         AlterDefaultPrivileges.self, AlterRole.self, DropRole.self, AlterOwner.self, ReassignOwned.self,
         GrantStatement.self, RevokeStatement.self, CreateToken.self, DropToken.self, CreateIdentityProvider.self,
@@ -23,7 +23,7 @@ package struct RoleFeature: Feature {
             guard sink.owner != nil || sink.bindings != nil || sink.history != nil else { return nil }
             let id: Int64 = sink.history?.id ?? sink.sequence
             return JobOrder(
-                "policies", of: sink.name, key: "\(id)", Chore { try await sessions.followPolicies(ofSink: id) })
+                "policies", of: sink.name, key: "\(id)", StatelessJob { try await sessions.followPolicies(ofSink: id) })
         }
     }
 }

@@ -31,7 +31,7 @@ private struct RoleOptions {
                 do throws(Failure) {
                     password = (parser.take("NULL") ? "" : try parser.string(), location)
                 } catch {
-                    throw Self.misfit(at: location)
+                    throw Self.schemaMismatch(at: location)
                 }
             } else if let word: String = ["LOGIN", "NOLOGIN"].first(where: { parser.take($0) }) {
                 operations.append(.logIn(name, isAllowed: word == "LOGIN"))
@@ -49,13 +49,13 @@ private struct RoleOptions {
             } else if !["INHERIT", "NOCREATEDB", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"].contains(where: {
                 parser.take($0)
             }) {
-                throw Self.misfit(at: parser.location)
+                throw Self.schemaMismatch(at: parser.location)
             }
         }
     }
 
     /// Unlike a syntax error, it does not repeat the text, which may be a password.
-    private static func misfit(at location: Int) -> Failure {
+    private static func schemaMismatch(at location: Int) -> Failure {
         Failure(
             .invalidParameterValue, "this is not an option of a role", at: location, hint: "The options are \(form)")
     }
@@ -84,7 +84,7 @@ private struct RoleOptions {
     }
 }
 
-struct CreateRole: OwnStatement {
+struct CreateRole: CustomStatement {
     static let form: String = "CREATE {ROLE | USER} [IF NOT EXISTS] name " + RoleOptions.form
     private let isUser: Bool
     private let ifNotExists: Bool
@@ -118,7 +118,7 @@ struct CreateRole: OwnStatement {
     }
 }
 
-struct AlterRole: OwnStatement {
+struct AlterRole: CustomStatement {
     static let form: String =
         "ALTER {ROLE | USER} name {PASSWORD '…' | … | SET (connections = n, queries = n, memory = '…', view_memory = '…', view_disk = '…', cpu = percent) | RESET (limit, …)}"
     private let name: String
@@ -168,7 +168,7 @@ struct AlterRole: OwnStatement {
     }
 }
 
-struct DropRole: OwnStatement {
+struct DropRole: CustomStatement {
     static let form: String = "DROP {ROLE | USER} [IF EXISTS] name, …"
     private let ifExists: Bool
     private let names: [String]
@@ -189,7 +189,7 @@ struct DropRole: OwnStatement {
 }
 
 /// Gives a relation to another role, of which the client must be a member.
-struct AlterOwner: OwnStatement {
+struct AlterOwner: CustomStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name OWNER TO role"
     private let name: NameSyntax
     private let kind: AlteredKind
@@ -214,7 +214,7 @@ struct AlterOwner: OwnStatement {
     }
 }
 
-struct ReassignOwned: OwnStatement {
+struct ReassignOwned: CustomStatement {
     static let form: String = "REASSIGN OWNED BY role, … TO role"
     private let former: [String]
     private let owner: String

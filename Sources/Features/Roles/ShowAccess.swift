@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 /// Lists roles, rights and log-ins. Only administrators see those of others.
-struct ShowAccess: OwnStatement {
+struct ShowAccess: CustomStatement {
     static let form: String = "SHOW [ALL] {ACCESS | ROLES | USERS | GRANTS | TOKENS | PROVIDERS | AUDIT [LIMIT n]}"
 
     private enum List: String, CaseIterable { case access, roles, users, grants, tokens, providers, audit }

@@ -24,7 +24,7 @@ final class ChangeRows: EndlessRows {
         self.showsPosition = showsPosition
     }
 
-    var hasNews: Bool { rest.withLock { !$0.batches.isEmpty } || subscription.hasNews }
+    var hasUpdates: Bool { rest.withLock { !$0.batches.isEmpty } || subscription.hasUpdates }
 
     var isStale: Bool { staleMark.load(ordering: .relaxed) }
 

@@ -3,7 +3,7 @@ internal import Session
 
 /// `SUBSCRIBE`, to a view or to a query.
 package struct SubscriptionFeature: Feature {
-    package let statements: [any OwnStatement.Type] = [Subscribe.self]
+    package let statements: [any CustomStatement.Type] = [Subscribe.self]
 
     package init() {}
 }

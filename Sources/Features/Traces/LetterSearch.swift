@@ -6,7 +6,7 @@ internal import Session
 
 /// Tells whether a refused record would have been in a slice. Each term reads only its own columns of it.
 struct LetterSearch {
-    private let terms: [(decoder: SourceDecoder, sieve: TraceSlice.Sieve)]
+    private let terms: [(decoder: SourceDecoder, prefilter: TraceSlice.Prefilter)]
     private let constants: [[Substring]]
 
     init(_ slice: TraceSlice, of table: TableSchema) throws {
@@ -19,12 +19,12 @@ struct LetterSearch {
                 lenient.columns[place] = ColumnSchema(
                     name: table.columns[place].name, type: table.format == .json ? .json : .text)
             }
-            return (SourceDecoder(schema: lenient, partition: 0), try term.sieve())
+            return (SourceDecoder(schema: lenient, partition: 0), try term.prefilter())
         }
     }
 
     /// nil if too little of it can be read.
-    func matches(_ record: String, at place: RecordPlace) -> Bool? {
+    func matches(_ record: String, at place: RecordPosition) -> Bool? {
         let bytes: [UInt8] = Array(record.utf8) + [0]
         let lengths: [Int32] = [-1, Int32(bytes.count - 1)]
         let verdicts: [Bool] = verdicts(bytes, lengths, place)
@@ -33,14 +33,14 @@ struct LetterSearch {
         return !constants.isEmpty && constants.allSatisfy { words.firstRange(of: $0) != nil } ? true : nil
     }
 
-    private func verdicts(_ bytes: UnsafePointer<UInt8>, _ lengths: UnsafePointer<Int32>, _ place: RecordPlace)
+    private func verdicts(_ bytes: UnsafePointer<UInt8>, _ lengths: UnsafePointer<Int32>, _ place: RecordPosition)
         -> [Bool]
     {
         let record: RawRecords = RawRecords(
             bytes: bytes, lengths: lengths, count: 1, firstOffset: place.offset, appendTime: place.time)
-        return terms.compactMap { decoder, sieve in
+        return terms.compactMap { decoder, prefilter in
             let rows: Delta = decoder.decode(record).rows
-            return rows.count == 0 ? nil : sieve(rows).count > 0
+            return rows.count == 0 ? nil : prefilter(rows).count > 0
         }
     }
 

@@ -49,7 +49,7 @@ extension Trace {
     private static func trace(_ plan: TracePlan, limit: Int, in session: isolated SQLSession) async throws(SessionError)
         -> StatementResult
     {
-        guard await session.platform.catalog().0[plan.relation.id] != nil else {
+        guard await session.backend.catalog().0[plan.relation.id] != nil else {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,
                 "this version of \"\(plan.relation.name)\" is not committed, or was just replaced",
@@ -69,7 +69,7 @@ extension Trace {
         let query: RunningQuery = session.queries.enter(session.text, before: deadline)
         defer { session.queries.leave(query) }
         var reads: TraceReads = TraceReads(
-            platform: session.platform, room: session.queries, text: session.text, deadline: deadline,
+            backend: session.backend, scheduler: session.queries, text: session.text, deadline: deadline,
             waitLimit: session.settings.waitLimit,
             after: session.settings.after.merging(session.seen),
             budget: TraceBudget(
@@ -79,7 +79,7 @@ extension Trace {
             reads.point = try await session.readPoint(for: plan.scanned, needsClock: needsClock, timeout: reads.timeout)
             if reads.point == nil, plan.readsShards {
                 reads.point = .pinned(
-                    try await session.platform.sessions.services.pin(
+                    try await session.backend.sessions.services.pin(
                         for: plan.scanned, after: reads.after, needsClock: needsClock, timeout: reads.timeout))
             }
             let (rows, read) = try await TraceThread().run(

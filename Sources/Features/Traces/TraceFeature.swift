@@ -5,7 +5,7 @@ internal import Session
 
 /// Finds the records that have made a row.
 package struct TraceFeature: Feature {
-    package let statements: [any OwnStatement.Type] = [Trace.self]
+    package let statements: [any CustomStatement.Type] = [Trace.self]
 
     package init() {}
 }

@@ -64,7 +64,8 @@ final class TraceReport {
     private func name(_ id: RelationID) -> String { plan.catalog.name(of: id) }
 
     private func add(
-        _ head: Head, source: RelationID? = nil, at place: RecordPlace? = nil, time: Int64? = nil, data: String? = nil
+        _ head: Head, source: RelationID? = nil, at place: RecordPosition? = nil, time: Int64? = nil,
+        data: String? = nil
     ) throws {
         try tables.take(512 + (data?.utf8.count ?? 0) + (head.detail?.utf8.count ?? 0))
         let names: [String?] = [head.part, head.step, name(head.relation), source.map(name)]
@@ -110,18 +111,18 @@ final class TraceReport {
                 try add(head, source: id, rows: Consolidation.consolidate(found, types: columns.map(\.type)), columns)
                 continue
             }
-            var all: [RecordPlace] = []
-            for place in found.flatMap({ RecordPlace.all(in: $0, from: table.columns.count) }).sorted()
+            var all: [RecordPosition] = []
+            for place in found.flatMap({ RecordPosition.all(in: $0, from: table.columns.count) }).sorted()
             where place != all.last {
                 all.append(place)
             }
-            guard let oldest: RecordPlace = all.suffix(limit).first else { continue }
+            guard let oldest: RecordPosition = all.suffix(limit).first else { continue }
             let offsets: OffsetSet = OffsetSet(
                 offsets: Dictionary(grouping: all.suffix(limit), by: \.partition).mapValues { $0.map(\.offset) })
-            var texts: [RecordPlace: String] = [:]
+            var texts: [RecordPosition: String] = [:]
             for rows in table.primaryKey.isEmpty ? try await tables.rows(of: id, at: offsets, through: [{ $0 }]) : found
             {
-                for (row, place) in RecordPlace.all(in: rows, from: table.columns.count).enumerated()
+                for (row, place) in RecordPosition.all(in: rows, from: table.columns.count).enumerated()
                 where place >= oldest {
                     texts[place] = json(rows, row, table.columns)
                 }
@@ -160,11 +161,11 @@ final class TraceReport {
         }
         guard let seen: TraceTables.Seen = tables.seen[table.id], !seen.letters.isEmpty else { return }
         let searches: [LetterSearch] = try slices.map { try LetterSearch($0, of: table) }
-        var found: [(place: RecordPlace, letters: Delta, row: Int)] = []
+        var found: [(place: RecordPosition, letters: Delta, row: Int)] = []
         var unknown: Int = seen.lettersLeftOut
         for letters in seen.letters {
             try tables.take(0)
-            for (row, place) in RecordPlace.all(in: letters, from: 0).enumerated() {
+            for (row, place) in RecordPosition.all(in: letters, from: 0).enumerated() {
                 let record: String = TextFormat.string(letters.columns[6].datum(at: row))
                 let verdicts: [Bool?] = searches.map { $0.matches(record, at: place) }
                 if verdicts.contains(true) {
@@ -203,10 +204,11 @@ final class TraceReport {
         // The log may still have the values of an erasure that is under way.
         let erased: OffsetSet = OffsetSet(joining: (table.amendments ?? []).filter { $0.kind == .erase }.map(\.void))
         let void: [Delta] = try await tables.rows(
-            of: table.id, at: OffsetSet(joining: amendments.map(\.void)), through: try slices.map { try $0.sieve() })
+            of: table.id, at: OffsetSet(joining: amendments.map(\.void)), through: try slices.map { try $0.prefilter() }
+        )
         for amendment in amendments {
             let own: [Delta] = void.map { rows in
-                let places: [RecordPlace] = RecordPlace.all(in: rows, from: table.columns.count)
+                let places: [RecordPosition] = RecordPosition.all(in: rows, from: table.columns.count)
                 return rows.kept {
                     amendment.void.contains(places[$0].offset, in: places[$0].partition)
                         && !erased.contains(places[$0].offset, in: places[$0].partition)

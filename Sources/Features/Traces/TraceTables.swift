@@ -41,8 +41,8 @@ final class TraceBudget: Sendable {
 
 /// The queries of one trace.
 struct TraceReads: Sendable {
-    let platform: Platform
-    let room: QueryRoom
+    let backend: SessionBackend
+    let scheduler: QueryScheduler
     let text: String
     let deadline: ContinuousClock.Instant
     let waitLimit: Duration
@@ -53,16 +53,16 @@ struct TraceReads: Sendable {
     var timeout: Duration { min(waitLimit, deadline - .now) }
 
     func rows(of plan: QueryPlan, _ relations: [RelationID]) async throws -> ([Delta], ViewRead) {
-        let query: RunningQuery = room.enter(text, before: deadline)
-        defer { room.leave(query) }
+        let query: RunningQuery = scheduler.enter(text, before: deadline)
+        defer { scheduler.leave(query) }
         var asked: QueryPlan = plan
         asked.scansLogs = true
-        var read: ViewRead = try await platform.read(
+        var read: ViewRead = try await backend.read(
             relations, for: asked, after: after, needsClock: plan.readsClock, timeout: timeout, watched: query,
             at: point)
         if let failure: QueryError = read.failure { throw failure }
         let rest: QueryPlan = read.query ?? plan.at(clock: read.clock)
-        let rows: [Delta] = try await room.run(query, rest, read.rows, pages: read.scans).rows.all()
+        let rows: [Delta] = try await scheduler.run(query, rest, read.rows, pages: read.scans).rows.all()
         (read.rows, read.scans) = ([:], [:])
         try budget.take(rows.reduce(0) { $0 + $1.byteCount })
         return (rows, read)
@@ -99,10 +99,10 @@ final class TraceTables: TraceInput {
             return slices.map(\.rows)
         }
         // A table with a key keeps the rows of its deleted records.
-        let sieve: TraceSlice.Sieve = try slice.sieve()
+        let prefilter: TraceSlice.Prefilter = try slice.prefilter()
         let rows: [Delta] = try await reads.rows(of: slice.query(of: table, schema.sourceColumns), [table]).0
-        let kept: [Delta] = rows.map(sieve).map { batch in
-            let places: [RecordPlace] = RecordPlace.all(in: batch, from: schema.columns.count)
+        let kept: [Delta] = rows.map(prefilter).map { batch in
+            let places: [RecordPosition] = RecordPosition.all(in: batch, from: schema.columns.count)
             var old: Delta = batch.kept { places[$0].offset < trimmed[places[$0].partition] ?? 0 }
             if addsWatermarks { old.columns.append(.bigints(Array(repeating: .min, count: old.count))) }
             return old
@@ -120,12 +120,14 @@ final class TraceTables: TraceInput {
     }
 
     /// The rows of these records with all their values, also if they are void.
-    func rows(of table: RelationID, at offsets: OffsetSet, through sieves: [TraceSlice.Sieve]) async throws -> [Delta] {
+    func rows(of table: RelationID, at offsets: OffsetSet, through prefilters: [TraceSlice.Prefilter]) async throws
+        -> [Delta]
+    {
         var found: [Delta] = []
         var failure: QueryError?
         do {
-            try await reads.platform.sessions.services.forEachRow(of: table, at: offsets) { rows throws(QueryError) in
-                let kept: [Delta] = sieves.map { $0(rows) }.filter { $0.count > 0 }
+            try await reads.backend.sessions.services.forEachRow(of: table, at: offsets) { rows throws(QueryError) in
+                let kept: [Delta] = prefilters.map { $0(rows) }.filter { $0.count > 0 }
                 found += kept
                 do throws(QueryError) { try take(kept.reduce(0) { $0 + $1.byteCount }) } catch {
                     failure = error
@@ -145,11 +147,11 @@ final class TraceTables: TraceInput {
     {
         let request: PartitionSlice.Request = PartitionSlice.Request(
             needed: needed, addsWatermarks: addsWatermarks,
-            makeSieve: { () throws(QueryError) in
+            makePrefilter: { () throws(QueryError) in
                 guard let slice else { return { _ in Delta(columns: [], count: 0) } }
-                return try slice.sieve()
+                return try slice.prefilter()
             }, take: reads.budget.take)
-        let (slices, trimmed) = try await reads.platform.sessions.services.slices(of: table, below: frontier, request)
+        let (slices, trimmed) = try await reads.backend.sessions.services.slices(of: table, below: frontier, request)
         // All gates must get the same watermarks.
         seen[table] =
             seen[table]
@@ -161,22 +163,22 @@ final class TraceTables: TraceInput {
 }
 
 /// Where a record is in its topic. They are ordered by their append times.
-struct RecordPlace: Hashable, Comparable {
+struct RecordPosition: Hashable, Comparable {
     let time: Int64
     let partition: Int
     let offset: Int64
 
-    static func < (a: RecordPlace, b: RecordPlace) -> Bool {
+    static func < (a: RecordPosition, b: RecordPosition) -> Bool {
         (a.time, a.partition, a.offset) < (b.time, b.partition, b.offset)
     }
 
     /// - Parameter first: the first of the ``TableSchema/metadataColumns``.
-    static func all(in rows: Delta, from first: Int) -> [RecordPlace] {
+    static func all(in rows: Delta, from first: Int) -> [RecordPosition] {
         let partitions: [Int32] = rows.columns[first].withValues(as: Int32.self) { Array($0) }
         let offsets: [Int64] = rows.columns[first + 1].withValues(as: Int64.self) { Array($0) }
         let times: [Int64] = rows.columns[first + 2].withValues(as: Int64.self) { Array($0) }
         return (0..<rows.count).map {
-            RecordPlace(time: times[$0], partition: Int(partitions[$0]), offset: offsets[$0])
+            RecordPosition(time: times[$0], partition: Int(partitions[$0]), offset: offsets[$0])
         }
     }
 }

@@ -395,7 +395,7 @@ enum ArrayFunctions {
             ) { types, _ in
                 ScalarFunction("array_position", types, .integer, isStrict: false, "The index of the value.") {
                     columns, count, _, errors in
-                    var nulls = KeptList<Int32>()
+                    var nulls = PooledList<Int32>()
                     let column = Kernels.rows(.integer, count, nil, &errors) { i throws(RowFailure) -> Int32 in
                         var found: Int32?
                         try elements(columns[0], i) { (array) throws(RowFailure) in

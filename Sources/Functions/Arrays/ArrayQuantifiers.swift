@@ -48,7 +48,7 @@ enum ArrayQuantifiers {
             let results = function.kernel([left, elements], total, validity, &failures).masked(by: validity)
             var failed: [Int: RowError] = [:]
             for failure in failures where failed[failure.row] == nil { failed[failure.row] = failure }
-            var nulls = KeptList<Int32>()
+            var nulls = PooledList<Int32>()
             let column = Column(type: .boolean, count: count) { (out: UnsafeMutableBufferPointer<UInt8>) in
                 var element = 0
                 for row in 0..<count {

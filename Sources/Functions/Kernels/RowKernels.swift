@@ -15,7 +15,7 @@ enum RowKernels {
             columns, count, validity, errors in
             ArgumentRow.with(columns) { place in
                 var state = makeState()
-                var nulls = KeptList<Int32>()
+                var nulls = PooledList<Int32>()
                 var work = LongWork.Meter()
                 let stride = MemoryLayout<R>.stride
                 precondition(result.storage.stride == stride)

@@ -8,7 +8,7 @@ struct TextWriter {
     private var row = 0
     private var rowStart = 0
     private var used = 0
-    private var nulls = KeptList<Int32>()
+    private var nulls = PooledList<Int32>()
 
     /// Reserves `expected` bytes.
     init(count: Int, expected: Int) {

@@ -27,7 +27,7 @@ struct RegexGroups {
         var kind: Kind
     }
 
-    private struct Place: Hashable {
+    private struct Position: Hashable {
         var part: Int
         var start: Int
         var end: Int
@@ -65,7 +65,7 @@ struct RegexGroups {
 
     /// What was found out about one match so far.
     private struct Search {
-        var failures: Set<Place> = []
+        var failures: Set<Position> = []
         var work = LongWork.Meter()
     }
 
@@ -94,7 +94,7 @@ struct RegexGroups {
         _ part: Int, _ start: Int, _ end: Int, _ text: TextKernels.Bytes, _ spans: inout Spans,
         _ search: inout Search
     ) -> Bool {
-        let place = Place(part: part, start: start, end: end)
+        let place = Position(part: part, start: start, end: end)
         if search.failures.contains(place) { return false }
         let before = spans
         let fits: Bool

@@ -2,7 +2,7 @@ import Glibc
 
 /// A LIKE pattern: `%` stands for any characters, `_` for one, and `\` makes the next character literal.
 ///
-/// A pattern that is only literal pieces between `%` is searched for piece by piece. In other patterns, after a
+/// A pattern that is only literal chunks between `%` is searched for chunk by chunk. In other patterns, after a
 /// mismatch only the last `%` takes one more character, since earlier ones need not be tried again. So the time is at
 /// most text × pattern.
 struct TextPattern {
@@ -14,7 +14,7 @@ struct TextPattern {
     private var foldsCase = false
     /// `_` stands for one byte, not one character.
     private let isOfBytes: Bool
-    /// The literal pieces, one after the other, and where each ends. Only the first and the last may be empty. There are
+    /// The literal chunks, one after the other, and where each ends. Only the first and the last may be empty. There are
     /// none if the pattern has other wildcards than `%`.
     private var literals: [UInt8] = []
     private var ends: [Int] = []
@@ -30,32 +30,32 @@ struct TextPattern {
         self.foldsCase = foldsCase
         symbols = Array(folded(pattern))
         (literals, ends) = ([], [])
-        for piece in Self.pieces(symbols) ?? [] {
-            literals += piece
+        for chunk in Self.chunks(symbols) ?? [] {
+            literals += chunk
             ends.append(literals.count)
         }
     }
 
-    private static func pieces(_ symbols: [UInt8]) -> [[UInt8]]? {
-        var pieces: [[UInt8]] = [[]]
+    private static func chunks(_ symbols: [UInt8]) -> [[UInt8]]? {
+        var chunks: [[UInt8]] = [[]]
         var position = 0
         while position < symbols.count {
             var symbol = symbols[position]
             if symbol == UInt8(ascii: "_") { return nil }
             if symbol == UInt8(ascii: "%") {
                 // `%%` is the same as `%`.
-                if pieces.count == 1 || !pieces[pieces.count - 1].isEmpty { pieces.append([]) }
+                if chunks.count == 1 || !chunks[chunks.count - 1].isEmpty { chunks.append([]) }
             } else {
                 if symbol == UInt8(ascii: "\\") {
                     position += 1
                     if position == symbols.count { return nil }
                     symbol = symbols[position]
                 }
-                pieces[pieces.count - 1].append(symbol)
+                chunks[chunks.count - 1].append(symbol)
             }
             position += 1
         }
-        return pieces
+        return chunks
     }
 
     /// nil if the match reaches an escape character at the end of the pattern.
@@ -69,18 +69,18 @@ struct TextPattern {
 
     private static func matches(_ text: Bytes, _ literals: Bytes, ends: UnsafeBufferPointer<Int>) -> Bool {
         guard text.count >= literals.count else { return false }
-        guard let base: UnsafePointer<UInt8> = text.baseAddress, let pieces: UnsafePointer<UInt8> = literals.baseAddress
+        guard let base: UnsafePointer<UInt8> = text.baseAddress, let chunks: UnsafePointer<UInt8> = literals.baseAddress
         else { return text.isEmpty || ends.count > 1 }
-        guard memcmp(base, pieces, ends[0]) == 0 else { return false }
+        guard memcmp(base, chunks, ends[0]) == 0 else { return false }
         if ends.count == 1 { return text.count == literals.count }
         let last: Range<Int> = ends[ends.count - 2]..<literals.count
         let middle = Bytes(start: base, count: text.count - last.count)
-        guard memcmp(base + middle.count, pieces + last.lowerBound, last.count) == 0 else { return false }
+        guard memcmp(base + middle.count, chunks + last.lowerBound, last.count) == 0 else { return false }
         var position: Int = ends[0]
         for number in 1..<ends.count - 1 {
-            let piece = Bytes(rebasing: literals[ends[number - 1]..<ends[number]])
-            guard let found: Int = TextFunctions.find(piece, in: middle, from: position) else { return false }
-            position = found + piece.count
+            let chunk = Bytes(rebasing: literals[ends[number - 1]..<ends[number]])
+            guard let found: Int = TextFunctions.find(chunk, in: middle, from: position) else { return false }
+            position = found + chunk.count
         }
         return true
     }

@@ -1,13 +1,13 @@
 /// A template of to_char and to_number for numbers, with what its patterns add up to (PostgreSQL's NUMDesc).
 struct NumberTemplate {
-    enum SignPlace { case none, before, after }
+    enum SignPosition { case none, before, after }
 
     var nodes: [TemplateNode]
     /// Digits before the point, after the point, and behind V.
     var integerDigits = 0
     var fractionDigits = 0
     var shiftDigits = 0
-    var sign = SignPlace.none
+    var sign = SignPosition.none
     /// Digits before the point that come before S.
     var digitsBeforeSign = 0
     /// The digits between which zeros are shown.

@@ -1,4 +1,4 @@
-/// One piece of a template for to_char, to_timestamp or to_number: a pattern, or literal text.
+/// One chunk of a template for to_char, to_timestamp or to_number: a pattern, or literal text.
 struct TemplateNode {
     enum Kind { case pattern, character, separator, space }
 

@@ -86,7 +86,7 @@ package enum TimeFields {
                 arguments, count, validity, errors in
                 arguments[0].withText { offsets, bytes in
                     var reader = FieldReader()
-                    var nulls = KeptList<Int32>()
+                    var nulls = PooledList<Int32>()
                     let zone: TimeZone? = TextStyle.current?.zone
                     func value(_ row: Int) throws(RowFailure) -> Decimal {
                         let name = TextKernels.slice(offsets, bytes, row)

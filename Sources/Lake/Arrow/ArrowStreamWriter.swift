@@ -56,13 +56,15 @@ package final class ArrowStreamWriter {
     }
 
     private func convert(_ column: Column, at place: Int) throws -> Column {
-        var misfits: Set<Int> = []
+        var schemaMismatches: Set<Int> = []
         func check<Value: FixedWidthValue>(_ fits: (Value) -> Bool) {
             column.withValues(as: Value.self) { values in
-                for row in 0..<column.count where !fits(values[row]) && !column.isNull(row) { misfits.insert(row) }
+                for row in 0..<column.count where !fits(values[row]) && !column.isNull(row) {
+                    schemaMismatches.insert(row)
+                }
             }
         }
-        var converted: Column = fields[place]?.stored(column, lost: &misfits) ?? column
+        var converted: Column = fields[place]?.stored(column, lost: &schemaMismatches) ?? column
         switch column.type {
         case .date: check(DateValue.isFinite)
         case .timestamp, .timestamptz: check(Calendar.isFinite)
@@ -75,7 +77,7 @@ package final class ArrowStreamWriter {
             let isVector: Bool = columns[place].modifier?.isVector == true
             if fields[place] == nil { converted = column.texts { if isVector { VectorBytes.bracket(&$0) } } }
         }
-        guard let row: Int = misfits.min() else { return converted }
+        guard let row: Int = schemaMismatches.min() else { return converted }
         throw LakeError(
             .lasting,
             "column \"\(columns[place].name)\" does not fit into Arrow's type: it has the value \(TextFormat.string(column.datum(at: row)))"

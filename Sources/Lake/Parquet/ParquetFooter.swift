@@ -45,7 +45,7 @@ package final class ParquetFooter: @unchecked Sendable {
         8 + bytes.suffix(8).prefix(4).reversed().reduce(0) { $0 << 8 | Int($1) }
     }
 
-    package init(_ tail: FilePiece) throws {
+    package init(_ tail: FileChunk) throws {
         let library: ParquetLibrary = try ParquetLibrary()
         let footer: Owned = Owned(library.columns.free_footer)
         var text: dp_parquet_bytes = dp_parquet_bytes()
@@ -62,13 +62,13 @@ package final class ParquetFooter: @unchecked Sendable {
         outline.fields.firstIndex { $0.id == id || $0.id < 0 && $0.name == name }
     }
 
-    package func column(_ place: Int, as field: LakeField, group: Int, _ pieces: [FilePiece]) throws -> Column {
+    package func column(_ place: Int, as field: LakeField, group: Int, _ fileChunks: [FileChunk]) throws -> Column {
         let (range, array): (Range<Int>, Owned) = (
             outline.groups[group].chunks[place], Owned(library.columns.free_array)
         )
         defer { withExtendedLifetime(array) {} }
         var found: dp_values = dp_values()
-        try pieces.bytes(range).withUnsafeBytes {
+        try fileChunks.bytes(range).withUnsafeBytes {
             let chunk: dp_piece = dp_piece(offset: Int64(range.lowerBound), bytes: .init($0))
             try library.check(
                 library.columns.read_column(
@@ -133,7 +133,7 @@ package final class ParquetFooter: @unchecked Sendable {
     ///
     /// - Parameter names: what the wanted columns shall be called, by their places.
     package func forEachLines(
-        of group: Int, names: [Int: String], _ pieces: [FilePiece], _ body: ([UInt8]) async throws -> Void
+        of group: Int, names: [Int: String], _ fileChunks: [FileChunk], _ body: ([UInt8]) async throws -> Void
     ) async throws {
         guard !names.isEmpty else {
             for left in stride(from: outline.groups[group].rows, to: 0, by: -Delta.rowsMax) {
@@ -147,7 +147,7 @@ package final class ParquetFooter: @unchecked Sendable {
         defer { withExtendedLifetime((memory, reader)) {} }
         let chunks: [dp_piece] = ranges.map { range in
             let own = UnsafeRawBufferPointer(start: memory.buffer.base + memory.count, count: range.count)
-            pieces.bytes(range).withUnsafeBytes { memory.append(bytes: $0) }
+            fileChunks.bytes(range).withUnsafeBytes { memory.append(bytes: $0) }
             return dp_piece(offset: Int64(range.lowerBound), bytes: .init(own))
         }
         reader.pointer = library.rows.new_reader()

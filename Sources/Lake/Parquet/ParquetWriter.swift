@@ -12,8 +12,8 @@ package struct Chunk: Sendable, Codable {
     }
 
     @discardableResult
-    func checked(in pieces: [FilePiece]) throws -> ArraySlice<UInt8> {
-        let bytes: ArraySlice<UInt8> = pieces.bytes(range)
+    func checked(in chunks: [FileChunk]) throws -> ArraySlice<UInt8> {
+        let bytes: ArraySlice<UInt8> = chunks.bytes(range)
         guard bytes.withUnsafeBytes({ Chunk($0, at: 0).hash }) == hash else {
             throw LakeError(.lasting, "it is damaged between the bytes \(range.lowerBound) and \(range.upperBound)")
         }
@@ -92,10 +92,10 @@ package final class ParquetWriter {
     }
 
     private func adding(_ call: (inout dp_piece) -> UnsafePointer<CChar>?) throws -> Chunk {
-        var piece: dp_piece = dp_piece()
-        try library.check(call(&piece))
-        byteCount = Int(piece.offset) + piece.bytes.count
-        return Chunk(piece.bytes.raw, at: Int(piece.offset))
+        var chunk: dp_piece = dp_piece()
+        try library.check(call(&chunk))
+        byteCount = Int(chunk.offset) + chunk.bytes.count
+        return Chunk(chunk.bytes.raw, at: Int(chunk.offset))
     }
 
     private static func extremes(of column: Column) -> Column? {

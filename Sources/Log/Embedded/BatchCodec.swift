@@ -94,13 +94,13 @@ enum BatchCodec {
     }
 
     /// Writes the hash when the batch's place is known.
-    static func seal(_ blob: inout [UInt8], _ place: Place) {
+    static func seal(_ blob: inout [UInt8], _ place: Location) {
         let hash = blob.withUnsafeBytes { Self.hash($0, place) }
         blob.withUnsafeMutableBytes { $0.storeBytes(of: hash, toByteOffset: 2, as: UInt64.self) }
     }
 
     /// Where a batch is stored. It is part of the hash, so a blob in the wrong row is noticed.
-    struct Place: Hashable {
+    struct Location: Hashable {
         var topic: Int64
         var partition: Int64
         var firstOffset: Int64
@@ -109,7 +109,7 @@ enum BatchCodec {
         var appendTime: Int64
     }
 
-    static func hash(_ blob: UnsafeRawBufferPointer, _ place: Place) -> UInt64 {
+    static func hash(_ blob: UnsafeRawBufferPointer, _ place: Location) -> UInt64 {
         var place = place
         let seed = withUnsafeBytes(of: &place) { XXH3_64bits($0.baseAddress, $0.count) }
         return xxh3_inline_seed(blob.baseAddress.map { $0 + 10 }, blob.count - 10, seed &+ UInt64(blob[1]))
@@ -122,7 +122,7 @@ enum BatchCodec {
     }
 
     /// The records. nil if the blob is damaged.
-    static func decode(_ blob: UnsafeRawBufferPointer, _ place: Place) -> RecordSet? {
+    static func decode(_ blob: UnsafeRawBufferPointer, _ place: Location) -> RecordSet? {
         guard blob.count >= headerBytes, blob[0] == 1, blob[1] <= 1,
             blob.loadUnaligned(fromByteOffset: 2, as: UInt64.self) == hash(blob, place)
         else { return nil }
@@ -240,7 +240,7 @@ final class UnsealedBlob: Sendable {
 
     init(_ blob: [UInt8]) { self.blob = Mutex(blob) }
 
-    func sealed(at place: BatchCodec.Place) -> [UInt8] {
+    func sealed(at place: BatchCodec.Location) -> [UInt8] {
         blob.withLock { blob in
             BatchCodec.seal(&blob, place)
             return blob

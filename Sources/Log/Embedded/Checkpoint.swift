@@ -6,7 +6,7 @@
 /// - Only one checkpoint runs at a time.
 /// - A copy that runs beside commits begins with a small commit. So there is something to copy, and no commit resets
 ///   the log until that is copied.
-/// - A process that makes the log start over holds the turn to commit.
+/// - A process that makes the log start over holds the lock to commit.
 /// - No connection copies by itself.
 struct Checkpoint {
     /// How long to wait for readers of older states before the log starts over. If they take longer, it is tried again
@@ -26,8 +26,8 @@ struct Checkpoint {
         guard locks.tryLock(.checkpoint) else { return false }
         defer { locks.unlock(.checkpoint) }
         do {
-            guard locks.takeTurn(atMost: options.busyMilliseconds) else { return false }
-            defer { locks.endTurn() }
+            guard locks.takeWriteLock(atMost: options.busyMilliseconds) else { return false }
+            defer { locks.releaseWriteLock() }
             try connection.run(CommitNumber.next)
             locks.writeAheadBytes = connection.writeAheadBytes
         }
@@ -37,14 +37,17 @@ struct Checkpoint {
 
     /// Copies the rest between two commits, and lets the log start over. With `truncating`, its file also becomes
     /// empty. `more` is the size of the next commit. Returns false if a reader of an older state is in the way.
-    func startOver(before more: Int = 0, isPatient: Bool = false, truncating: Bool = false) throws(LogError) -> Bool {
+    func startOver(before more: Int = 0, waitsForReaders: Bool = false, truncating: Bool = false) throws(LogError)
+        -> Bool
+    {
         guard locks.lock(.checkpoint, atMost: options.busyMilliseconds) else { return false }
         defer { locks.unlock(.checkpoint) }
-        guard locks.takeTurn(atMost: options.busyMilliseconds) else { return false }
-        defer { locks.endTurn() }
+        guard locks.takeWriteLock(atMost: options.busyMilliseconds) else { return false }
+        defer { locks.releaseWriteLock() }
         // Another process may have done this already.
         guard truncating || locks.writeAheadBytes + more > options.writeAheadBytes else { return true }
-        connection.setBusyTimeout(milliseconds: isPatient ? options.busyMilliseconds / 2 : Self.readersMilliseconds)
+        connection.setBusyTimeout(
+            milliseconds: waitsForReaders ? options.busyMilliseconds / 2 : Self.readersMilliseconds)
         defer { connection.setBusyTimeout(milliseconds: options.busyMilliseconds) }
         var isDone = false
         try connection.run("PRAGMA wal_checkpoint(\(truncating ? "TRUNCATE" : "RESTART"))") { row throws(LogError) in

@@ -208,9 +208,9 @@ private final class GroupCommit {
         let bytes = group.reduce(0) { $0 + $1.bytes }
         try makeRoom(for: bytes)
         if group.contains(where: \.isForUsers) { try reserve.admit(bytes, connection) }
-        guard locks.takeTurn(atMost: options.busyMilliseconds) else { throw heldUp() }
+        guard locks.takeWriteLock(atMost: options.busyMilliseconds) else { throw heldUp() }
         do {
-            defer { locks.endTurn() }
+            defer { locks.releaseWriteLock() }
             do throws(LogError) {
                 try begin()
                 let before = connection.changes
@@ -238,7 +238,7 @@ private final class GroupCommit {
         for draws in 0... {
             do throws(LogError) {
                 // Refused pushes may come at any rate, and must not cause a sync each.
-                if locks.writeAheadBytes > (job.isForUsers ? 1 << 20 : 0) { try startOver(isPatient: draws > 0) }
+                if locks.writeAheadBytes > (job.isForUsers ? 1 << 20 : 0) { try startOver(waitsForReaders: draws > 0) }
                 return try connection.withoutZeroing { () throws(LogError) in try commit([job], committed) }
             } catch {
                 guard error.code == .diskFull, draws < Self.drawsMax,
@@ -248,10 +248,10 @@ private final class GroupCommit {
         }
     }
 
-    private func startOver(isPatient: Bool) throws(LogError) {
+    private func startOver(waitsForReaders: Bool) throws(LogError) {
         do throws(LogError) {
             _ = try Checkpoint(connection: connection, locks: locks, options: options).startOver(
-                before: options.writeAheadBytes, isPatient: isPatient)
+                before: options.writeAheadBytes, waitsForReaders: waitsForReaders)
         } catch  where error.code == .diskFull {
             // The database cannot grow. The write-ahead log may still have room.
         }
@@ -268,7 +268,7 @@ private final class GroupCommit {
         let isUrgent = bytes + more > limit && (bytes <= limit || more > Self.groupBytesMax)
         guard bytes >= startOverAt || isUrgent else { return }
         if try Checkpoint(connection: connection, locks: locks, options: options).startOver(
-            before: more, isPatient: isUrgent)
+            before: more, waitsForReaders: isUrgent)
         {
             return
         }

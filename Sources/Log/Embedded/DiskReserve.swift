@@ -26,8 +26,8 @@ final class DiskReserve: Sendable {
 
     init(directory: String) throws(LogError) {
         self.directory = directory
-        locks = try LogLocks(path: directory + "/locks", takesTurns: false)
-        lender = try LogLocks(path: directory + "/locks", takesTurns: false)
+        locks = try LogLocks(path: directory + "/locks", takesWriteLock: false)
+        lender = try LogLocks(path: directory + "/locks", takesWriteLock: false)
         descriptor = open(directory + "/reserve", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         // If not even its name fits on the disk, the log goes on without a reserve.
         guard descriptor >= 0 || errno == ENOSPC || errno == EDQUOT else {
@@ -88,9 +88,9 @@ final class DiskReserve: Sendable {
         guard isShared, let disk else { return false }
         // Only what is needed, because the program that has filled the disk may take it.
         let needed = bytes + Self.margin - disk.free
-        let loan = min(needed, lendable(of: disk.size))
-        if loan > 0, lender.tryLock(.lending, shared: true), release(loan) { lent.add(loan, ordering: .relaxed) }
-        return needed > max(loan, 0)
+        let lease = min(needed, lendable(of: disk.size))
+        if lease > 0, lender.tryLock(.lending, shared: true), release(lease) { lent.add(lease, ordering: .relaxed) }
+        return needed > max(lease, 0)
     }
 
     /// What starts and snapshots may take. The rest is for the log's own writes.
@@ -98,7 +98,7 @@ final class DiskReserve: Sendable {
         held - Self.floor(min(Self.bytesRange.lowerBound, diskBytes / 8))
     }
 
-    /// Takes back what the snapshot has left of its loan.
+    /// Takes back what the snapshot has left of its lease.
     func endLending() {
         lender.unlock(.lending)
         resize(to: held + lent.exchange(0, ordering: .relaxed), spare: disk?.free ?? 0)

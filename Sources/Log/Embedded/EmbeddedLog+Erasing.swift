@@ -6,7 +6,7 @@ extension EmbeddedLog {
         try BatchCodec.check(batch.records.bytes.count + batch.records.count * 8, partition)
         let blob: [UInt8] = BatchCodec.encode(batch.records)
         _ = try await write(bytes: blob.count) { connection throws(LogError) -> Bool in
-            let place: BatchCodec.Place = BatchCodec.Place(
+            let place: BatchCodec.Location = BatchCodec.Location(
                 topic: try Schema.known(partition, connection).id, partition: Int64(partition.partition),
                 firstOffset: batch.firstOffset, count: Int64(batch.records.count), appendTime: batch.appendTime)
             var sealed: [UInt8] = blob
@@ -26,7 +26,7 @@ extension EmbeddedLog {
             try await zeroFreePages()
         }
         let isEmptied: Bool = try await committer.onCheckpointer { checkpoint throws(LogError) in
-            try checkpoint.startOver(isPatient: true, truncating: true)
+            try checkpoint.startOver(waitsForReaders: true, truncating: true)
         }
         guard isEmptied else { throw LogError(.busy, "a reader keeps the write-ahead log from being emptied") }
     }
@@ -59,10 +59,11 @@ extension Checkpoint {
     /// Writes a log with few records anew, so that it has nothing else. Returns false if it has not.
     func rewrite(bytesMax: Int64 = Checkpoint.rewrittenBytesMax) throws(LogError) -> Bool {
         let pages: Int64 = try connection.number("PRAGMA page_count") - connection.number("PRAGMA freelist_count")
-        guard pages * Int64(connection.pageBytes) <= bytesMax, locks.takeTurn(atMost: options.busyMilliseconds) else {
+        guard pages * Int64(connection.pageBytes) <= bytesMax, locks.takeWriteLock(atMost: options.busyMilliseconds)
+        else {
             return false
         }
-        defer { locks.endTurn() }
+        defer { locks.releaseWriteLock() }
         do throws(LogError) {
             try connection.execute("PRAGMA \(SQLiteConnection.shrinking)")
             try connection.execute("VACUUM")

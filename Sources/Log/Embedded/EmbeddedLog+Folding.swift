@@ -11,14 +11,14 @@ extension EmbeddedLog {
         connection.setBusyTimeout(milliseconds: options.openingMilliseconds)
         try connection.execute("PRAGMA synchronous = FULL")
         // From then on, a node of 0.5.0 that shares the log takes this process for an older one, and compresses at once.
-        try inTurn(connection, locks, options) { () throws(LogError) in
+        try withWriteLock(connection, locks, options) { () throws(LogError) in
             guard try connection.number("PRAGMA user_version") == rawVersion else { return }
             try connection.execute("PRAGMA user_version = \(formatVersion)")
         }
         let folder = connection.path + RawBatch.folderEnding
         for name in try RawBatch.names(beside: connection.path) {
             var isDamaged = false
-            try inTurn(connection, locks, options) { () throws(LogError) in
+            try withWriteLock(connection, locks, options) { () throws(LogError) in
                 // Without a row, this commit makes sure that none comes back whose sync has failed.
                 try connection.run(CommitNumber.next)
                 guard let batch: RawBatch = try .owner(of: name, connection) else { return }

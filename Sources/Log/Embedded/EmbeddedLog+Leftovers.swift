@@ -74,7 +74,7 @@ extension EmbeddedLog {
     private func cutFile() async throws(LogError) {
         for _ in 0..<3 {
             let isCut: Bool = try await committer.onCheckpointer { checkpoint throws(LogError) in
-                try checkpoint.startOver(isPatient: true, truncating: true)
+                try checkpoint.startOver(waitsForReaders: true, truncating: true)
             }
             if isCut { return }
         }
@@ -108,7 +108,7 @@ extension SQLiteConnection {
     /// Lets a database give free pages back. It takes effect before the first table is made, or with a VACUUM.
     static let shrinking: String = "auto_vacuum = INCREMENTAL"
 
-    /// The setting writes to a database that has it already. Only a new one may be written outside a turn.
+    /// The setting writes to a database that has it already. Only a new one may be written outside the lock.
     func shrinkIfNew() throws(LogError) {
         if try number("PRAGMA page_count") == 0 { try execute("PRAGMA \(Self.shrinking)") }
     }

@@ -115,7 +115,7 @@ package final class EmbeddedLog: EventLog {
         defer { connection.close() }
         return lost
             + (try Salvage(scan: LogScan(directory: directory), connection: connection) { body throws(LogError) in
-                try inTurn(connection, locks, options, body)
+                try withWriteLock(connection, locks, options, body)
             }.run())
     }
 
@@ -149,7 +149,7 @@ package final class EmbeddedLog: EventLog {
         try connection.shrinkIfNew()
         try useWriteAheadLog(connection, atMost: .milliseconds(options.openingMilliseconds))
         try connection.execute("PRAGMA synchronous = FULL")
-        try inTurn(connection, locks, options) { () throws(LogError) in
+        try withWriteLock(connection, locks, options) { () throws(LogError) in
             // This must be read before the commits are counted, because other processes continue to commit.
             let synced = locks.syncedCommit
             try makeTables(connection, path)
@@ -169,7 +169,7 @@ package final class EmbeddedLog: EventLog {
             var isMore = true
             while isMore {
                 func delete() throws(LogError) {
-                    try inTurn(connection, locks, options) { () throws(LogError) in
+                    try withWriteLock(connection, locks, options) { () throws(LogError) in
                         isMore = try Schema.deleteSome(topic, connection)
                     }
                 }
@@ -211,15 +211,15 @@ package final class EmbeddedLog: EventLog {
         try connection.run(CommitNumber.make)
     }
 
-    /// Runs one transaction of the start when it is this process's turn.
-    static func inTurn(
+    /// Runs one transaction of the start when this process has the write lock.
+    static func withWriteLock(
         _ connection: SQLiteConnection, _ locks: LogLocks, _ options: EmbeddedLogOptions,
         _ body: () throws(LogError) -> Void
     ) throws(LogError) {
-        guard locks.takeTurn(atMost: options.openingMilliseconds) else {
+        guard locks.takeWriteLock(atMost: options.openingMilliseconds) else {
             throw LogError(.busy, "the log's write lock is not free (pid \(locks.holder.map { "\($0)" } ?? "unknown"))")
         }
-        defer { locks.endTurn() }
+        defer { locks.releaseWriteLock() }
         try connection.execute("BEGIN IMMEDIATE")
         do throws(LogError) {
             try body()

@@ -30,8 +30,8 @@ final class LogLocks: @unchecked Sendable {
     private static let placesOffset = 64
     private static let bytes = placesOffset + placesMax * 8
     /// How long a turn stays reserved for the next in the queue.
-    private static let patience = Duration.milliseconds(5)
-    /// A process that dies rings no bell, so the others check again after this time.
+    private static let timeout = Duration.milliseconds(5)
+    /// A process that dies notifies no signal, so the others check again after this time.
     private static let lookMilliseconds: Int32 = 20
     /// The locked bytes are beyond the file's end.
     private static let lockOffset: Int64 = 1 << 20
@@ -42,7 +42,7 @@ final class LogLocks: @unchecked Sendable {
     private let memory: UnsafeMutableRawPointer
     private let place: Int?
 
-    init(path: String, takesTurns: Bool = true) throws(LogError) {
+    init(path: String, takesWriteLock: Bool = true) throws(LogError) {
         self.path = path
         descriptor = Glibc.open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard descriptor >= 0 else { throw Self.failure(path, errno) }
@@ -57,7 +57,7 @@ final class LogLocks: @unchecked Sendable {
             throw Self.failure(path, reason)
         }
         memory = mapped
-        place = (0..<(takesTurns ? Self.placesMax : 0)).first { [descriptor] place in
+        place = (0..<(takesWriteLock ? Self.placesMax : 0)).first { [descriptor] place in
             Self.change(descriptor, Self.placeLocks + Int64(place), F_WRLCK)
         }
         setTicket(0)
@@ -78,8 +78,8 @@ final class LogLocks: @unchecked Sendable {
 
     /// The process that is committing.
     private var holderWord: UnsafeMutablePointer<Atomic<UInt32>> { bind(20) }
-    /// Rings when a lock is released.
-    private var bell: UnsafeMutablePointer<Atomic<UInt32>> { bind(16) }
+    /// Notified when a lock is released.
+    private var signal: UnsafeMutablePointer<Atomic<UInt32>> { bind(16) }
 
     private func bind(_ offset: Int) -> UnsafeMutablePointer<Atomic<UInt32>> {
         (memory + offset).assumingMemoryBound(to: Atomic<UInt32>.self)
@@ -149,17 +149,17 @@ final class LogLocks: @unchecked Sendable {
     func lock(_ lock: Lock, shared: Bool = false, atMost milliseconds: Int) -> Bool {
         let deadline = ContinuousClock.now + .milliseconds(milliseconds)
         while true {
-            let rung = bell.pointee.load(ordering: .sequentiallyConsistent)
+            let notifications = signal.pointee.load(ordering: .sequentiallyConsistent)
             if tryLock(lock, shared: shared) { return true }
             guard ContinuousClock.now < deadline else { return false }
-            futex_wait(UnsafeRawPointer(bell), rung, Self.lookMilliseconds)
+            futex_wait(UnsafeRawPointer(signal), notifications, Self.lookMilliseconds)
         }
     }
 
     func unlock(_ lock: Lock) {
         _ = Self.change(descriptor, Self.lockOffset + lock.rawValue, F_UNLCK)
-        bell.pointee.add(1, ordering: .sequentiallyConsistent)
-        futex_wake_all(UnsafeRawPointer(bell))
+        signal.pointee.add(1, ordering: .sequentiallyConsistent)
+        futex_wake_all(UnsafeRawPointer(signal))
     }
 
     func isFree(_ lock: Lock) -> Bool { isFree(byte: Self.lockOffset + lock.rawValue) }
@@ -186,36 +186,38 @@ final class LogLocks: @unchecked Sendable {
     // MARK: turns
 
     /// Waits for this thread's turn to commit. Returns false if it does not come in time.
-    func takeTurn(atMost milliseconds: Int) -> Bool {
+    func takeWriteLock(atMost milliseconds: Int) -> Bool {
         let deadline = ContinuousClock.now + .milliseconds(milliseconds)
         let ticket = word(8).pointee.add(1, ordering: .sequentiallyConsistent).newValue
         defer { setTicket(0) }
-        var idle: (place: Int, ticket: UInt64, rung: UInt32, since: ContinuousClock.Instant)?
+        var idle: (place: Int, ticket: UInt64, notifications: UInt32, since: ContinuousClock.Instant)?
         while true {
             // Set it again each time, because a process that is passed over loses its ticket.
             setTicket(ticket)
-            let rung = bell.pointee.load(ordering: .sequentiallyConsistent)
+            let notifications = signal.pointee.load(ordering: .sequentiallyConsistent)
             if let next = firstWaiting(before: ticket) {
                 if !isFree(.commit) {
                     idle = nil
-                } else if let seen = idle, seen.place == next.place, seen.ticket == next.ticket, seen.rung == rung {
-                    if ContinuousClock.now - seen.since >= Self.patience {
+                } else if let seen = idle, seen.place == next.place, seen.ticket == next.ticket,
+                    seen.notifications == notifications
+                {
+                    if ContinuousClock.now - seen.since >= Self.timeout {
                         passOver(next)
                         continue
                     }
                 } else {
-                    idle = (next.place, next.ticket, rung, .now)
+                    idle = (next.place, next.ticket, notifications, .now)
                 }
             } else if tryLock(.commit) {
                 holderWord.pointee.store(UInt32(bitPattern: getpid()), ordering: .sequentiallyConsistent)
                 return true
             }
             guard ContinuousClock.now < deadline else { return false }
-            futex_wait(UnsafeRawPointer(bell), rung, idle == nil ? Self.lookMilliseconds : 1)
+            futex_wait(UnsafeRawPointer(signal), notifications, idle == nil ? Self.lookMilliseconds : 1)
         }
     }
 
-    func endTurn() {
+    func releaseWriteLock() {
         holderWord.pointee.store(0, ordering: .sequentiallyConsistent)
         unlock(.commit)
     }

@@ -14,7 +14,7 @@ final class LogScan {
 
     /// A row of `batches`.
     struct Batch {
-        var place: BatchCodec.Place
+        var place: BatchCodec.Location
         var content: [UInt8]
     }
 
@@ -115,7 +115,7 @@ final class LogScan {
 
     /// Of the columns `first, count, append_time, content`. A raw batch comes as it will be once it is folded.
     func batch(_ row: borrowing SQLiteRow, topic: Int64, partition: Int64) throws(LogError) -> Batch {
-        let place = BatchCodec.Place(
+        let place = BatchCodec.Location(
             topic: topic, partition: partition, firstOffset: row.integer(0), count: row.integer(1),
             appendTime: row.integer(2))
         let folded: [UInt8]? = try row.withBlob(3) { RawBatch($0, place) }?.folded(beside: connection.path)

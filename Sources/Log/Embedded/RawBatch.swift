@@ -11,10 +11,10 @@ struct RawBatch {
     static let stubBytes: Int = 26
 
     let stub: [UInt8]
-    let place: BatchCodec.Place
+    let place: BatchCodec.Location
 
     /// nil if the blob is no stub, or a damaged one.
-    init?(_ blob: UnsafeRawBufferPointer, _ place: BatchCodec.Place) {
+    init?(_ blob: UnsafeRawBufferPointer, _ place: BatchCodec.Location) {
         guard blob.count == Self.stubBytes, blob[0] == 1, blob[1] == 2,
             blob.loadUnaligned(fromByteOffset: 2, as: UInt64.self) == BatchCodec.hash(blob, place)
         else { return nil }
@@ -70,7 +70,7 @@ extension RawBatch {
             WHERE topic = ? AND partition = ? AND first = ? AND length(content) = \(stubBytes)
             """, key.prefix(3).map(SQLiteValue.integer)
         ) { row throws(LogError) in
-            let place = BatchCodec.Place(
+            let place = BatchCodec.Location(
                 topic: key[0], partition: key[1], firstOffset: key[2], count: row.integer(0), appendTime: row.integer(1)
             )
             found = row.withBlob(2) { RawBatch($0, place) }

@@ -8,7 +8,7 @@ struct Salvage {
     /// Runs one transaction.
     let transaction: (() throws(LogError) -> Void) throws(LogError) -> Void
 
-    /// The most records that may be lost in one piece. If there are more, the partition's own row is damaged.
+    /// The most records that may be lost in one chunk. If there are more, the partition's own row is damaged.
     private static let lostMax: Int64 = 100_000_000
     private static let batchMax: Int64 = 100_000
 
@@ -38,7 +38,7 @@ struct Salvage {
         do throws(LogError) {
             try transaction { () throws(LogError) in try connection.run("REINDEX batches") }
             let found = try damages()
-            for damage in found { try mend(damage) }
+            for damage in found { try repair(damage) }
             // Pages whose free space is damaged are written again.
             if try !isSound() { try connection.run("VACUUM") }
             guard try damages().isEmpty, try isSound() else {
@@ -92,7 +92,7 @@ struct Salvage {
         return damage
     }
 
-    private func mend(_ damage: Damage) throws(LogError) {
+    private func repair(_ damage: Damage) throws(LogError) {
         let partition = damage.partition
         guard !partition.name.topic.hasPrefix(LogCopy.ownPrefix),
             damage.gaps.allSatisfy({ $0.offsets.count <= Self.lostMax })
@@ -112,7 +112,7 @@ struct Salvage {
         while first < gap.offsets.upperBound {
             let count = min(Self.batchMax, gap.offsets.upperBound - first)
             let lengths = [RecordSet.Lengths](repeating: .init(key: -1, value: -1), count: Int(count))
-            let place = BatchCodec.Place(
+            let place = BatchCodec.Location(
                 topic: partition.topic, partition: Int64(partition.name.partition), firstOffset: first, count: count,
                 appendTime: gap.appendTime)
             var content = BatchCodec.encode(RecordSet(bytes: [], lengths: lengths))

@@ -151,7 +151,7 @@ enum Schema {
             WHERE topic = ? AND partition = ? AND first >= ? ORDER BY first
             """, key + [.integer(start)]
         ) { row throws(LogError) in
-            let place = BatchCodec.Place(
+            let place = BatchCodec.Location(
                 topic: topic.id, partition: Int64(partition.partition), firstOffset: row.integer(0),
                 count: row.integer(1), appendTime: row.integer(2))
             guard place.firstOffset == expected else {
@@ -175,7 +175,7 @@ enum Schema {
 
     /// The records of a row. nil if a content of its size is not wanted.
     private static func stored(
-        _ id: Int64, _ place: BatchCodec.Place, of partition: TopicPartition, if isWanted: (Int) -> Bool,
+        _ id: Int64, _ place: BatchCodec.Location, of partition: TopicPartition, if isWanted: (Int) -> Bool,
         _ connection: SQLiteConnection
     ) throws(LogError) -> RecordSet? {
         var (records, isTooLarge): (RecordSet?, Bool) = (nil, false)
@@ -198,7 +198,8 @@ enum Schema {
         EmbeddedLog.loss("\(partition): offsets \(offset) to \(end - 1) are missing", connection.path)
     }
 
-    static func replace(_ place: BatchCodec.Place, by content: [UInt8], _ connection: SQLiteConnection) throws(LogError)
+    static func replace(_ place: BatchCodec.Location, by content: [UInt8], _ connection: SQLiteConnection)
+        throws(LogError)
     {
         try connection.run(
             "UPDATE batches SET size = ?, content = ? WHERE topic = ? AND partition = ? AND first = ? AND count = ?",
@@ -208,7 +209,7 @@ enum Schema {
             ])
     }
 
-    static func insert(_ place: BatchCodec.Place, _ content: [UInt8], _ connection: SQLiteConnection)
+    static func insert(_ place: BatchCodec.Location, _ content: [UInt8], _ connection: SQLiteConnection)
         throws(LogError)
     {
         try connection.run(
@@ -329,7 +330,7 @@ struct AppendTransaction {
     func run(
         _ blobs: [(append: PartitionAppend, blob: UnsealedBlob)], _ idempotency: Idempotency?, _ writer: String,
         _ epoch: Int64
-    ) throws(LogError) -> (result: AppendResult, places: [BatchCodec.Place]) {
+    ) throws(LogError) -> (result: AppendResult, places: [BatchCodec.Location]) {
         // A writer that was forgotten has no row.
         let newest: Int64 = try Schema.epoch(of: writer, connection) ?? epoch
         guard newest == epoch else {
@@ -352,7 +353,7 @@ struct AppendTransaction {
                 [.integer(topic.id), .integer(Int64(append.partition.partition))]
             ) { row throws(LogError) in appendTime = max(appendTime, row.integer(0)) }
         }
-        var places: [BatchCodec.Place] = []
+        var places: [BatchCodec.Location] = []
         for (append, blob) in blobs {
             guard let topic = topics[append.partition.topic] else { continue }
             places.append(try insert(append, blob, topic, appendTime))
@@ -375,7 +376,7 @@ struct AppendTransaction {
 
     /// Returns where the batch is. An append without records uses no offset and no row.
     private func insert(_ append: PartitionAppend, _ blob: UnsealedBlob, _ topic: Schema.Topic, _ time: Int64)
-        throws(LogError) -> BatchCodec.Place
+        throws(LogError) -> BatchCodec.Location
     {
         let key: [SQLiteValue] = [.integer(topic.id), .integer(Int64(append.partition.partition))]
         var (earliest, first): (Int64, Int64) = (0, 0)
@@ -383,7 +384,7 @@ struct AppendTransaction {
             row throws(LogError) in (earliest, first) = (row.integer(0), row.integer(1))
         }
         let count = Int64(append.count)
-        let place = BatchCodec.Place(
+        let place = BatchCodec.Location(
             topic: topic.id, partition: Int64(append.partition.partition), firstOffset: first, count: count,
             appendTime: time)
         guard count > 0 else { return place }

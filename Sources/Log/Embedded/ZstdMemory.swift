@@ -1,7 +1,7 @@
 internal import CZstd
 internal import Synchronization
 
-/// zstd's working memory, kept from batch to batch: the system clears each new piece, which costs more than a small
+/// zstd's working memory, kept from batch to batch: the system clears each new chunk, which costs more than a small
 /// batch itself.
 final class ZstdMemory: Sendable {
     static let compressing = ZstdMemory({ ZSTD_createCCtx() }, { ZSTD_freeCCtx($0) })

@@ -4,7 +4,7 @@ internal import CRdkafka
 /// calls.
 extension KafkaConsumer {
     /// Kafka confirms a change of topics before its brokers have heard of it. Busy ones take seconds.
-    private static let changePatience = Duration.seconds(15)
+    private static let changeTimeout = Duration.seconds(15)
 
     static let uncleanElections: String = "unclean.leader.election.enable"
 
@@ -30,7 +30,7 @@ extension KafkaConsumer {
 
     /// Waits until all partitions of a topic have a leader that answers, or until the topic is gone.
     package func wait(for topic: String, isThere: Bool) async throws(LogError) {
-        let deadline = ContinuousClock.now + Self.changePatience
+        let deadline = ContinuousClock.now + Self.changeTimeout
         var reason = "Kafka: the brokers have not \(isThere ? "made" : "deleted") the topic \(topic) yet"
         while .now < deadline {
             do throws(LogError) {

@@ -15,10 +15,10 @@ package final class KafkaConsumer: Sendable {
     private let calls: LogThread<@Sendable () -> Void>
     /// Further threads, for calls that may overtake others.
     private let sideCalls: [LogThread<@Sendable () -> Void>]
-    let arrival = KafkaBell()
+    let arrival = KafkaSignal()
     private let fetching = Mutex<(wait: Duration, gathers: Bool)?>(nil)
     private let nextSide = Atomic<Int>(0)
-    private let bells = Mutex<(bells: [ObjectIdentifier: KafkaBell], isClosed: Bool)>(([:], false))
+    private let signals = Mutex<(signals: [ObjectIdentifier: KafkaSignal], isClosed: Bool)>(([:], false))
 
     /// How many calls may wait for that thread.
     private static let callsMax = 1024
@@ -84,14 +84,14 @@ package final class KafkaConsumer: Sendable {
         }
     }
 
-    /// Waits until one of its cursors may have news. Only one task may wait.
+    /// Waits until one of its cursors may have updates. Only one task may wait.
     package func waitForArrival(atMost limit: Duration) async { await arrival.wait(until: .now + limit) }
 
     /// Creates a place in a partition to read from.
     package func cursor(_ topic: String, _ partition: Int, from offset: Int64) async throws(LogError) -> KafkaCursor {
         let cursor = KafkaCursor(consumer: self, topic: topic, partition: partition, from: offset)
-        let isOpen = bells.withLock { state in
-            if !state.isClosed { state.bells[ObjectIdentifier(cursor.bell)] = cursor.bell }
+        let isOpen = signals.withLock { state in
+            if !state.isClosed { state.signals[ObjectIdentifier(cursor.signal)] = cursor.signal }
             return !state.isClosed
         }
         guard isOpen else { throw LogError(.closed, "the Kafka consumer is closed") }
@@ -109,7 +109,7 @@ package final class KafkaConsumer: Sendable {
         }
     }
 
-    func forget(_ bell: KafkaBell) { bells.withLock { $0.bells[ObjectIdentifier(bell)] = nil } }
+    func forget(_ signal: KafkaSignal) { signals.withLock { $0.signals[ObjectIdentifier(signal)] = nil } }
 
     /// Where in a partition to look.
     package enum Position: Sendable, Hashable {
@@ -134,7 +134,7 @@ package final class KafkaConsumer: Sendable {
         -> [TopicPartition: Int64]
     {
         guard !partitions.isEmpty else { return [:] }
-        let deadline = ContinuousClock.now + Self.newTopicPatience
+        let deadline = ContinuousClock.now + Self.newTopicTimeout
         while true {
             do throws(LogError) {
                 return try await call(inOrder: inOrder) { () throws(LogError) in
@@ -195,11 +195,11 @@ package final class KafkaConsumer: Sendable {
     }
 
     /// How long a new topic or leader may be unknown to some brokers.
-    static let newTopicPatience = Duration.seconds(1)
+    static let newTopicTimeout = Duration.seconds(1)
 
     /// The number of partitions of a topic. nil if no broker has heard of it for a while.
     package func partitionCount(of topic: String) async throws(LogError) -> Int? {
-        let deadline = ContinuousClock.now + Self.newTopicPatience
+        let deadline = ContinuousClock.now + Self.newTopicTimeout
         while true {
             if let count = try await partitionCounts(of: topic)[topic] { return count }
             guard .now < deadline else { return nil }
@@ -246,11 +246,11 @@ package final class KafkaConsumer: Sendable {
 
     /// Ends all waits and the threads.
     package func close() async {
-        let bells = bells.withLock { state in
+        let signals = signals.withLock { state in
             state.isClosed = true
-            return state.bells.values.map { $0 }
+            return state.signals.values.map { $0 }
         }
-        for bell in bells { bell.ring() }
+        for signal in signals { signal.notify() }
         for thread in sideCalls + [calls] { await thread.close() }
     }
 
@@ -286,5 +286,5 @@ package final class KafkaConsumer: Sendable {
         return try result.get()
     }
 
-    var isClosed: Bool { bells.withLock { $0.isClosed } }
+    var isClosed: Bool { signals.withLock { $0.isClosed } }
 }

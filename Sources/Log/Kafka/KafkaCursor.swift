@@ -11,12 +11,12 @@ package final class KafkaCursor: @unchecked Sendable {
     /// Whether the last news from the broker was that the partition has no more records.
     package private(set) var isCaughtUp: Bool = false
     /// The last record that was taken.
-    package private(set) var landmark: KafkaLandmark?
+    package private(set) var sentinel: KafkaSentinel?
     /// The broker that sent it.
     package private(set) var broker: Int32?
     /// The offset from which a new leader has lost records that this had read.
     private(set) var truncation: Int64?
-    let bell: KafkaBell
+    let signal: KafkaSignal
     private let consumer: KafkaConsumer
     private var handle: OpaquePointer?
     private var queue: OpaquePointer?
@@ -33,7 +33,7 @@ package final class KafkaCursor: @unchecked Sendable {
 
     init(consumer: KafkaConsumer, topic: String, partition: Int, from offset: Int64) {
         self.consumer = consumer
-        bell = KafkaBell(with: consumer.arrival)
+        signal = KafkaSignal(with: consumer.arrival)
         self.topic = topic
         self.partition = partition
         position = offset
@@ -60,8 +60,8 @@ package final class KafkaCursor: @unchecked Sendable {
         (self.handle, self.queue) = (handle, queue)
         rd_kafka_queue_cb_event_enable(
             queue,
-            { _, bell in if let bell { Unmanaged<KafkaBell>.fromOpaque(bell).takeUnretainedValue().ring() } },
-            Unmanaged.passUnretained(bell).toOpaque())
+            { _, signal in if let signal { Unmanaged<KafkaSignal>.fromOpaque(signal).takeUnretainedValue().notify() } },
+            Unmanaged.passUnretained(signal).toOpaque())
         formerPosition = libraryPosition
         guard rd_kafka_consume_start_queue(handle, Int32(partition), position, queue) == 0 else {
             let error = rd_kafka_last_error()
@@ -71,13 +71,13 @@ package final class KafkaCursor: @unchecked Sendable {
     }
 
     /// Goes on behind a record, once the leader has said that it has that one. This may wait for librdkafka's threads.
-    func seek(behind landmark: KafkaLandmark) throws(LogError) {
+    func seek(behind sentinel: KafkaSentinel) throws(LogError) {
         let list = rd_kafka_topic_partition_list_new(1)
         defer { rd_kafka_topic_partition_list_destroy(list) }
         let place = rd_kafka_topic_partition_list_add(list, topic, Int32(partition))
-        position = landmark.offset + 1
+        position = sentinel.offset + 1
         place?.pointee.offset = position
-        KafkaLibrary.setEpoch?(place, landmark.epoch)
+        KafkaLibrary.setEpoch?(place, sentinel.epoch)
         var code = RD_KAFKA_RESP_ERR_NO_ERROR
         if let failure = rd_kafka_seek_partitions(consumer.client.pointer, list, KafkaConsumer.answerMilliseconds) {
             code = rd_kafka_error_code(failure)
@@ -93,18 +93,18 @@ package final class KafkaCursor: @unchecked Sendable {
     var isBehind: Bool { queue.map { rd_kafka_queue_length($0) > 1 } ?? false }
 
     /// Whether anything has come that was not taken.
-    package var hasNews: Bool { failure != nil || queue.map { rd_kafka_queue_length($0) > 0 } == true }
+    package var hasUpdates: Bool { failure != nil || queue.map { rd_kafka_queue_length($0) > 0 } == true }
 
     /// This may wait for librdkafka's threads.
     func stop() {
-        consumer.forget(bell)
+        consumer.forget(signal)
         guard let handle else { return }
         rd_kafka_consume_stop(handle, Int32(partition))
         release()
     }
 
     private func release() {
-        // librdkafka holds its lock while it calls the bell, so no such call is running after this.
+        // librdkafka holds its lock while it notifies the signal, so no such call is running after this.
         if let queue {
             rd_kafka_queue_cb_event_enable(queue, nil, nil)
             rd_kafka_queue_destroy(queue)
@@ -136,7 +136,7 @@ package final class KafkaCursor: @unchecked Sendable {
             // Nobody wakes callers of a closed consumer.
             guard !consumer.isClosed else { throw LogError(.closed, "the Kafka consumer is closed") }
             if Task.isCancelled || ContinuousClock.now >= deadline { return .nothing }
-            await bell.wait(until: deadline)
+            await signal.wait(until: deadline)
         }
     }
 
@@ -155,7 +155,7 @@ package final class KafkaCursor: @unchecked Sendable {
                 guard taken > 0 else { break }
                 var payload = 0
                 if let last = messages[..<taken].last(where: { $0?.pointee.err == RD_KAFKA_RESP_ERR_NO_ERROR }) ?? nil {
-                    (landmark, broker) = (KafkaLandmark(last), rd_kafka_message_broker_id(last))
+                    (sentinel, broker) = (KafkaSentinel(last), rd_kafka_message_broker_id(last))
                 }
                 for index in 0..<taken {
                     guard let message = messages[index] else { continue }

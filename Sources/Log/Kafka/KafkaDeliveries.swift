@@ -44,7 +44,7 @@ package struct KafkaEnvelope: Sendable {
 }
 
 /// Where the records of an append are. Records of other writers may be between them.
-package struct KafkaPlaces: Sendable, Equatable {
+package struct KafkaAppendOffsets: Sendable, Equatable {
     /// The records as runs of consecutive offsets. Empty if keys chose the partitions.
     package var runs: [OffsetRun] = []
     /// The last record's time, in microseconds since 1970.
@@ -61,7 +61,7 @@ package struct KafkaPlaces: Sendable, Equatable {
 // SAFETY: librdkafka calls back only within `rd_kafka_flush` and `rd_kafka_poll`, on the producer's one thread.
 final class KafkaDeliveries: @unchecked Sendable {
     /// Indexed by the number of the append.
-    @exclusivity(unchecked) private(set) var places: [KafkaPlaces] = []
+    @exclusivity(unchecked) private(set) var places: [KafkaAppendOffsets] = []
     private(set) var failures: [Int: rd_kafka_resp_err_t] = [:]
     /// Whether a failed record may have been written anyway.
     private(set) var isIndefinite = false
@@ -69,7 +69,7 @@ final class KafkaDeliveries: @unchecked Sendable {
     @exclusivity(unchecked) private var missing: [Int] = []
 
     func begin(_ appends: [KafkaAppend]) {
-        places = Array(repeating: KafkaPlaces(), count: appends.count)
+        places = Array(repeating: KafkaAppendOffsets(), count: appends.count)
         missing = appends.map(\.count)
         failures = [:]
         isIndefinite = false

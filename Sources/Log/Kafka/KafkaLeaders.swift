@@ -52,7 +52,7 @@ extension KafkaConsumer {
     }
 
     func confirmedState(of topic: String, _ partitions: [Int]) async throws(LogError) -> KafkaTopicState {
-        let deadline = ContinuousClock.now + Self.newTopicPatience
+        let deadline = ContinuousClock.now + Self.newTopicTimeout
         while true {
             // This also tells librdkafka of new leaders.
             guard try await partitionCount(of: topic) != nil else {

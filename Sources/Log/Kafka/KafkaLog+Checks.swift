@@ -4,9 +4,9 @@ extension KafkaLog {
     private static let retentionSettings: [String] = ["cleanup.policy", "retention.ms", "retention.bytes"]
 
     package func checkKeepsRecords(topics names: [String]) async throws(LogError) {
-        let existing: [String: Int] = try await asker.partitionCounts()
+        let existing: [String: Int] = try await metadataClient.partitionCounts()
         let found: [String] = names.filter { existing[prefix + $0] != nil }
-        let all: [String: [String: String]] = try await asker.configurations(of: found.map { prefix + $0 })
+        let all: [String: [String: String]] = try await metadataClient.configurations(of: found.map { prefix + $0 })
         for name in found {
             let needed: String = Self.retentionSettings.map { "\($0)=\(Self.created[$0] ?? "")" }.joined(
                 separator: ", ")
@@ -32,10 +32,10 @@ extension KafkaLog {
     }
 
     package func dangers(to partitions: [String: Int]) async throws(LogError) -> [String] {
-        let (brokers, topics) = try await asker.layout()
+        let (brokers, topics) = try await metadataClient.layout()
         let names: [String] =
             topics.keys.filter { $0.hasPrefix(prefix + Self.ownPrefix) } + partitions.keys.map { prefix + $0 }
-        let all: [String: [String: String]] = try await asker.configurations(of: names)
+        let all: [String: [String: String]] = try await metadataClient.configurations(of: names)
         var found: [String: [String]] = [:]
         for full in names.sorted() {
             guard let (count, copies) = topics[full] else { continue }
@@ -68,21 +68,22 @@ extension LogLocation {
     /// - Throws: if no broker answers.
     package func tryBrokers() async throws(LogError) -> [String] {
         guard case .kafka(let settings, let prefix, let given) = self else { return [] }
-        let asker: KafkaConsumer = try .asker(settings)
+        let metadataClient: KafkaConsumer = try .metadataClient(settings)
         let partition = TopicPartition("\(prefix).\(KafkaLog.ownPrefix)check.\(KafkaRegistrations.token())", 0)
-        let usual: Int? = try await asker.usualReplicas(beside: partition.topic)
+        let usual: Int? = try await metadataClient.usualReplicas(beside: partition.topic)
         var lacks: [String] = []
         func attempt(_ need: String, _ step: () async throws -> Void) async {
             do { try await step() } catch { lacks.append("\(need): \((error as? LogError)?.message ?? "\(error)")") }
         }
         await attempt("creating topics that keep their records (Create)") {
-            try await asker.createTopic(
+            try await metadataClient.createTopic(
                 partition.topic, partitions: 1, replicas: given ?? usual, configuration: KafkaLog.created)
         }
         guard lacks.isEmpty else { return lacks }
-        await attempt("a prefix of its own") { try await asker.checkOverlap(of: prefix + ".") }
+        await attempt("a prefix of its own") { try await metadataClient.checkOverlap(of: prefix + ".") }
         await attempt("the settings of topics (DescribeConfigs)") {
-            let found: [String: String] = try await asker.configurations(of: [partition.topic])[partition.topic] ?? [:]
+            let found: [String: String] =
+                try await metadataClient.configurations(of: [partition.topic])[partition.topic] ?? [:]
             if found[KafkaConsumer.uncleanElections] == "true" {
                 throw LogError(.storage, "\(KafkaConsumer.uncleanElections) is true, which can lose records")
             }
@@ -97,17 +98,17 @@ extension LogLocation {
             try await producer.fence()
             _ = try await producer.append([KafkaAppend(topic: partition.topic, partition: 0, records: records)])
             await producer.close()
-            _ = try await asker.landmarks(from: [partition: 0])
+            _ = try await metadataClient.sentinels(from: [partition: 0])
         }
-        await attempt("deleting records (Delete)") { try await asker.deleteRecords([partition: 0]) }
-        await attempt("deleting topics (Delete)") { try await asker.deleteTopic(partition.topic) }
+        await attempt("deleting records (Delete)") { try await metadataClient.deleteRecords([partition: 0]) }
+        await attempt("deleting topics (Delete)") { try await metadataClient.deleteTopic(partition.topic) }
         await attempt("compacted topics") {
-            try await asker.createTopic(
+            try await metadataClient.createTopic(
                 partition.topic + "c", partitions: 1, replicas: given ?? usual,
                 configuration: ["cleanup.policy": "compact"])
-            try await asker.deleteTopic(partition.topic + "c")
+            try await metadataClient.deleteTopic(partition.topic + "c")
         }
-        await asker.close()
+        await metadataClient.close()
         return lacks
     }
 }

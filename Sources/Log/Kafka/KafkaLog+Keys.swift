@@ -9,7 +9,7 @@ extension KafkaLog {
     /// committed.
     func claim(
         _ idempotency: Idempotency, count: Int
-    ) -> (append: KafkaAppend, following: @Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend]) {
+    ) -> (append: KafkaAppend, following: @Sendable ([KafkaAppendOffsets]) throws(LogError) -> [KafkaAppend]) {
         let (tail, topic, now) = (tail, kafka(Self.answers).topic, options.now())
         let text = KafkaKeys.text(idempotency.topic, idempotency.key)
         let key = KafkaKeys.Key(topic: idempotency.topic, key: idempotency.key)
@@ -41,7 +41,9 @@ extension KafkaLog {
         var records: RecordSet = RecordSet()
         records.append(key: Array(topic.utf8), value: KafkaKeys.deletion)
         let keys: String = kafka(Self.answers).topic
-        let places: [KafkaPlaces] = try await plain.append([KafkaAppend(topic: keys, partition: 0, records: records)])
+        let places: [KafkaAppendOffsets] = try await plain.append([
+            KafkaAppend(topic: keys, partition: 0, records: records)
+        ])
         try await tail.reach(keys, places[0].end)
     }
 

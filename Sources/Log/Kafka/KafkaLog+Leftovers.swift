@@ -4,7 +4,7 @@ extension KafkaLog {
 
     package func reasonToKeep(topic name: String) async throws(LogError) -> String? {
         guard !name.hasPrefix(Self.ownPrefix), try await tableTopics(named: name).isEmpty,
-            try await asker.partitionCounts()[prefix + name] != nil
+            try await metadataClient.partitionCounts()[prefix + name] != nil
         else { return nil }
         return "Dataprism has not made the Kafka topic \(prefix + name), so it deletes none of its records. "
             + "Choose another one with topic = '…', or hand it over with ADOPT TOPIC \"\(name)\""
@@ -14,10 +14,10 @@ extension KafkaLog {
     func tableTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
         let known: [String: String] = try await completeRegister()
         var own: [TopicDescription] = []
-        for (full, count) in try await asker.partitionCounts().sorted(by: <) where full.hasPrefix(prefix) {
+        for (full, count) in try await metadataClient.partitionCounts().sorted(by: <) where full.hasPrefix(prefix) {
             let name = String(full.dropFirst(prefix.count))
             guard wanted ?? name == name, let id: String = known["own " + name] else { continue }
-            let found: String? = id == KafkaRegister.unknownID ? nil : try await asker.state(of: full)?.id
+            let found: String? = id == KafkaRegister.unknownID ? nil : try await metadataClient.state(of: full)?.id
             let isOwn: Bool =
                 if id == KafkaRegister.anyID { true } else if let found { found == id } else {
                     try await !likelyTopics(named: name).isEmpty
@@ -32,7 +32,7 @@ extension KafkaLog {
     func completeRegister() async throws(LogError) -> [String: String] {
         let known: [String: String] = try await registered()
         guard known["complete"] == nil else { return known }
-        if try await !asker.partitionCounts(of: kafka(QuickRecord.epochs).topic).isEmpty {
+        if try await !metadataClient.partitionCounts(of: kafka(QuickRecord.epochs).topic).isEmpty {
             for topic in try await likelyTopics(named: nil) { try await own(topic.name) }
         }
         try await register([("complete", "")])
@@ -41,14 +41,14 @@ extension KafkaLog {
 
     /// Those with the prefix and the settings that the log gives, unless a log with a longer prefix can have made them.
     private func likelyTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
-        let counts: [String: Int] = try await asker.partitionCounts()
+        let counts: [String: Int] = try await metadataClient.partitionCounts()
 
-        let others: [String] = try await asker.prefixes(overlapping: prefix).filter { $0.hasPrefix(prefix) }
+        let others: [String] = try await metadataClient.prefixes(overlapping: prefix).filter { $0.hasPrefix(prefix) }
         let names: [String] = counts.keys.filter { name in
             name.hasPrefix(prefix) && !name.hasPrefix(prefix + Self.ownPrefix)
                 && !others.contains(where: name.hasPrefix) && wanted.map { prefix + $0 == name } != false
         }.sorted()
-        let settings: [String: [String: String]] = try await asker.configurations(of: names)
+        let settings: [String: [String: String]] = try await metadataClient.configurations(of: names)
         return names.filter { name in Self.created.allSatisfy { settings[name]?[$0.key] == $0.value } }.map {
             TopicDescription(
                 name: String($0.dropFirst(prefix.count)), configuration: TopicConfiguration(partitions: counts[$0] ?? 0)
@@ -72,7 +72,7 @@ extension KafkaLog {
 
     /// It is empty if the brokers or librdkafka know no ids of topics.
     package func identity(ofTopic name: String) async throws(LogError) -> String? {
-        try await asker.state(of: prefix + name).map { $0.id ?? "" }
+        try await metadataClient.state(of: prefix + name).map { $0.id ?? "" }
     }
 
     package func deleteTopic(_ name: String, identity: String) async throws(LogError) {

@@ -22,10 +22,10 @@ extension KafkaConsumer {
 extension KafkaLog {
     package func checkUnshared(topic name: String) async throws(LogError) {
         let full: String = prefix + name
-        let others: [String] = try await asker.prefixes(overlapping: prefix)
+        let others: [String] = try await metadataClient.prefixes(overlapping: prefix)
         guard let other: String = others.last(where: { full.hasPrefix($0) }) else { return }
         // An unused name belongs to the log with the longer prefix.
-        if other.count < prefix.count, try await asker.partitionCounts(of: full).isEmpty { return }
+        if other.count < prefix.count, try await metadataClient.partitionCounts(of: full).isEmpty { return }
         guard try await tableTopics(named: name).isEmpty else { return }
         throw LogError(
             .nameInvalid,

@@ -15,7 +15,8 @@ extension KafkaLog {
     /// Fails if others have deleted the topic and made it again since tables began to read it. The new records would have
     /// offsets that epochs have covered already.
     func checkIsSame(_ name: String) async throws(LogError) {
-        guard !name.hasPrefix(Self.ownPrefix), let state: KafkaTopicState = try await asker.state(of: prefix + name),
+        guard !name.hasPrefix(Self.ownPrefix),
+            let state: KafkaTopicState = try await metadataClient.state(of: prefix + name),
             state.id != nil, let registerID: String = try await registerID()
         else { return }
         func entry(_ id: String?) -> String { "\(registerID) \(id ?? "")" }
@@ -24,7 +25,7 @@ extension KafkaLog {
         let read: String? = known["read " + name]
         guard read != entry(state.id) else { return }
         // One broker alone may still know the former topic.
-        let id: String? = try await asker.confirmedState(of: prefix + name, Array(state.partitions.keys)).id
+        let id: String? = try await metadataClient.confirmedState(of: prefix + name, Array(state.partitions.keys)).id
         guard read != entry(id) else { return }
         // In a mirror of the whole log, all topics have other ids, and so has the register.
         if read?.hasPrefix(registerID + " ") == true, known["own " + name] != id {
@@ -37,7 +38,7 @@ extension KafkaLog {
 
     private func registerID() async throws(LogError) -> String? {
         if let id: String = register.withLock({ $0.id }) { return id }
-        let id: String? = try await asker.state(of: prefix + KafkaRegister.topic)?.id
+        let id: String? = try await metadataClient.state(of: prefix + KafkaRegister.topic)?.id
         register.withLock { $0.id = id }
         return id
     }
@@ -51,7 +52,8 @@ extension KafkaLog {
         {
             return
         }
-        let policy: String? = try await asker.configurations(of: [prefix + name])[prefix + name]?["cleanup.policy"]
+        let policy: String? = try await metadataClient.configurations(of: [prefix + name])[prefix + name]?[
+            "cleanup.policy"]
         guard policy?.contains("compact") == true else { return uncompacted.withLock { $0[name] = .now } }
         throw LogError(
             .corrupt,

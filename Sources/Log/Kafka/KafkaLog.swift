@@ -23,7 +23,7 @@ package final class KafkaLog: EventLog {
     let prefix: String
     let options: Options
     /// A consumer that reads no records, so that its requests never wait behind them.
-    let asker: KafkaConsumer
+    let metadataClient: KafkaConsumer
     private let readers: KafkaReaders
     let tail: KafkaTail
     let claims = KafkaClaims()
@@ -33,7 +33,7 @@ package final class KafkaLog: EventLog {
     let epochs: KafkaPlainProducer
     /// The same for the records of sinks' batches.
     let batches: KafkaPlainProducer
-    let news = Mutex(KafkaNews())
+    let endOffsets = Mutex(KafkaEndOffsets())
     let recent = RecentBatches(cutsBatches: true)
     let controlChanges = Atomic<Int64>(0)
     private let known = Mutex(Known())
@@ -52,12 +52,12 @@ package final class KafkaLog: EventLog {
         /// Where this process' last transactions ended, and until when ``bounds(_:)`` waits for them.
         var committed: [TopicPartition: (end: Int64, until: ContinuousClock.Instant)] = [:]
 
-        /// See ``KafkaLog/life(of:)``.
-        var lives: [String: Int] = [:]
-        var lastLife: Int = 0
+        /// See ``KafkaLog/incarnation(of:)``.
+        var incarnations: [String: Int] = [:]
+        var lastIncarnation: Int = 0
 
         mutating func forget(_ topic: String) {
-            lives[topic] = nil
+            incarnations[topic] = nil
             partitionCounts[topic] = nil
             ends = ends.filter { $0.key.topic != topic }
             trimmed = trimmed.filter { $0.key.topic != topic }
@@ -99,7 +99,7 @@ package final class KafkaLog: EventLog {
         self.settings = writing
         self.prefix = prefix.isEmpty ? "" : prefix + "."
         self.options = options
-        asker = try KafkaConsumer(settings, sideThreads: 3)
+        metadataClient = try KafkaConsumer(settings, sideThreads: 3)
         readers = KafkaReaders(settings, aheadBytes: options.readAheadBytes)
         plain = KafkaPlainProducer(writing)
         epochs = KafkaPlainProducer(writing)
@@ -109,9 +109,9 @@ package final class KafkaLog: EventLog {
             writers: self.prefix + Self.writerTopic)
         replicas =
             if let given: Int = options.replicas { given } else {
-                try await asker.usualReplicas(beside: self.prefix + Self.identityTopic)
+                try await metadataClient.usualReplicas(beside: self.prefix + Self.identityTopic)
             }
-        try await asker.checkOverlap(of: self.prefix)
+        try await metadataClient.checkOverlap(of: self.prefix)
         let day = "\(25 * 3_600_000)"
         for (topic, configuration) in [
             (Self.noticeTopic, ["retention.ms": day]),
@@ -120,7 +120,7 @@ package final class KafkaLog: EventLog {
             (KafkaRegister.topic, ["cleanup.policy": "compact"]),
         ] {
             do throws(LogError) {
-                try await asker.createTopic(
+                try await metadataClient.createTopic(
                     self.prefix + topic, partitions: 1, replicas: replicas,
                     configuration: Self.keeping.merging(configuration) { $1 })
             } catch  where error.code == .topicExists {
@@ -128,8 +128,8 @@ package final class KafkaLog: EventLog {
             }
         }
         let followed = [Self.noticeTopic, Self.keyTopic, Self.writerTopic].map { kafka(TopicPartition($0, 0)) }
-        var starts: [TopicPartition: Int64] = try await asker.offsets(followed, at: .earliest)
-        let ends: [TopicPartition: Int64] = try await asker.offsets(followed, at: .end)
+        var starts: [TopicPartition: Int64] = try await metadataClient.offsets(followed, at: .earliest)
+        let ends: [TopicPartition: Int64] = try await metadataClient.offsets(followed, at: .end)
         let keysBegin: Int64 = ends[followed[1]] ?? 0
         starts[followed[0]] = max(starts[followed[0]] ?? 0, (ends[followed[0]] ?? 0) - Self.noticesAtStart)
         let watch = KafkaWatch(self)
@@ -161,17 +161,17 @@ package final class KafkaLog: EventLog {
         uncompacted.withLock { $0[topic] = nil }
         known.withLock { known in
             known.forget(topic)
-            news.withLock { $0.forget(topic) }
+            endOffsets.withLock { $0.forget(topic) }
         }
     }
 
     /// A number that changes when the topic is deleted or made again.
-    func life(of topic: String) -> Int {
+    func incarnation(of topic: String) -> Int {
         known.withLock { known in
-            if let life: Int = known.lives[topic] { return life }
-            known.lastLife += 1
-            known.lives[topic] = known.lastLife
-            return known.lastLife
+            if let incarnation: Int = known.incarnations[topic] { return incarnation }
+            known.lastIncarnation += 1
+            known.incarnations[topic] = known.lastIncarnation
+            return known.lastIncarnation
         }
     }
 
@@ -191,7 +191,9 @@ package final class KafkaLog: EventLog {
     /// Ends wait a moment for a commit to show. They cannot wait for ever, because another writer's open transaction hides it, too.
     func awaitEnd(_ end: Int64, of partition: TopicPartition) {
         known.withLock {
-            if end > $0.committed[partition]?.end ?? 0 { $0.committed[partition] = (end, .now + KafkaNews.freshTime) }
+            if end > $0.committed[partition]?.end ?? 0 {
+                $0.committed[partition] = (end, .now + KafkaEndOffsets.freshTime)
+            }
         }
     }
 
@@ -243,14 +245,14 @@ package final class KafkaLog: EventLog {
         if let bytes = configuration.retentionBytes { values["retention.bytes"] = "\(bytes)" }
         try await willCreate(name)
         do throws(LogError) {
-            try await asker.createTopic(
+            try await metadataClient.createTopic(
                 prefix + name, partitions: configuration.partitions, replicas: replicas, configuration: values)
             if !name.hasPrefix(Self.ownPrefix) { try await own(name) }
             return try await forgetEverywhere(name)
         } catch  where error.code == .topicExists {
             // The configuration is compared below.
         }
-        var found = try await asker.configurations(of: [prefix + name])[prefix + name] ?? [:]
+        var found = try await metadataClient.configurations(of: [prefix + name])[prefix + name] ?? [:]
         found["partitions"] = "\(try await partitionCount(name))"
         values["partitions"] = "\(configuration.partitions)"
         for setting in ["partitions", "cleanup.policy", "retention.ms", "retention.bytes"] {
@@ -261,7 +263,7 @@ package final class KafkaLog: EventLog {
 
     package func deleteTopic(_ name: String) async throws(LogError) {
         _ = try await currentPartitionCount(name)
-        try await asker.deleteTopic(prefix + name)
+        try await metadataClient.deleteTopic(prefix + name)
         forget(name)
         try await forgetEverywhere(name)
         try await unregister(name)
@@ -278,8 +280,10 @@ package final class KafkaLog: EventLog {
     }
 
     package func topics() async throws(LogError) -> [TopicDescription] {
-        let counts = try await asker.partitionCounts().filter { $0.key.hasPrefix(prefix) && !$0.key.hasPrefix("__") }
-        let configurations = try await asker.configurations(of: counts.keys.sorted())
+        let counts = try await metadataClient.partitionCounts().filter {
+            $0.key.hasPrefix(prefix) && !$0.key.hasPrefix("__")
+        }
+        let configurations = try await metadataClient.configurations(of: counts.keys.sorted())
         var topics: [TopicDescription] = []
         for (full, count) in counts {
             let name = String(full.dropFirst(prefix.count))
@@ -306,7 +310,7 @@ package final class KafkaLog: EventLog {
     }
 
     private func currentPartitionCount(_ topic: String) async throws(LogError) -> Int {
-        guard let count = try await asker.partitionCount(of: prefix + topic) else {
+        guard let count = try await metadataClient.partitionCount(of: prefix + topic) else {
             throw LogError(.topicUnknown, "Kafka has no topic \(prefix + topic)")
         }
         return count
@@ -332,7 +336,8 @@ package final class KafkaLog: EventLog {
     {
         try await check(partition)
         if offset >= highestEnds([partition])[partition] ?? 0 {
-            if try await wholeEnds([partition], in: [partition.topic: life(of: partition.topic)])?[partition] == offset
+            if try await wholeEnds([partition], in: [partition.topic: incarnation(of: partition.topic)])?[partition]
+                == offset
             {
                 return []
             }
@@ -355,18 +360,19 @@ package final class KafkaLog: EventLog {
         if batches.reduce(0, { $0 + $1.records.count }) < position - offset {
             try await checkIsNotCompacted(partition.topic)
         }
-        news.withLock { $0.note(batches, of: partition, from: offset) }
+        endOffsets.withLock { $0.note(batches, of: partition, from: offset) }
         return batches
     }
 
     /// Whether a partition's true end is at least this offset.
     private func hasReached(_ offset: Int64, _ partition: TopicPartition) async throws(LogError) -> Bool {
-        try await asker.ends([kafka(partition)], reached: [kafka(partition): offset])[kafka(partition)] ?? 0 >= offset
+        try await metadataClient.ends([kafka(partition)], reached: [kafka(partition): offset])[kafka(partition)] ?? 0
+            >= offset
     }
 
     package func confirmEnd(of partition: TopicPartition) async throws(LogError) {
         try await check(partition)
-        try await asker.confirmLeaders(of: [kafka(partition)])
+        try await metadataClient.confirmLeaders(of: [kafka(partition)])
         guard !partition.topic.hasPrefix(Self.ownPrefix) else { return }
         // Another writer's open transaction can hide a committed one, but not its notice.
         try await readNotices()
@@ -382,15 +388,19 @@ package final class KafkaLog: EventLog {
 
     private func readNotices() async throws(LogError) {
         let notices: TopicPartition = kafka(TopicPartition(Self.noticeTopic, 0))
-        try await tail.reach(notices.topic, try await asker.offsets([notices], at: .end)[notices] ?? 0)
+        try await tail.reach(notices.topic, try await metadataClient.offsets([notices], at: .end)[notices] ?? 0)
     }
 
     package func bounds(_ partitions: [TopicPartition]) async throws(LogError) -> [TopicPartition: PartitionBounds] {
         while true {
             for partition in partitions { try await check(partition) }
-            let lives: [String: Int] = Dictionary(partitions.map { ($0.topic, life(of: $0.topic)) }) { $1 }
+            let incarnations: [String: Int] = Dictionary(partitions.map { ($0.topic, incarnation(of: $0.topic)) }) {
+                $1
+            }
             async let asked: Result<[TopicPartition: Int64], LogError> = starts(of: partitions)
-            guard let ends: [TopicPartition: Int64] = try await wholeEnds(partitions, in: lives) else { continue }
+            guard let ends: [TopicPartition: Int64] = try await wholeEnds(partitions, in: incarnations) else {
+                continue
+            }
             let earliest: [TopicPartition: Int64] = try await asked.get()
             return ends.reduce(into: [:]) {
                 $0[$1.key] = PartitionBounds(earliest: min(earliest[$1.key] ?? 0, $1.value), end: $1.value)
@@ -401,7 +411,8 @@ package final class KafkaLog: EventLog {
     private func starts(of partitions: [TopicPartition]) async -> Result<[TopicPartition: Int64], LogError> {
         do throws(LogError) {
             return .success(
-                plainNames(try await asker.offsets(partitions.map { kafka($0) }, at: .earliest, inOrder: false)))
+                plainNames(
+                    try await metadataClient.offsets(partitions.map { kafka($0) }, at: .earliest, inOrder: false)))
         } catch {
             return .failure(error)
         }
@@ -409,7 +420,7 @@ package final class KafkaLog: EventLog {
 
     /// Ends that cut no append. nil if one of the topics was deleted or made again meanwhile: they may then be those of
     /// the old one.
-    private func wholeEnds(_ partitions: [TopicPartition], in lives: [String: Int]) async throws(LogError)
+    private func wholeEnds(_ partitions: [TopicPartition], in incarnations: [String: Int]) async throws(LogError)
         -> [TopicPartition: Int64]?
     {
         // For Dataprism's own topics, only one partition at a time matters.
@@ -428,8 +439,8 @@ package final class KafkaLog: EventLog {
                 ends[partition] = reached
             }
         }
-        news.withLock { news in
-            for (partition, end) in ends { ends[partition] = news.withoutMarker(end, of: partition, now: .now) }
+        endOffsets.withLock { endOffsets in
+            for (partition, end) in ends { ends[partition] = endOffsets.withoutMarker(end, of: partition, now: .now) }
         }
         // Known ends cut nothing. Only the notices tell an empty topic from one that was made again.
         let mayCut: Bool = isCut && (ends != before || ends.values.allSatisfy { $0 == 0 })
@@ -440,7 +451,7 @@ package final class KafkaLog: EventLog {
         }
         let closed: [TopicPartition: Int64] = mayCut ? tail.seen.withLock { [ends] in $0.ranges.closed(ends) } : ends
         return try known.withLock { [ends] known throws(LogError) in
-            guard lives.allSatisfy({ known.lives[$0.key] == $0.value }) else { return nil }
+            guard incarnations.allSatisfy({ known.incarnations[$0.key] == $0.value }) else { return nil }
             var whole: [TopicPartition: Int64] = [:]
             for partition in partitions {
                 try check(partition, endsAt: ends[partition] ?? 0, before: before)
@@ -449,10 +460,10 @@ package final class KafkaLog: EventLog {
                 known.ends[partition] = end
                 whole[partition] = end
             }
-            news.withLock { news in
+            endOffsets.withLock { endOffsets in
                 for (partition, end) in whole where Self.isInput(partition) {
-                    news.learn(end, of: partition)
-                    whole[partition] = news.ends[partition]
+                    endOffsets.learn(end, of: partition)
+                    whole[partition] = endOffsets.ends[partition]
                 }
             }
             return whole
@@ -467,18 +478,19 @@ package final class KafkaLog: EventLog {
         do throws(LogError) {
             // `AppendRanges` needs the ends of tables in the order in which they were found.
             return plainNames(
-                try await asker.offsets(partitions.union(open).map { kafka($0) }, at: .end, inOrder: !tables.isEmpty))
+                try await metadataClient.offsets(
+                    partitions.union(open).map { kafka($0) }, at: .end, inOrder: !tables.isEmpty))
         } catch {
             // Somebody may have deleted a table's topic. Nothing can cut an append there any more.
             guard error.code == .storage, !tables.isEmpty else { throw error }
-            let counts = try await asker.partitionCounts()
+            let counts = try await metadataClient.partitionCounts()
             let gone: Set<String> = tables.union(open.map(\.topic)).filter { counts[prefix + $0] == nil }
             guard !gone.isEmpty else { throw error }
             known.withLock { known in for topic in gone { known.partitionCounts[topic] = nil } }
             for partition in partitions { try await check(partition) }
             tail.seen.withLock { $0.ranges.forget(gone) }
             let rest = partitions.union(open.filter { !gone.contains($0.topic) })
-            return plainNames(try await asker.offsets(rest.map { kafka($0) }, at: .end))
+            return plainNames(try await metadataClient.offsets(rest.map { kafka($0) }, at: .end))
         }
     }
 
@@ -488,7 +500,7 @@ package final class KafkaLog: EventLog {
 
     package func offset(_ partition: TopicPartition, atOrAfter time: Int64) async throws(LogError) -> Int64 {
         try await check(partition)
-        return try await asker.offsets([kafka(partition)], at: .time(time))[kafka(partition)] ?? 0
+        return try await metadataClient.offsets([kafka(partition)], at: .time(time))[kafka(partition)] ?? 0
     }
 
     package func cut(
@@ -511,12 +523,12 @@ package final class KafkaLog: EventLog {
         }
         guard offset > bounds.earliest else { return }
         if let reason: String = try await reasonToKeep(topic: partition.topic) { throw LogError(.topicExists, reason) }
-        try await asker.deleteRecords([kafka(partition): offset])
+        try await metadataClient.deleteRecords([kafka(partition): offset])
     }
 
     /// Deletes records that appends no longer need, once there are enough of them. If this fails, the next append tries
     /// again.
-    func trimUnneeded(_ appends: [PartitionAppend], _ places: [KafkaPlaces]) async {
+    func trimUnneeded(_ appends: [PartitionAppend], _ places: [KafkaAppendOffsets]) async {
         let due = known.withLock { known in
             var due: [TopicPartition: Int64] = [:]
             for (append, place) in zip(appends, places) {
@@ -529,7 +541,7 @@ package final class KafkaLog: EventLog {
         }
         guard !due.isEmpty else { return }
         do throws(LogError) {
-            try await asker.deleteRecords(due)
+            try await metadataClient.deleteRecords(due)
         } catch {
             known.withLock { known in for append in appends { known.trimmed[append.partition] = nil } }
         }
@@ -564,7 +576,7 @@ package final class KafkaLog: EventLog {
             ended = try await end(known.filter { $0.offset < offset }, of: id, beginning: [producer])
             // A newer writer may have ended this one's transactions before it began any. But that writer registered
             // first.
-            try await tail.reach(topic.topic, try await asker.offsets([topic], at: .end)[topic] ?? 0)
+            try await tail.reach(topic.topic, try await metadataClient.offsets([topic], at: .end)[topic] ?? 0)
             known = tail.seen.withLock { $0.writers.registrations(of: id) }
             if !known.contains(where: { $0.epoch > epoch ?? offset }) {
                 if ended.count > 0 {
@@ -607,7 +619,7 @@ package final class KafkaLog: EventLog {
 
     package func writers() async throws(LogError) -> [String] {
         let topic = kafka(TopicPartition(Self.writerTopic, 0))
-        try await tail.reach(topic.topic, try await asker.offsets([topic], at: .end)[topic] ?? 0)
+        try await tail.reach(topic.topic, try await metadataClient.offsets([topic], at: .end)[topic] ?? 0)
         return tail.seen.withLock { $0.writers.ids }
     }
 
@@ -651,7 +663,7 @@ package final class KafkaLog: EventLog {
             KafkaAppend(topic: prefix + partition.topic, partition: partition.partition, records: append.records)
         ])
         if !places[0].runs.isEmpty {
-            if Self.isInput(partition) { news.withLock { $0.doubt() } }
+            if Self.isInput(partition) { endOffsets.withLock { $0.doubt() } }
             let notice = AppendNotice(isAtomic: false, ranges: [(partition, places[0].first, places[0].end)])
             plain.send(KafkaAppend(topic: prefix + Self.noticeTopic, partition: 0, records: notice.records))
         }
@@ -665,6 +677,6 @@ package final class KafkaLog: EventLog {
         await plain.close()
         await epochs.close()
         await batches.close()
-        await asker.close()
+        await metadataClient.close()
     }
 }

@@ -2,7 +2,7 @@ internal import CRdkafka
 internal import CXXHash
 
 /// A record that was read. While it is still there, so are all that came before it, unless they were deleted by age.
-package struct KafkaLandmark: Sendable, Equatable {
+package struct KafkaSentinel: Sendable, Equatable {
     package var offset: Int64
     /// The epoch of the leader that took it. −1 if the brokers or librdkafka have no epochs.
     package var epoch: Int32
@@ -21,19 +21,19 @@ package struct KafkaLandmark: Sendable, Equatable {
             hash: XXH3_64bits_withSeed(message.pointee.payload, message.pointee.len, key))
     }
 
-    func isSame(as other: KafkaLandmark) -> Bool {
+    func isSame(as other: KafkaSentinel) -> Bool {
         hash == other.hash && (epoch == other.epoch || min(epoch, other.epoch) < 0)
     }
 }
 
 /// How far a partition was read.
-package struct KafkaPlace: Sendable, Equatable {
+package struct KafkaReadPosition: Sendable, Equatable {
     /// The offset from which to read on.
     package var next: Int64
     /// The last record below that, or a recent one.
-    package var landmark: KafkaLandmark?
+    package var sentinel: KafkaSentinel?
 
-    package init(next: Int64, landmark: KafkaLandmark? = nil) { (self.next, self.landmark) = (next, landmark) }
+    package init(next: Int64, sentinel: KafkaSentinel? = nil) { (self.next, self.sentinel) = (next, sentinel) }
 }
 
 /// Why a partition cannot be read on from a place.
@@ -50,7 +50,7 @@ package enum KafkaLoss: Sendable, Equatable {
 
 extension KafkaConsumer {
     /// A consumer for ``losses(of:id:at:)`` and other questions. It reads little ahead.
-    package static func asker(_ settings: KafkaSettings) throws(LogError) -> KafkaConsumer {
+    package static func metadataClient(_ settings: KafkaSettings) throws(LogError) -> KafkaConsumer {
         try KafkaConsumer(settings, wait: .milliseconds(5), aheadBytes: 16 << 10, sideThreads: 1)
     }
 
@@ -58,7 +58,7 @@ extension KafkaConsumer {
     ///
     /// - Throws: `busy` while nobody can tell.
     package func losses(
-        of topic: String, id: String?, at places: [KafkaPlace]
+        of topic: String, id: String?, at places: [KafkaReadPosition]
     ) async throws(LogError) -> (state: KafkaTopicState, losses: [Int: KafkaLoss]) {
         guard try await partitionCount(of: topic) != nil, var state = try await state(of: topic) else {
             throw LogError(.topicUnknown, "there is no topic \"\(topic)\"")
@@ -74,21 +74,21 @@ extension KafkaConsumer {
         let starts = try await offsets(partitions, at: .earliest)
         var kept: [TopicPartition: Int64] = [:]
         for (partition, place) in zip(partitions, places) {
-            guard let offset = place.landmark?.offset else { continue }
+            guard let offset = place.sentinel?.offset else { continue }
             if offset >= starts[partition] ?? 0, offset < ends[partition] ?? 0 { kept[partition] = offset }
         }
-        let found = try await landmarks(from: kept)
+        let found = try await sentinels(from: kept)
         var losses: [Int: KafkaLoss] = [:]
         for (partition, place) in zip(partitions, places) {
             let (earliest, end) = (starts[partition] ?? 0, ends[partition] ?? 0)
             var cut: Int64? = end < place.next ? end : nil
-            if let landmark = place.landmark {
+            if let sentinel = place.sentinel {
                 // Compaction may have deleted it.
-                let there = found[partition].flatMap { $0.offset == landmark.offset ? $0 : nil }
-                if there?.isSame(as: landmark) != true {
-                    if there != nil { cut = landmark.offset }
+                let there = found[partition].flatMap { $0.offset == sentinel.offset ? $0 : nil }
+                if there?.isSame(as: sentinel) != true {
+                    if there != nil { cut = sentinel.offset }
                     if cut != nil || place.next >= earliest {
-                        cut = try await truncation(of: partition, before: landmark, earliest: earliest) ?? cut
+                        cut = try await truncation(of: partition, before: sentinel, earliest: earliest) ?? cut
                     }
                 }
             }
@@ -102,45 +102,45 @@ extension KafkaConsumer {
     }
 
     /// Whether each partition has the last record that was read of another topic, at the same offset and with the same time.
-    private func isMirror(_ topic: String, at places: [KafkaPlace]) async throws(LogError) -> Bool {
+    private func isMirror(_ topic: String, at places: [KafkaReadPosition]) async throws(LogError) -> Bool {
         let partitions: [TopicPartition] = places.indices.map { TopicPartition(topic, $0) }
         let starts: [TopicPartition: Int64] = try await offsets(partitions, at: .earliest)
         let ends: [TopicPartition: Int64] = try await offsets(partitions, at: .end)
-        var wanted: [TopicPartition: KafkaLandmark] = [:]
+        var wanted: [TopicPartition: KafkaSentinel] = [:]
         for (partition, place) in zip(partitions, places) where place.next != starts[partition] {
-            guard let landmark: KafkaLandmark = place.landmark, landmark.offset >= starts[partition] ?? 0,
+            guard let sentinel: KafkaSentinel = place.sentinel, sentinel.offset >= starts[partition] ?? 0,
                 place.next <= ends[partition] ?? 0
             else { return false }
-            wanted[partition] = landmark
+            wanted[partition] = sentinel
         }
-        let found: [TopicPartition: KafkaLandmark] = try await landmarks(from: wanted.mapValues(\.offset))
+        let found: [TopicPartition: KafkaSentinel] = try await sentinels(from: wanted.mapValues(\.offset))
         guard !wanted.isEmpty, wanted.allSatisfy({ found[$0]?.offset == $1.offset && found[$0]?.hash == $1.hash })
         else { return false }
         // Where the original had the marker of a transaction, a copy may have its next record.
-        return try await landmarks(from: wanted.mapValues { $0.offset + 1 }).allSatisfy {
+        return try await sentinels(from: wanted.mapValues { $0.offset + 1 }).allSatisfy {
             $1.offset >= places[$0.partition].next
         }
     }
 
     /// The first record from an offset on in each partition, if there is one.
-    package func landmarks(
+    package func sentinels(
         from offsets: [TopicPartition: Int64]
-    ) async throws(LogError) -> [TopicPartition: KafkaLandmark] {
-        var found: [TopicPartition: KafkaLandmark] = [:]
+    ) async throws(LogError) -> [TopicPartition: KafkaSentinel] {
+        var found: [TopicPartition: KafkaSentinel] = [:]
         try await reading(from: offsets) { (partition, cursor) async throws(LogError) in
-            try await cursor.takeFirst { if found[partition] == nil { found[partition] = KafkaLandmark($0) } }
+            try await cursor.takeFirst { if found[partition] == nil { found[partition] = KafkaSentinel($0) } }
         }
         return found
     }
 
-    /// Where the records of a landmark's epoch end, if that is before it. The leader knows.
+    /// Where the records of a sentinel's epoch end, if that is before it. The leader knows.
     private func truncation(
-        of partition: TopicPartition, before landmark: KafkaLandmark, earliest: Int64
+        of partition: TopicPartition, before sentinel: KafkaSentinel, earliest: Int64
     ) async throws(LogError) -> Int64? {
-        guard landmark.epoch >= 0, KafkaLibrary.setEpoch != nil else { return nil }
+        guard sentinel.epoch >= 0, KafkaLibrary.setEpoch != nil else { return nil }
         var end: Int64?
         try await reading(from: [partition: earliest]) { (_, cursor) async throws(LogError) in
-            try await call { () throws(LogError) in try cursor.seek(behind: landmark) }
+            try await call { () throws(LogError) in try cursor.seek(behind: sentinel) }
             do throws(LogError) {
                 try await cursor.takeFirst { _ in }
             } catch  where error.code == .offsetOutOfRange {
@@ -175,7 +175,7 @@ extension KafkaTopicState {
 }
 
 extension KafkaCursor {
-    package var place: KafkaPlace { KafkaPlace(next: position, landmark: landmark) }
+    package var place: KafkaReadPosition { KafkaReadPosition(next: position, sentinel: sentinel) }
 
     /// Waits for a record, or for the end.
     fileprivate func takeFirst(_ each: (UnsafePointer<rd_kafka_message_t>) -> Void) async throws(LogError) {

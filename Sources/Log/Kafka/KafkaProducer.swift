@@ -23,8 +23,8 @@ package final class KafkaProducer: Sendable {
     struct Job: Sendable {
         var appends: [KafkaAppend]
         /// Further records for the same transaction. They depend on where the others are.
-        var following: (@Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend])?
-        var finish: @Sendable (Result<[KafkaPlaces], LogError>) -> Void
+        var following: (@Sendable ([KafkaAppendOffsets]) throws(LogError) -> [KafkaAppend])?
+        var finish: @Sendable (Result<[KafkaAppendOffsets], LogError>) -> Void
         var asked = ContinuousClock.now
     }
 
@@ -40,8 +40,8 @@ package final class KafkaProducer: Sendable {
     /// - Parameter committed: the same, once it is committed.
     package init(
         _ settings: KafkaSettings, transactionalID: String?,
-        settled: (@Sendable ([(KafkaAppend, KafkaPlaces)]) throws(LogError) -> Void)?,
-        committed: @escaping @Sendable ([(KafkaAppend, KafkaPlaces)]) -> Void = { _ in }
+        settled: (@Sendable ([(KafkaAppend, KafkaAppendOffsets)]) throws(LogError) -> Void)?,
+        committed: @escaping @Sendable ([(KafkaAppend, KafkaAppendOffsets)]) -> Void = { _ in }
     ) throws(LogError) {
         var fixed = ["enable.idempotence": "true", "acks": "all"]
         var defaults = [
@@ -83,13 +83,13 @@ package final class KafkaProducer: Sendable {
     ///
     /// - Throws: `fenced`, `indefinite`, `recordTooLarge`, `busy` or `storage`. Except for `indefinite`, nothing of a
     ///   transaction can be read then. Without a transaction, the records before the failed one can be read.
-    package func append(_ appends: [KafkaAppend]) async throws(LogError) -> [KafkaPlaces] {
+    package func append(_ appends: [KafkaAppend]) async throws(LogError) -> [KafkaAppendOffsets] {
         try await append(appends, following: nil)
     }
 
     /// The same, but the transaction is committed only once `isAllowed` gives true.
     package func append(_ appends: [KafkaAppend], if isAllowed: Task<Bool, Never>?) async throws(LogError)
-        -> [KafkaPlaces]
+        -> [KafkaAppendOffsets]
     {
         guard let isAllowed else { return try await append(appends) }
         let decided = Semaphore()
@@ -108,16 +108,16 @@ package final class KafkaProducer: Sendable {
     }
 
     func append(
-        _ appends: [KafkaAppend], following: (@Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend])?
-    ) async throws(LogError) -> [KafkaPlaces] {
-        let result: Result<[KafkaPlaces], LogError> = await withCheckedContinuation { continuation in
+        _ appends: [KafkaAppend], following: (@Sendable ([KafkaAppendOffsets]) throws(LogError) -> [KafkaAppend])?
+    ) async throws(LogError) -> [KafkaAppendOffsets] {
+        let result: Result<[KafkaAppendOffsets], LogError> = await withCheckedContinuation { continuation in
             submit(Job(appends: appends, following: following) { continuation.resume(returning: $0) })
         }
         return try result.get()
     }
 
     /// For threads that may block.
-    func appendWaiting(_ appends: [KafkaAppend]) throws(LogError) -> [KafkaPlaces] {
+    func appendWaiting(_ appends: [KafkaAppend]) throws(LogError) -> [KafkaAppendOffsets] {
         let (done, result) = (Semaphore(), KafkaResult())
         submit(
             Job(appends: appends, following: nil) { found in
@@ -146,7 +146,7 @@ package final class KafkaProducer: Sendable {
 }
 
 private final class KafkaResult: Sendable {
-    let value = Mutex<Result<[KafkaPlaces], LogError>?>(nil)
+    let value = Mutex<Result<[KafkaAppendOffsets], LogError>?>(nil)
 }
 
 /// What a producer's thread does.
@@ -165,8 +165,8 @@ final class KafkaTransactions: @unchecked Sendable {
     private let client: KafkaClient
     private let deliveries: KafkaDeliveries
     private let id: String?
-    private let settled: (@Sendable ([(KafkaAppend, KafkaPlaces)]) throws(LogError) -> Void)?
-    private let committed: @Sendable ([(KafkaAppend, KafkaPlaces)]) -> Void
+    private let settled: (@Sendable ([(KafkaAppend, KafkaAppendOffsets)]) throws(LogError) -> Void)?
+    private let committed: @Sendable ([(KafkaAppend, KafkaAppendOffsets)]) -> Void
     /// Why nothing can be appended any more.
     private var end: LogError? { didSet { isSpent.store(end != nil, ordering: .releasing) } }
     let isSpent = Atomic<Bool>(false)
@@ -176,8 +176,8 @@ final class KafkaTransactions: @unchecked Sendable {
 
     init(
         client: KafkaClient, deliveries: KafkaDeliveries, id: String?,
-        settled: (@Sendable ([(KafkaAppend, KafkaPlaces)]) throws(LogError) -> Void)?,
-        committed: @escaping @Sendable ([(KafkaAppend, KafkaPlaces)]) -> Void
+        settled: (@Sendable ([(KafkaAppend, KafkaAppendOffsets)]) throws(LogError) -> Void)?,
+        committed: @escaping @Sendable ([(KafkaAppend, KafkaAppendOffsets)]) -> Void
     ) {
         self.committed = committed
         self.client = client
@@ -239,7 +239,7 @@ final class KafkaTransactions: @unchecked Sendable {
 
     // MARK: without a transaction
 
-    private func write(_ jobs: [KafkaProducer.Job]) throws(LogError) -> [Result<[KafkaPlaces], LogError>] {
+    private func write(_ jobs: [KafkaProducer.Job]) throws(LogError) -> [Result<[KafkaAppendOffsets], LogError>] {
         let appends = jobs.flatMap(\.appends)
         deliveries.begin(appends)
         for (number, append) in appends.enumerated() {
@@ -273,10 +273,10 @@ final class KafkaTransactions: @unchecked Sendable {
 
     // MARK: transactions
 
-    private func transact(_ jobs: [KafkaProducer.Job]) throws(LogError) -> [Result<[KafkaPlaces], LogError>] {
+    private func transact(_ jobs: [KafkaProducer.Job]) throws(LogError) -> [Result<[KafkaAppendOffsets], LogError>] {
         try check(rd_kafka_begin_transaction(client.pointer), "cannot begin a transaction")
-        var places: [[KafkaPlaces]] = []
-        var all: [(KafkaAppend, KafkaPlaces)] = []
+        var places: [[KafkaAppendOffsets]] = []
+        var all: [(KafkaAppend, KafkaAppendOffsets)] = []
         do throws(LogError) {
             let appends = jobs.flatMap(\.appends)
             all = zip(appends, try deliver(appends, of: jobs)).map { $0 }
@@ -302,7 +302,9 @@ final class KafkaTransactions: @unchecked Sendable {
         return places.map { .success($0) }
     }
 
-    private func deliver(_ appends: [KafkaAppend], of jobs: [KafkaProducer.Job]) throws(LogError) -> [KafkaPlaces] {
+    private func deliver(_ appends: [KafkaAppend], of jobs: [KafkaProducer.Job]) throws(LogError)
+        -> [KafkaAppendOffsets]
+    {
         deliveries.begin(appends)
         // librdkafka has one request of a partition under way, and spins while more records wait. So it gets them in rounds.
         var rests = Array(repeating: Rest(), count: appends.count)

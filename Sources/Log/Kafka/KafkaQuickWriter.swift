@@ -65,7 +65,7 @@ final class KafkaQuickWriter: LogWriter {
         if let before, let offset: Int64 = before.wasTransaction ? try await end(behind: before.end) : before.end {
             var placed: RecordSet = RecordSet()
             placed.append(key: QuickRecord.key(at: offset), value: record.value)
-            let places: [KafkaPlaces] = try await send(placed)
+            let places: [KafkaAppendOffsets] = try await send(placed)
             if places[0].first == offset {
                 last.withLock { $0 = (offset + 1, false) }
                 await log.trimUnneeded(appends, places)
@@ -83,7 +83,7 @@ final class KafkaQuickWriter: LogWriter {
         return (offset...offset + 1).contains(end) ? end : nil
     }
 
-    private func send(_ records: RecordSet) async throws(LogError) -> [KafkaPlaces] {
+    private func send(_ records: RecordSet) async throws(LogError) -> [KafkaAppendOffsets] {
         do throws(LogError) {
             return try await (partition == QuickRecord.epochs ? log.epochs : log.batches).append([
                 KafkaAppend(topic: log.kafka(partition).topic, partition: 0, records: records)

@@ -5,7 +5,7 @@ internal import Synchronization
 ///
 /// A consumer has one cursor for each partition, so several readers of a partition need several consumers.
 final class KafkaReaders: Sendable {
-    private struct Place {
+    private struct Position {
         var partition: TopicPartition
         var consumer: Int
         /// nil while the cursor is being created or ended.
@@ -16,7 +16,7 @@ final class KafkaReaders: Sendable {
 
     private struct State {
         var consumers: [KafkaConsumer] = []
-        var places: [Int: Place] = [:]
+        var places: [Int: Position] = [:]
         var next = 0
         var waiters: [CheckedContinuation<Void, Never>] = []
         var isClosed = false
@@ -27,7 +27,7 @@ final class KafkaReaders: Sendable {
     /// How many cursors there may be while some of them are unused.
     private let cursorsMax: Int
     /// How long a read waits for records that are known to exist.
-    private let patience: Duration
+    private let timeout: Duration
     /// Whether brokers gather the records for cursors that keep on reading.
     private let gathers: Bool
 
@@ -42,10 +42,10 @@ final class KafkaReaders: Sendable {
     private static let wait: Duration = .milliseconds(20)
 
     /// - Parameter aheadBytes: how many bytes all cursors together may read ahead.
-    init(_ settings: KafkaSettings, aheadBytes: Int, patience: Duration = .seconds(5), gathers: Bool = false) {
+    init(_ settings: KafkaSettings, aheadBytes: Int, timeout: Duration = .seconds(5), gathers: Bool = false) {
         self.gathers = gathers
         self.settings = settings
-        self.patience = patience
+        self.timeout = timeout
         cursorsMax = max(1, aheadBytes / (KafkaConsumer.aheadBytes + KafkaConsumer.requestBytes))
     }
 
@@ -57,42 +57,42 @@ final class KafkaReaders: Sendable {
         _ partition: TopicPartition, from offset: Int64, bytesMax: Int,
         _ each: (UnsafePointer<rd_kafka_message_t>) -> Void
     ) async throws(LogError) -> Int64 {
-        let loan = try await borrow(partition, from: offset)
+        let lease = try await borrow(partition, from: offset)
         var (progress, position) = (KafkaCursor.Progress.end, offset)
         do throws(LogError) {
             // An end from before the last records arrived means nothing.
-            while progress == .end && position == offset || progress == .markers && loan.cursor.isBehind {
-                progress = try await loan.cursor.take(bytesMax: max(1, bytesMax), atMost: patience, each)
-                position = loan.cursor.position
+            while progress == .end && position == offset || progress == .markers && lease.cursor.isBehind {
+                progress = try await lease.cursor.take(bytesMax: max(1, bytesMax), atMost: timeout, each)
+                position = lease.cursor.position
             }
         } catch {
-            await giveBack(loan, isBroken: true)
-            guard error.code == .offsetOutOfRange, loan.cursor.truncation == nil else { throw error }
+            await giveBack(lease, isBroken: true)
+            guard error.code == .offsetOutOfRange, lease.cursor.truncation == nil else { throw error }
             throw try await isOutOfRange(position, partition) ? error : LogError(.busy, error.message)
         }
         // A slow broker may still be reading. Its answer then is for the next try, which takes the same cursor.
-        await giveBack(loan, isBroken: false)
+        await giveBack(lease, isBroken: false)
         if case .nothing = progress {
-            throw LogError(.busy, "Kafka: nothing of \(partition) came from offset \(offset) on in \(patience)")
+            throw LogError(.busy, "Kafka: nothing of \(partition) came from offset \(offset) on in \(timeout)")
         }
         return position
     }
 
     /// A broker that has lost the lead says so, too.
     private func isOutOfRange(_ offset: Int64, _ partition: TopicPartition) async throws(LogError) -> Bool {
-        let asker = try KafkaConsumer(settings)
-        if try await asker.offsets([partition], at: .earliest)[partition] ?? 0 > offset { return true }
-        return try await asker.ends([partition], reached: [partition: offset])[partition] ?? 0 < offset
+        let metadataClient = try KafkaConsumer(settings)
+        if try await metadataClient.offsets([partition], at: .earliest)[partition] ?? 0 > offset { return true }
+        return try await metadataClient.ends([partition], reached: [partition: offset])[partition] ?? 0 < offset
     }
 
     /// A cursor that is borrowed for one read. Return it with ``giveBack(_:isBroken:)``.
-    private struct Loan {
+    private struct Lease {
         var number: Int
         var cursor: KafkaCursor
     }
 
     private enum Choice {
-        case use(Loan)
+        case use(Lease)
         /// Start a cursor there, after the old one has ended.
         case begin(Int, KafkaConsumer, after: KafkaCursor?)
         /// End an unused cursor to make room.
@@ -100,11 +100,11 @@ final class KafkaReaders: Sendable {
         case addConsumer, wait, closed
     }
 
-    private func borrow(_ partition: TopicPartition, from offset: Int64) async throws(LogError) -> Loan {
+    private func borrow(_ partition: TopicPartition, from offset: Int64) async throws(LogError) -> Lease {
         while true {
             switch choose(partition, offset) {
             case .closed: throw LogError(.closed, "the log is closed")
-            case .use(let loan): return loan
+            case .use(let lease): return lease
             case .addConsumer:
                 let consumer = try KafkaConsumer(settings, wait: Self.wait)
                 let isWanted = state.withLock { state in
@@ -122,7 +122,7 @@ final class KafkaReaders: Sendable {
                     if let old { await consumer.end(old) }
                     let cursor = try await consumer.cursor(partition.topic, partition.partition, from: offset)
                     state.withLock { $0.places[number]?.cursor = cursor }
-                    return Loan(number: number, cursor: cursor)
+                    return Lease(number: number, cursor: cursor)
                 } catch {
                     release(number, isBroken: true)
                     throw error
@@ -151,7 +151,7 @@ final class KafkaReaders: Sendable {
             {
                 state.places[number]?.isBusy = true
                 if gathers { state.consumers[place.consumer].fetch(within: Self.wait, gather: true) }
-                return .use(Loan(number: number, cursor: cursor))
+                return .use(Lease(number: number, cursor: cursor))
             }
             if state.places.count >= cursorsMax,
                 let (number, place) = state.places.filter({ !$0.value.isBusy }).min(by: {
@@ -165,7 +165,7 @@ final class KafkaReaders: Sendable {
             let taken = Set(own.values.map(\.consumer))
             if let free = state.consumers.indices.first(where: { !taken.contains($0) }) {
                 state.next += 1
-                state.places[state.next] = Place(
+                state.places[state.next] = Position(
                     partition: partition, consumer: free, cursor: nil, isBusy: true, since: .now)
                 return .begin(state.next, state.consumers[free], after: nil)
             }
@@ -181,14 +181,14 @@ final class KafkaReaders: Sendable {
         }
     }
 
-    private func giveBack(_ loan: Loan, isBroken: Bool) async {
+    private func giveBack(_ lease: Lease, isBroken: Bool) async {
         if isBroken {
             let consumer = state.withLock { state in
-                state.places[loan.number].map { state.consumers[$0.consumer] }
+                state.places[lease.number].map { state.consumers[$0.consumer] }
             }
-            await consumer?.end(loan.cursor)
+            await consumer?.end(lease.cursor)
         }
-        release(loan.number, isBroken: isBroken)
+        release(lease.number, isBroken: isBroken)
     }
 
     private func release(_ number: Int, isBroken: Bool) {

@@ -53,19 +53,21 @@ extension KafkaLog {
     package func adopt(topic name: String) async throws(LogError) { try await own(name, isHandedOver: true) }
 
     func own(_ name: String, isHandedOver: Bool = false) async throws(LogError) {
-        guard try await asker.partitionCount(of: prefix + name) != nil else {
+        guard try await metadataClient.partitionCount(of: prefix + name) != nil else {
             throw LogError(.topicUnknown, "Kafka has no topic \(prefix + name)")
         }
-        let id: String? = try await asker.state(of: prefix + name)?.id
+        let id: String? = try await metadataClient.state(of: prefix + name)?.id
         try await register([("own " + name, id ?? (isHandedOver ? KafkaRegister.anyID : KafkaRegister.unknownID))])
     }
 
     /// So a topic is the log's own even if its maker dies before it knows the id.
     func willCreate(_ name: String) async throws(LogError) {
         if name.hasPrefix(Self.ownPrefix), register.withLock({ $0.values["moved " + name] }) == nil { return }
-        guard try await asker.partitionCounts(of: prefix + name).isEmpty else { return }
+        guard try await metadataClient.partitionCounts(of: prefix + name).isEmpty else { return }
         // One broker alone must not make a topic that is there lose its entry.
-        if try await registered()["moved " + name] != nil, try await asker.partitionCount(of: prefix + name) != nil {
+        if try await registered()["moved " + name] != nil,
+            try await metadataClient.partitionCount(of: prefix + name) != nil
+        {
             return
         }
         try await unregister(name)

@@ -22,10 +22,12 @@ package struct KafkaSettings: Sendable, Hashable {
 
     /// Asks the brokers for the name that their cluster has given itself.
     package func clusterID() async throws(LogError) -> String {
-        let asker = try KafkaConsumer(self)
+        let metadataClient = try KafkaConsumer(self)
         let answer: Result<String, LogError>
-        do throws(LogError) { answer = .success(try await asker.clusterID()) } catch { answer = .failure(error) }
-        await asker.close()
+        do throws(LogError) { answer = .success(try await metadataClient.clusterID()) } catch {
+            answer = .failure(error)
+        }
+        await metadataClient.close()
         return try answer.get()
     }
 

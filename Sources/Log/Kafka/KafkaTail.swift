@@ -45,7 +45,7 @@ final class KafkaTail: @unchecked Sendable {
 
     private static let messagesMax = 1024
     /// How long to wait for the thread to read records that are known to exist.
-    private static let patience = Duration.seconds(5)
+    private static let timeout = Duration.seconds(5)
 
     /// - Parameters:
     ///   - ranges: the topic of ``AppendNotice``s.
@@ -185,7 +185,7 @@ final class KafkaTail: @unchecked Sendable {
         let known: Bool? = seen.withLock { seen in
             if (seen.positions[topic] ?? 0) >= offset { return true }
             if seen.isClosed { return false }
-            seen.waiters.append(Waiter(topic: topic, offset: offset, until: .now + Self.patience, resume: resume))
+            seen.waiters.append(Waiter(topic: topic, offset: offset, until: .now + Self.timeout, resume: resume))
             return nil
         }
         if let known { resume(known) }
@@ -210,7 +210,7 @@ final class KafkaTail: @unchecked Sendable {
     }
 
     private func late(_ topic: String, _ offset: Int64) -> LogError {
-        LogError(.busy, "Kafka: \(topic) could not be read up to offset \(offset) within \(Self.patience)")
+        LogError(.busy, "Kafka: \(topic) could not be read up to offset \(offset) within \(Self.timeout)")
     }
 
     func close() { seen.withLock { $0.isClosed = true } }

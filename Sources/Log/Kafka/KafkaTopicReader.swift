@@ -17,12 +17,12 @@ package final class KafkaTopicReader: Sendable {
 
     /// - Parameters:
     ///   - aheadBytes: how many bytes of the topic may be read ahead.
-    ///   - patience: how long a read waits for its first record.
+    ///   - timeout: how long a read waits for its first record.
     package init(
-        _ settings: KafkaSettings, topic: String, aheadBytes: Int, patience: Duration = .seconds(5)
+        _ settings: KafkaSettings, topic: String, aheadBytes: Int, timeout: Duration = .seconds(5)
     ) {
         self.topic = topic
-        readers = KafkaReaders(settings, aheadBytes: aheadBytes, patience: patience, gathers: true)
+        readers = KafkaReaders(settings, aheadBytes: aheadBytes, timeout: timeout, gathers: true)
         let idle = WeakReaders(readers)
         SystemThread.start("kafka-idle") {
             while let readers = idle.readers, !readers.isClosed {

@@ -7,7 +7,7 @@ internal import Synchronization
 /// time finds that.
 // SAFETY: the tail's thread alone calls it.
 final class KafkaWatch: @unchecked Sendable {
-    private let asker: KafkaConsumer
+    private let metadataClient: KafkaConsumer
     /// See ``KafkaLog/noteFound(_:last:)``.
     private weak var log: KafkaLog?
     private var lastEnds: [TopicPartition: Int64] = [:]
@@ -33,7 +33,7 @@ final class KafkaWatch: @unchecked Sendable {
 
     init(_ log: KafkaLog) {
         self.log = log
-        asker = log.asker
+        metadataClient = log.metadataClient
     }
 
     /// - Returns: how long to listen for more.
@@ -53,7 +53,7 @@ final class KafkaWatch: @unchecked Sendable {
         guard !awaited.isEmpty else { return min(max(.zero, nextLookAround - .now), Self.idle) + Self.shortest }
         guard .now >= nextLook else { return Self.shortest }
         do throws(LogError) {
-            let ends = try asker.findOffsets(Array(awaited.keys), at: .end)
+            let ends = try metadataClient.findOffsets(Array(awaited.keys), at: .end)
 
             found.merge(ends) { $1 }
             awaited = awaited.filter { (ends[$0.key] ?? 0) < $0.value }
@@ -78,7 +78,7 @@ final class KafkaWatch: @unchecked Sendable {
     /// Finds ends that others have moved without a report.
     private func lookAround() {
         do throws(LogError) {
-            let ends: [TopicPartition: Int64] = try asker.findOffsets(log?.knownPartitions ?? [], at: .end)
+            let ends: [TopicPartition: Int64] = try metadataClient.findOffsets(log?.knownPartitions ?? [], at: .end)
             if ends != lastEnds { quietSince = .now }
             log?.noteFound(ends, last: &lastEnds)
             if lastEnds.count > ends.count { lastEnds = lastEnds.filter { ends[$0.key] != nil } }

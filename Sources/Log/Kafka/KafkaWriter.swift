@@ -14,7 +14,7 @@ final class KafkaWriter: LogWriter {
         var end: LogError?
         /// The idempotency keys of the appends that are under way.
         var keys: Set<[String]> = []
-        /// The topics that the producer has written, and their lives then.
+        /// The topics that the producer has written, and their incarnations then.
         var written: [String: Int] = [:]
         /// How many appends producers have.
         var running: Int = 0
@@ -35,21 +35,21 @@ final class KafkaWriter: LogWriter {
         state = Mutex(State(producer: producer))
     }
 
-    private enum Turn {
+    private enum Action {
         case use(KafkaProducer)
         case open, wait
     }
 
     private func producer() async throws(LogError) -> KafkaProducer {
         while true {
-            let turn: Result<Turn, LogError> = state.withLock { state in
+            let action: Result<Action, LogError> = state.withLock { state in
                 if let end = state.end { return .failure(end) }
                 if let producer = state.producer, !producer.isSpent { return .success(.use(producer)) }
                 if state.isOpening { return .success(.wait) }
                 (state.isOpening, state.producer) = (true, nil)
                 return .success(.open)
             }
-            switch try turn.get() {
+            switch try action.get() {
             case .use(let producer): return producer
             case .open:
                 let result = await reopen()
@@ -80,22 +80,26 @@ final class KafkaWriter: LogWriter {
 
     /// A producer numbers its records in each partition. A new topic with the same name would refuse these numbers.
     private func replaceProducer(ifNeededFor appends: [PartitionAppend]) {
-        let lives: [String: Int] = Dictionary(appends.map { ($0.partition.topic, log.life(of: $0.partition.topic)) }) {
+        let incarnations: [String: Int] = Dictionary(
+            appends.map { ($0.partition.topic, log.incarnation(of: $0.partition.topic)) }
+        ) {
             $1
         }
         state.withLock { state in
             var isStale: Bool = state.written.count >= Self.topicsMax
-            for (topic, life) in lives where state.written[topic, default: life] != life { isStale = true }
+            for (topic, incarnation) in incarnations where state.written[topic, default: incarnation] != incarnation {
+                isStale = true
+            }
             if isStale { state.written = [:] }
             if isStale, let producer: KafkaProducer = state.producer.take() { state.former = producer }
-            for (topic, life) in lives { state.written[topic] = life }
+            for (topic, incarnation) in incarnations { state.written[topic] = incarnation }
         }
     }
 
     private func run(
         _ records: [KafkaAppend], on producer: KafkaProducer,
-        following: @escaping @Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend]
-    ) async throws(LogError) -> [KafkaPlaces] {
+        following: @escaping @Sendable ([KafkaAppendOffsets]) throws(LogError) -> [KafkaAppend]
+    ) async throws(LogError) -> [KafkaAppendOffsets] {
         state.withLock { $0.running += 1 }
         defer { state.withLock { $0.running -= 1 } }
         return try await producer.append(records, following: following)
@@ -156,7 +160,7 @@ final class KafkaWriter: LogWriter {
         let claim = idempotency.map { log.claim($0, count: appends.count) }
         if let claim { records.append(claim.append) }
         let ends = log.highestEnds(appends.map(\.partition))
-        let following: @Sendable ([KafkaPlaces]) throws(LogError) -> [KafkaAppend] = {
+        let following: @Sendable ([KafkaAppendOffsets]) throws(LogError) -> [KafkaAppend] = {
             [log] (places) throws(LogError) in
             // Nobody would ever read records below a known end.
             for (append, place) in zip(appends, places) where !place.runs.isEmpty {
@@ -203,7 +207,7 @@ struct KafkaAppender: LogWriter {
 }
 
 extension AppendResult {
-    init(appends places: [KafkaPlaces]) {
+    init(appends places: [KafkaAppendOffsets]) {
         self.init(
             firstOffsets: places.map(\.first), appendTime: places.map(\.time).max() ?? 0,
             runs: places.contains { $0.runs.count > 1 } ? places.map(\.runs) : [])
@@ -226,12 +230,12 @@ final class KafkaPlainProducer: Sendable {
         }
     }
 
-    func append(_ appends: [KafkaAppend]) async throws(LogError) -> [KafkaPlaces] {
+    func append(_ appends: [KafkaAppend]) async throws(LogError) -> [KafkaAppendOffsets] {
         try await producer().append(appends)
     }
 
     /// For threads that may block.
-    func appendWaiting(_ appends: [KafkaAppend]) throws(LogError) -> [KafkaPlaces] {
+    func appendWaiting(_ appends: [KafkaAppend]) throws(LogError) -> [KafkaAppendOffsets] {
         try producer().appendWaiting(appends)
     }
 

@@ -31,7 +31,7 @@ package struct LogArrival: Sendable {
                 }
                 var records = RecordSet()
                 records.append(value: bundle.bytes)
-                let places: [KafkaPlaces] = try await kafka.plain.append([
+                let places: [KafkaAppendOffsets] = try await kafka.plain.append([
                     KafkaAppend(topic: kafka.prefix + topic, partition: number, records: records)
                 ])
                 guard places[0].first == count else {
@@ -41,7 +41,7 @@ package struct LogArrival: Sendable {
             }
             words.append("\(count),\(end)")
         }
-        let id: String? = try await kafka.asker.state(of: kafka.prefix + topic)?.id
+        let id: String? = try await kafka.metadataClient.state(of: kafka.prefix + topic)?.id
         try await kafka.register([("moved " + topic, (words + [id].compactMap(\.self)).joined(separator: " "))])
     }
 

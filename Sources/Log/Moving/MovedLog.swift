@@ -22,7 +22,7 @@ final class MovedLog: StoredLog {
     }
 
     private struct Known {
-        var starts: [String: (life: Int, all: [Start])] = [:]
+        var starts: [String: (incarnation: Int, all: [Start])] = [:]
         /// The offsets of some bundles, by their own offsets in Kafka.
         var bundles: [TopicPartition: [Int64: Range<Int64>]] = [:]
     }
@@ -50,21 +50,23 @@ final class MovedLog: StoredLog {
     }
 
     private func start(of partition: TopicPartition) async throws(LogError) -> Start {
-        let life: Int = kafka.life(of: partition.topic)
-        var all: [Start]? = known.withLock { $0.starts[partition.topic] }.flatMap { $0.life == life ? $0.all : nil }
+        let incarnation: Int = kafka.incarnation(of: partition.topic)
+        var all: [Start]? = known.withLock { $0.starts[partition.topic] }.flatMap {
+            $0.incarnation == incarnation ? $0.all : nil
+        }
         if all == nil {
             var words: [Substring] =
                 try await kafka.registered()["moved " + partition.topic]?.split(separator: " ") ?? []
             // The last word may be the topic's id. A later topic of that name has no bundles.
             if words.last?.contains(",") == false, case let id = String(words.removeLast()),
-                try await kafka.asker.state(of: kafka.prefix + partition.topic)?.id ?? id != id
+                try await kafka.metadataClient.state(of: kafka.prefix + partition.topic)?.id ?? id != id
             {
                 words = []
             }
             let found: [Start] = words.map { $0.split(separator: ",").compactMap { Int64($0) } }.map {
                 Start(count: $0.first ?? 0, end: $0.last ?? 0)
             }
-            known.withLock { $0.starts[partition.topic] = (life, found) }
+            known.withLock { $0.starts[partition.topic] = (incarnation, found) }
             all = found
         }
         return all?.dropFirst(partition.partition).first ?? Start()

@@ -33,7 +33,7 @@ package struct RecordBundle: Sendable {
             guard let head: [Int64] = Self.numbers(4, in: rest), (0...Int64(rest.count - 32)).contains(head[3]) else {
                 throw Self.damage
             }
-            let place = BatchCodec.Place(
+            let place = BatchCodec.Location(
                 topic: 0, partition: 0, firstOffset: head[0], count: head[1], appendTime: head[2])
             guard
                 let records: RecordSet = rest.dropFirst(32).prefix(Int(head[3])).withUnsafeBytes({
@@ -65,12 +65,12 @@ package struct RecordBundle: Sendable {
             guard let end: Int64 = found.last?.end else {
                 throw LogError(.offsetOutOfRange, "\(partition) ends at offset \(next)")
             }
-            for batch in found.compactMap({ $0.slice(next..<offsets.upperBound) }).flatMap(pieces) {
+            for batch in found.compactMap({ $0.slice(next..<offsets.upperBound) }).flatMap(chunks) {
                 let count = Int64(batch.records.count)
                 var content: [UInt8] = BatchCodec.encode(batch.records)
                 BatchCodec.seal(
                     &content,
-                    BatchCodec.Place(
+                    BatchCodec.Location(
                         topic: 0, partition: 0, firstOffset: batch.firstOffset, count: count,
                         appendTime: batch.appendTime))
                 body += bytes(of: batch.firstOffset, count, batch.appendTime, Int64(content.count)) + content
@@ -83,11 +83,11 @@ package struct RecordBundle: Sendable {
     }
 
     /// A bundle must fit into one record of Kafka.
-    private static func pieces(of batch: RecordBatch) -> [RecordBatch] {
+    private static func chunks(of batch: RecordBatch) -> [RecordBatch] {
         guard batch.records.count > 1, batch.records.bytes.count + 12 * batch.records.count > contentBytes else {
             return [batch]
         }
         let middle: Int64 = (batch.firstOffset + batch.end) / 2
-        return [batch.firstOffset..<middle, middle..<batch.end].compactMap(batch.slice).flatMap(pieces)
+        return [batch.firstOffset..<middle, middle..<batch.end].compactMap(batch.slice).flatMap(chunks)
     }
 }

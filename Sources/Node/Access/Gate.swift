@@ -51,7 +51,7 @@ extension Admission {
 /// Finds out who a client is. What it may do is for ``Rights`` to say.
 final class Gate: Sendable {
     /// How long a connection goes on with the token of the node's file, before that is read again.
-    static let keeperTime: Int64 = 2_000_000
+    static let adminTokenTime: Int64 = 2_000_000
     static let hint: String =
         "Log in with `dataprism login URL`, or send the header Authorization: Bearer TOKEN."
     static let heldReason: String =
@@ -59,28 +59,28 @@ final class Gate: Sendable {
 
     /// The log-ins that stay off until an operator resumes them.
     let heldLogIns: Mutexed<HeldLogIns?> = Mutexed(nil)
-    private let coordinator: any AccessService
+    private let runtime: any AccessService
     private let use: RoleUse
     private let needsLogIn: Bool
-    private let keeper: KeeperToken
+    private let adminToken: AdminToken
     let providers: OpenIDVerifier
     private let passwords: PasswordCheck = PasswordCheck()
     /// Makes the salts of unknown names, if the node's file cannot.
     private let ownSecret: String = Token.make()
 
-    init(_ coordinator: any AccessService, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
-        (self.coordinator, self.use, needsLogIn) = (coordinator, use, settings.needsLogIn)
-        keeper = KeeperToken(settings, logger)
+    init(_ runtime: any AccessService, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
+        (self.runtime, self.use, needsLogIn) = (runtime, use, settings.needsLogIn)
+        adminToken = AdminToken(settings, logger)
         providers = OpenIDVerifier(logger: logger, secrets: Secrets(folders: settings.files))
-        if needsLogIn { keeper.provide() }
-        coordinator.watchUsers { [keeper] hasUsers in if hasUsers { keeper.provide() } }
+        if needsLogIn { adminToken.provide() }
+        runtime.watchUsers { [adminToken] hasUsers in if hasUsers { adminToken.provide() } }
     }
 
     /// Whether everybody may do everything. While the node starts, its file tells whether it has had users.
-    var isOpen: Bool { !needsLogIn && !(coordinator.lastPolicy?.hasUsers ?? keeper.exists) }
+    var isOpen: Bool { !needsLogIn && !(runtime.lastPolicy?.hasUsers ?? adminToken.exists) }
 
     /// Whether the node knows that no user exists. A node that cannot read the control log may have missed the first one.
-    var isSurelyOpen: Bool { !needsLogIn && coordinator.currentPolicy?.hasUsers == false }
+    var isSurelyOpen: Bool { !needsLogIn && runtime.currentPolicy?.hasUsers == false }
 
     /// Like ``isSurelyOpen``, but it waits a moment for a node that is behind, and fails if that stays behind.
     func confirmOpen(acceptsOldRights: Bool) async throws(Failure) -> Bool {
@@ -93,7 +93,7 @@ final class Gate: Sendable {
         if isSurelyOpen { return Admission(anyoneAt: peer) }
         guard var last: Admission = connection?.admission.with({ $0 }), peer.isPrivate,
             last.proof == [header, peer.certificateName], WallClock.microseconds < last.expires,
-            last.rights.map({ $0.policy === coordinator.currentPolicy }) ?? true
+            last.rights.map({ $0.policy === runtime.currentPolicy }) ?? true
         else { return nil }
         last.client.address = peer.address
         return last
@@ -120,12 +120,12 @@ final class Gate: Sendable {
     /// What a client must prove that it knows, to log in as this user by SCRAM.
     func verifier(of name: String) async throws(Failure) -> PasswordVerifier {
         let role: Role? = await newest(try await policy(false), false).access[role: name]
-        let madeUp: PasswordVerifier = PasswordVerifier(madeUpFor: name, secret: keeper.hash ?? ownSecret)
+        let madeUp: PasswordVerifier = PasswordVerifier(madeUpFor: name, secret: adminToken.hash ?? ownSecret)
         return role?.verifier.flatMap { role?.canLogIn == true ? PasswordVerifier(text: $0) : nil } ?? madeUp
     }
 
     /// Whether this is still the token in the node's file.
-    func isKeeper(_ secret: String) -> Bool { keeper.accepts(secret) }
+    func isAdminToken(_ secret: String) -> Bool { adminToken.accepts(secret) }
 
     func admit(
         _ credential: Credential, _ peer: ClientPeer, _ connection: ClientConnection? = nil, proof: [String?] = [nil],
@@ -139,13 +139,13 @@ final class Gate: Sendable {
         admission.connection = use.share(.connections, admission.rights)
         if let reason: String = admission.connection?.set(1) {
             connection?.admission.with { $0 = nil }
-            await coordinator.audit(
+            await runtime.audit(
                 often: AuditEntry(admission.client, user: user, "log in", outcome: AuditEntry.refused, reason: reason))
             throw Failure(.overloaded, reason + "; close one, or try again soon")
         }
         admission.proof = proof
         connection?.admission.with { [admission] in $0 = admission }
-        if before?.proof != proof { await coordinator.audit(often: AuditEntry(admission.client, user: user, "log in")) }
+        if before?.proof != proof { await runtime.audit(often: AuditEntry(admission.client, user: user, "log in")) }
         return admission
     }
 
@@ -153,9 +153,9 @@ final class Gate: Sendable {
         _ credential: Credential, _ peer: ClientPeer, verified: String?, _ acceptsOldRights: Bool
     ) async throws(Failure) -> Admission {
         // This needs no log, so it also works when nothing else does.
-        if case .bearer(let secret) = credential, keeper.accepts(secret) {
+        if case .bearer(let secret) = credential, adminToken.accepts(secret) {
             return Admission(
-                client: Client(.keeper, address: peer.address), expires: WallClock.microseconds + Self.keeperTime)
+                client: Client(.admin, address: peer.address), expires: WallClock.microseconds + Self.adminTokenTime)
         }
         var policy: Policy = try await policy(acceptsOldRights)
         var signer: IdentityProvider?
@@ -215,28 +215,28 @@ final class Gate: Sendable {
     }
 
     private func policy(_ acceptsOldRights: Bool) async throws(Failure) -> Policy {
-        if acceptsOldRights, let last: Policy = coordinator.lastPolicy { return last }
-        do throws(CoordinationError) { return try await coordinator.policy() } catch { throw Failure(error) }
+        if acceptsOldRights, let last: Policy = runtime.lastPolicy { return last }
+        do throws(CoordinationError) { return try await runtime.policy() } catch { throw Failure(error) }
     }
 
     /// A user or token may have been made on another node a moment ago.
     private func newest(_ known: Policy, _ acceptsOldRights: Bool) async -> Policy {
-        if !acceptsOldRights { await coordinator.readAccessNews() }
-        return coordinator.lastPolicy ?? known
+        if !acceptsOldRights { await runtime.readAccessUpdates() }
+        return runtime.lastPolicy ?? known
     }
 
     /// Why a client with these rights may use nothing but named queries. It is written to the audit log.
     func refusal(ofSQL action: String, _ client: Client, _ rights: Rights) async -> SessionError {
         let reason: String =
             "permission denied: \"\(rights.login.user)\" has a NOSQL role, and can only call named queries"
-        await coordinator.audit(
+        await runtime.audit(
             often: AuditEntry(client, user: rights.login.user, action, outcome: AuditEntry.refused, reason: reason))
         return SessionError(
             .statement, .insufficientPrivilege, reason, hint: "Use POST /queries/{name}, or the WebSocket at /live.")
     }
 
     func refusal(_ peer: ClientPeer, _ user: String, _ reason: String, hint: String = hint) async -> Failure {
-        await coordinator.audit(
+        await runtime.audit(
             often: AuditEntry(
                 Client(.user(user), address: peer.address), user: user, "log in", outcome: AuditEntry.refused,
                 reason: reason))

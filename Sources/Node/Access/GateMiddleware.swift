@@ -7,7 +7,7 @@ internal import Session
 /// Lets a request reach its route only if the client has logged in, and the route's rule allows it.
 struct GateMiddleware: RouterMiddleware {
     let gate: Gate
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
 
     func handle(
         _ request: Request, context: NodeRequestContext,
@@ -28,9 +28,9 @@ struct GateMiddleware: RouterMiddleware {
             if rule == .nobody { return try await next(request, context) }
             throw await gate.refusal(ofSQL: action(), admission.client, rights)
         }
-        admission = admission.withStoredFacts(coordinator.lastPolicy)
+        admission = admission.withStoredFacts(runtime.lastPolicy)
         context.admission = admission
-        let caller: Caller = Caller(admission.client, coordinator)
+        let caller: Caller = Caller(admission.client, runtime)
         try await caller.require([rule.demand], admission.rights, for: action())
         guard caller.isAudited, rule == .admin || rule == .operate && request.method == .post else {
             return try await next(request, context)
@@ -51,9 +51,9 @@ struct GateMiddleware: RouterMiddleware {
     {
         let (header, connection): (String?, ClientConnection?) = (request.headers[.authorization], .current)
         if let known: Admission = gate.known(header, context.peer, connection) { return known }
-        if try await SignedPush.isExpected(request, context, coordinator) { return nil }
-        if coordinator.lastPolicy == nil, gate.isOpen {
-            guard StartMiddleware.open.contains(request.uri.path) else { throw Failure(await coordinator.catchingUp) }
+        if try await SignedPush.isExpected(request, context, runtime) { return nil }
+        if runtime.lastPolicy == nil, gate.isOpen {
+            guard StartMiddleware.open.contains(request.uri.path) else { throw Failure(await runtime.catchingUp) }
             return Admission(anyoneAt: context.peer)
         }
         // Metrics are needed most when the log is down. So is the status, and an open node has no token for it.
@@ -82,7 +82,7 @@ extension NodeRequestContext {
     func allows(_ demand: Demand) -> Bool { admission.map { $0.rights?.allows(demand) != false } ?? false }
 
     /// Refuses the request unless the client may do this.
-    func require(_ demand: Demand, _ coordinator: Coordinator, for action: @autoclosure () -> String) async throws {
-        try await Caller(client, coordinator).require([demand], rights, for: action())
+    func require(_ demand: Demand, _ runtime: NodeRuntime, for action: @autoclosure () -> String) async throws {
+        try await Caller(client, runtime).require([demand], rights, for: action())
     }
 }

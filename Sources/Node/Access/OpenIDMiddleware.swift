@@ -8,7 +8,7 @@ internal import Hummingbird
 /// all state, so any node can answer each step. The node talks to the provider, because the page may not.
 struct OpenIDMiddleware: RouterMiddleware {
     let verifier: OpenIDVerifier
-    let coordinator: any AccessService
+    let runtime: any AccessService
     let bodies: BodyReader
     let secrets: Secrets
 
@@ -32,7 +32,7 @@ struct OpenIDMiddleware: RouterMiddleware {
 
     /// GET lists the providers, or says where people log in with one. POST exchanges its code for a token.
     private func answer(_ request: Request, _ context: NodeRequestContext) async throws -> JSON {
-        guard let all: [IdentityProvider] = coordinator.lastPolicy?.access.providers.filter({ $0.key == nil }) else {
+        guard let all: [IdentityProvider] = runtime.lastPolicy?.access.providers.filter({ $0.key == nil }) else {
             throw Failure(.notReady, "the node is starting")
         }
         guard let name: String = request.parameters.get("provider") else {

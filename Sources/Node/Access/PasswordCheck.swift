@@ -10,7 +10,7 @@ actor PasswordCheck {
 
     private static let delayMax: Duration = .seconds(5)
     /// An attempt that would wait longer is refused.
-    private static let patience: Duration = .seconds(10)
+    private static let timeout: Duration = .seconds(10)
     private static let memory: Duration = .seconds(300)
     /// How many failures of one address cost nothing to its other users.
     private static let freeFailures: Int = 20
@@ -23,7 +23,7 @@ actor PasswordCheck {
         let (ofAddress, ofUser): ([String], [String]) = (
             [address], [address, String(decoding: user.utf8.prefix(64), as: UTF8.self)]
         )
-        let deadline: ContinuousClock.Instant = .now + Self.patience
+        let deadline: ContinuousClock.Instant = .now + Self.timeout
         while let end: ContinuousClock.Instant = [ofAddress, ofUser].compactMap({ failures[$0]?.end }).max(), end > .now
         {
             guard end < deadline else {

@@ -19,16 +19,16 @@ struct BackupReader {
     /// Passes on a partition's records, from the backup of a log in Kafka.
     func read(_ partition: TopicPartition, _ take: (RecordBundle) async throws -> Void) async throws {
         for file in backup.topics?[partition.topic]?.files[partition.partition] ?? [] {
-            try await take(try RecordBundle(bytes: try await store.read(file.piece).bytes))
+            try await take(try RecordBundle(bytes: try await store.read(file.chunk).bytes))
         }
     }
 
     /// Checks the backup of an embedded log. With a directory, it makes that log there.
-    func read(into target: (directory: String, mark: CopyMark)? = nil) async throws -> Outcome {
-        guard let head = backup.pieces.first else { throw CommandFailure("backup \(backup.number) has no log") }
-        let cut = try LogCut(head: try await store.read(head))
+    func read(into target: (directory: String, mark: CopyMarker)? = nil) async throws -> Outcome {
+        guard let head = backup.chunks.first else { throw CommandFailure("backup \(backup.number) has no log") }
+        let cut = try LogImage(head: try await store.read(head))
         let check = try StartCheck(cut.outline, connectors: .shared)
-        if let span = cut.compare(backup.pieces.compactMap(\.span)).lacking.first {
+        if let span = cut.compare(backup.chunks.compactMap(\.span)).lacking.first {
             throw CommandFailure("backup \(backup.number) lacks records of \(cut.partition(of: span))")
         }
         let copy = try target.map { try NewLog(in: $0.directory) }
@@ -42,9 +42,9 @@ struct BackupReader {
         if let failure = findings.failure {
             throw CommandFailure("no node would start on backup \(backup.number): \(failure)")
         }
-        for stored in backup.pieces.dropFirst() {
-            let piece = try await store.read(stored)
-            try copy?.log.add(piece)
+        for stored in backup.chunks.dropFirst() {
+            let chunk = try await store.read(stored)
+            try copy?.log.add(chunk)
         }
         if let copy, let target { try await copy.publish(cut, target.mark) }
         return Outcome(records: cut.records, check: check, findings: findings)
@@ -72,7 +72,7 @@ final class NewLog {
     }
 
     /// `body` makes an embedded log in a directory. For a log in Kafka, that is a passing one.
-    static func make<Value>(_ settings: NodeSettings, as kind: CopyMark.Kind, _ body: (String) async throws -> Value)
+    static func make<Value>(_ settings: NodeSettings, as kind: CopyMarker.Kind, _ body: (String) async throws -> Value)
         async throws -> Value
     {
         if let directory: String = settings.log.directory { return try await body(directory) }
@@ -87,7 +87,7 @@ final class NewLog {
         return value
     }
 
-    func publish(_ cut: LogCut, _ mark: CopyMark) async throws {
+    func publish(_ cut: LogImage, _ mark: CopyMarker) async throws {
         try await mark.write(in: log.directory)
         try log.publish(cut)
         isPublished = true

@@ -5,8 +5,8 @@ internal import Log
 
 /// One backup: the files that make a log and its snapshots at one moment. This is a stored format.
 struct Backup: Codable {
-    /// A file with a ``LogPiece``.
-    struct Piece: Codable {
+    /// A file with a ``LogChunk``.
+    struct Chunk: Codable {
         /// nil for the log's head.
         var span: LogSpan?
         var hash: String
@@ -24,7 +24,7 @@ struct Backup: Codable {
     var log: String
     var epoch: Epoch
     /// The head comes first. Empty for a log in Kafka.
-    var pieces: [Piece] = []
+    var chunks: [Chunk] = []
     /// The sizes of the snapshots' files, by name.
     var snapshots: [String: Int]
     /// For a log in Kafka: the first bytes of its snapshot's export, and the files that follow them.
@@ -33,11 +33,22 @@ struct Backup: Codable {
     /// For a log in Kafka: its records, by topic. nil if it has none.
     var topics: [String: Topic]?
 
+    private enum CodingKeys: String, CodingKey {
+        case format, number, time, log, epoch
+        case chunks = "pieces"
+        case snapshots, export, topics
+    }
+
     struct Topic: Codable {
         /// A ``RecordBundle``.
         struct File: Codable {
             var offsets: Range<Int64>
-            var piece: Piece
+            var chunk: Chunk
+
+            private enum CodingKeys: String, CodingKey {
+                case offsets
+                case chunk = "piece"
+            }
         }
 
         /// See ``StoredLog/identity(ofTopic:)``.
@@ -49,21 +60,21 @@ struct Backup: Codable {
 
     var hasRecords: Bool { export == nil || topics != nil }
 
-    var allPieces: [Piece] { pieces + (topics ?? [:]).values.flatMap { $0.files.joined().map(\.piece) } }
+    var allChunks: [Chunk] { chunks + (topics ?? [:]).values.flatMap { $0.files.joined().map(\.chunk) } }
 
     struct Export: Codable {
         var head: Data
         var files: [String]
     }
 
-    var bytes: Int { allPieces.reduce(0) { $0 + $1.bytes } + snapshots.values.reduce(0, +) }
+    var bytes: Int { allChunks.reduce(0) { $0 + $1.bytes } + snapshots.values.reduce(0, +) }
 }
 
 /// The backups of one log, in a folder or a bucket. They share all files that are equal, and no file ever changes.
 ///
 /// ```
 /// 000001.backup     the hash of the rest, and a Backup as JSON. It is written last
-/// records/          pieces of the log, named by their hashes
+/// records/          chunks of the log, named by their hashes
 /// state/            files of snapshots
 /// ```
 struct BackupStore {
@@ -118,7 +129,7 @@ struct BackupStore {
         let backup: Backup
         do { backup = try JSONDecoder().decode(Backup.self, from: Data(text)) } catch { throw later }
         // Names become paths.
-        let names = backup.allPieces.map(\.file) + backup.snapshots.keys + (backup.export?.files ?? [])
+        let names = backup.allChunks.map(\.file) + backup.snapshots.keys + (backup.export?.files ?? [])
         guard backup.format == (backup.topics == nil ? 1 : 2),
             !names.contains(where: { $0.utf8.contains(UInt8(ascii: "/")) })
         else { throw later }
@@ -135,30 +146,30 @@ struct BackupStore {
     }
 
     private static func isWhole(_ bytes: [UInt8]) -> Bool {
-        bytes.starts(with: (LogPiece.hash(Array(bytes.dropFirst(33))) + "\n").utf8)
+        bytes.starts(with: (LogChunk.hash(Array(bytes.dropFirst(33))) + "\n").utf8)
     }
 
     func write(_ backup: Backup) async throws {
         let text = Array(try JSONEncoder().encode(backup))
-        try await top.write(Array((LogPiece.hash(text) + "\n").utf8) + text, as: file(backup.number))
+        try await top.write(Array((LogChunk.hash(text) + "\n").utf8) + text, as: file(backup.number))
     }
 
-    func write(_ piece: LogPiece, of span: LogSpan?) async throws -> Backup.Piece {
-        let stored = Backup.Piece(span: span, hash: LogPiece.hash(piece.bytes), bytes: piece.bytes.count)
-        try await records.write(piece.bytes, as: stored.file)
+    func write(_ chunk: LogChunk, of span: LogSpan?) async throws -> Backup.Chunk {
+        let stored = Backup.Chunk(span: span, hash: LogChunk.hash(chunk.bytes), bytes: chunk.bytes.count)
+        try await records.write(chunk.bytes, as: stored.file)
         return stored
     }
 
     /// - Throws: if it is missing, or not as it was written.
-    func read(_ stored: Backup.Piece) async throws -> LogPiece {
-        let piece = LogPiece(bytes: stored.bytes == 0 ? [] : try await records.bytes(of: stored.file))
+    func read(_ stored: Backup.Chunk) async throws -> LogChunk {
+        let chunk = LogChunk(bytes: stored.bytes == 0 ? [] : try await records.bytes(of: stored.file))
         do throws(LogError) {
-            guard LogPiece.hash(piece.bytes) == stored.hash else { throw LogError(.corrupt, "it is damaged") }
-            if let span = stored.span { try piece.check(span) }
+            guard LogChunk.hash(chunk.bytes) == stored.hash else { throw LogError(.corrupt, "it is damaged") }
+            if let span = stored.span { try chunk.check(span) }
         } catch {
             throw CommandFailure("\(address)/records/\(stored.file): \(error.message)")
         }
-        return piece
+        return chunk
     }
 
     /// Deletes all but the newest backups, and all files that these do not need. Returns the numbers that are gone.
@@ -167,7 +178,7 @@ struct BackupStore {
         var needed: Set<String> = []
         for number in numbers.suffix(count) {
             let backup = try await read(number)
-            needed.formUnion(backup.allPieces.map(\.file) + backup.snapshots.keys)
+            needed.formUnion(backup.allChunks.map(\.file) + backup.snapshots.keys)
         }
         _ = try await top.delete(numbers.dropLast(count).map(file))
         for (store, ending) in [(records, ".records"), (state, ".state")] {

@@ -89,19 +89,19 @@ struct BackupWriter {
         let first = try source.cut()
         var files = try await files(of: first.identity, try LogHome.read(first.outline), before)
         let sizes = try await store.records.sizes()
-        var pieces: [LogSpan: Backup.Piece] = [:]
-        for piece in before?.pieces ?? [] where !isFull && sizes[piece.file] == piece.bytes {
-            if let span = piece.span, try source.matches(span) { pieces[span] = piece }
+        var chunks: [LogSpan: Backup.Chunk] = [:]
+        for chunk in before?.chunks ?? [] where !isFull && sizes[chunk.file] == chunk.bytes {
+            if let span = chunk.span, try source.matches(span) { chunks[span] = chunk }
         }
-        var written: [Backup.Piece] = []
-        let capture = try await LogCapture(source, copied: Array(pieces.keys), &files) { span, piece in
-            let stored = try await store.write(piece, of: span)
-            pieces[span] = stored
+        var written: [Backup.Chunk] = []
+        let capture = try await LogCapture(source, copied: Array(chunks.keys), &files) { span, chunk in
+            let stored = try await store.write(chunk, of: span)
+            chunks[span] = stored
             written.append(stored)
         }
         var outcome = try outcome(first.identity, capture.check, files, before)
         let head = try await store.write(capture.cut.head, of: nil)
-        outcome.backup.pieces = [head] + capture.spans.compactMap { pieces[$0] }
+        outcome.backup.chunks = [head] + capture.spans.compactMap { chunks[$0] }
         outcome.copiedBytes += written.reduce(head.bytes) { $0 + $1.bytes }
         try await finish(outcome.backup)
         return outcome
@@ -118,7 +118,7 @@ struct BackupWriter {
         var copied: [String: Backup.Topic] =
             before?.topics?.filter { _, topic in
                 !isFull && topic.id?.isEmpty == false
-                    && topic.files.joined().allSatisfy { sizes[$0.piece.file] == $0.piece.bytes }
+                    && topic.files.joined().allSatisfy { sizes[$0.chunk.file] == $0.chunk.bytes }
             } ?? [:]
         var earlier: StartCheck?
         for _ in 0..<LogSource.roundsMax {
@@ -131,8 +131,8 @@ struct BackupWriter {
                     "the log is in Kafka, so a backup has only snapshots, and none was found; give the nodes and this command --snapshots"
                 )
             }
-            let node = Coordinator(
-                log: log, configuration: CoordinatorConfiguration(workers: 1, connectors: .standard()),
+            let node = NodeRuntime(
+                log: log, configuration: RuntimeConfiguration(workers: 1, connectors: .standard()),
                 logger: Logger(label: "backup"))
             let head = try await node.exportHead(of: manifest, sizes: manifest.allFiles.map { files.whole[$0] ?? 0 })
             outcome.backup.export = Backup.Export(head: Data(head), files: manifest.allFiles)
@@ -143,7 +143,7 @@ struct BackupWriter {
                 { continue }
                 outcome.backup.format = 2
                 outcome.backup.topics = copied.filter { bounds[TopicPartition($0.key, 0)] != nil }
-                outcome.copiedBytes += outcome.backup.allPieces.reduce(0) {
+                outcome.copiedBytes += outcome.backup.allChunks.reduce(0) {
                     $0 + (sizes[$1.file] == nil ? $1.bytes : 0)
                 }
             }
@@ -168,7 +168,7 @@ struct BackupWriter {
                     $0.offsets.lowerBound >= earliest && $0.offsets.upperBound <= end
                 }
                 // Otherwise each backup would add a small file.
-                if let last = kept.last, last.offsets.upperBound < end, last.piece.bytes < 64 << 10 {
+                if let last = kept.last, last.offsets.upperBound < end, last.chunk.bytes < 64 << 10 {
                     kept.removeLast()
                 }
                 for lacking in [
@@ -177,7 +177,7 @@ struct BackupWriter {
                     try await RecordBundle.read(lacking, of: partition, in: log) {
                         kept.append(
                             Backup.Topic.File(
-                                offsets: $0.offsets, piece: try await store.write(LogPiece(bytes: $0.bytes), of: nil)))
+                                offsets: $0.offsets, chunk: try await store.write(LogChunk(bytes: $0.bytes), of: nil)))
                     }
                 }
                 topic.files.append(kept.sorted { $0.offsets.lowerBound < $1.offsets.lowerBound })
@@ -217,7 +217,7 @@ struct BackupWriter {
     /// A backup counts once it is listed. So all its files must be there before.
     private func finish(_ backup: Backup) async throws {
         let sizes = try await store.records.sizes().merging(try await store.state.sizes()) { $1 }
-        let needed = backup.allPieces.map { ($0.file, $0.bytes) } + backup.snapshots.map { ($0.key, $0.value) }
+        let needed = backup.allChunks.map { ($0.file, $0.bytes) } + backup.snapshots.map { ($0.key, $0.value) }
         if let (name, _) = needed.first(where: { sizes[$0.0] != $0.1 }) {
             throw CommandFailure("\(name) has gone from \(store.address) during the backup; make one backup at a time")
         }

@@ -6,17 +6,17 @@ internal import Log
 
 /// An embedded log and its snapshots at one moment, copied while nodes go on. See ``LogSource`` for the rounds.
 struct LogCapture {
-    let cut: LogCut
+    let cut: LogImage
     let check: StartCheck
     /// The spans that the moment needs, in order.
     let spans: [LogSpan]
 
     /// - Parameters:
     ///   - copied: spans that the copy has already.
-    ///   - take: stores a piece.
+    ///   - take: stores a chunk.
     init(
         _ source: LogSource, copied: [LogSpan] = [], _ files: inout SnapshotFiles,
-        take: (LogSpan, LogPiece) async throws -> Void
+        take: (LogSpan, LogChunk) async throws -> Void
     ) async throws {
         var copied = copied
         var earlier: StartCheck?
@@ -26,8 +26,8 @@ struct LogCapture {
             earlier = check
             var isWhole = try await files.read(check)
             for var rest in cut.compare(copied).lacking {
-                while !rest.isEmpty, let (span, piece) = try source.take(from: &rest, of: cut) {
-                    try await take(span, piece)
+                while !rest.isEmpty, let (span, chunk) = try source.take(from: &rest, of: cut) {
+                    try await take(span, chunk)
                     copied.append(span)
                 }
                 isWhole = isWhole && rest.isEmpty

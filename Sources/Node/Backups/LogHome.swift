@@ -33,7 +33,7 @@ struct LogHome: Codable, Equatable {
         /// What a log of this kind holds when its first node starts. nil if that is nothing.
         ///
         /// - Parameter earlier: what the original had still held.
-        static func of(_ check: StartCheck, as kind: CopyMark.Kind, after earlier: Held? = nil) -> Held? {
+        static func of(_ check: StartCheck, as kind: CopyMarker.Kind, after earlier: Held? = nil) -> Held? {
             var held: Held = earlier ?? Held(epoch: check.epoch, sinks: [:], sources: [:])
             guard kind != .moved else { return earlier }
             held.logIns = check.logIns
@@ -61,7 +61,7 @@ struct LogHome: Codable, Equatable {
 
     /// ``EmbeddedLog/original(in:)`` of the log that wrote this.
     var original = ""
-    /// The token of the last ``CopyMark`` that was acted on.
+    /// The token of the last ``CopyMarker`` that was acted on.
     var mark: String?
     /// What follows the identity in the name of the folder below `--snapshots`. Each copy has its own.
     var ending = ""
@@ -81,7 +81,7 @@ struct LogHome: Codable, Equatable {
     /// How often the nodes of a log in Kafka read it.
     static let interval: Duration = .seconds(2)
 
-    static let partition = TopicPartition(Coordinator.reservedPrefix + "home", 0)
+    static let partition = TopicPartition(NodeRuntime.reservedPrefix + "home", 0)
 
     /// nil if the log has no such record.
     static func read(_ log: any EventLog) async throws -> LogHome? {

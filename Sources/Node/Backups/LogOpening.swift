@@ -22,7 +22,7 @@ struct LogOpening {
 
     private static let placesMax = 4
     /// So long a node waits for another one that opens the log, before it says so.
-    private static let patience = Duration.seconds(5)
+    private static let timeout = Duration.seconds(5)
 
     enum Purpose {
         /// With what the node's data directory knows of its log.
@@ -39,8 +39,8 @@ struct LogOpening {
         if case .records = purpose { settings.snapshots = nil }
         (self.settings, self.logger) = (settings, logger)
         do {
-            let turn = try await Self.takeTurn(settings.log.directory, logger)
-            defer { if let turn { close(turn) } }
+            let lock = try await Self.takeLock(settings.log.directory, logger)
+            defer { if let lock { close(lock) } }
             isAlone = try settings.log.directory.map { try !EmbeddedLog.isInUse($0) } ?? true
             log = try await settings.log.openForNode(readAheadBytes: readAheadBytes, logger)
             try await known?.check(log, settings)
@@ -58,7 +58,7 @@ struct LogOpening {
     }
 
     /// Makes a copy that has just arrived in Kafka ready for its first node, and brings its snapshots from these places.
-    init(_ log: any StoredLog, as kind: CopyMark.Kind, from sources: [SnapshotStore], _ settings: NodeSettings)
+    init(_ log: any StoredLog, as kind: CopyMarker.Kind, from sources: [SnapshotStore], _ settings: NodeSettings)
         async throws
     {
         self.log = log
@@ -85,8 +85,8 @@ struct LogOpening {
         withExtendedLifetime(scratch) {}
     }
 
-    /// Nodes open an embedded log one after the other. The turn ends when the descriptor is closed.
-    private static func takeTurn(_ directory: String?, _ logger: Logger) async throws -> Int32? {
+    /// Nodes open an embedded log one after the other. The lock ends when the descriptor is closed.
+    private static func takeLock(_ directory: String?, _ logger: Logger) async throws -> Int32? {
         guard let directory else { return nil }
         try EmbeddedLog.makeDirectory(directory)
         // If it cannot be opened, the log says why.
@@ -95,7 +95,7 @@ struct LogOpening {
         var told = ContinuousClock.now
         while flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
             try await Task.sleep(for: .milliseconds(10))
-            guard ContinuousClock.now - told > patience else { continue }
+            guard ContinuousClock.now - told > timeout else { continue }
             logger.warning("waiting for another node that opens the log")
             told = .now
         }
@@ -124,7 +124,7 @@ struct LogOpening {
         var stored = try await LogHome.read(log)
         home = stored ?? home
         let scratch = ScratchFolder(in: settings.data)
-        let mark = CopyMark(in: directory).flatMap { $0.token == home.mark ? nil : $0 }
+        let mark = CopyMarker(in: directory).flatMap { $0.token == home.mark ? nil : $0 }
         var kind = mark?.kind
         // The original's own node goes on with the copy, as on a larger disk.
         if kind == .copied, known?.wasElsewhere(settings) == true { kind = .moved }
@@ -192,9 +192,9 @@ struct LogOpening {
             .epoch < newest
     }
 
-    private mutating func beginAsCopy(_ kind: CopyMark.Kind) async throws {
+    private mutating func beginAsCopy(_ kind: CopyMarker.Kind) async throws {
         let (check, before) = (try await check(), place)
-        if isAlone { try await check.endLives(in: log) }
+        if isAlone { try await check.endIncarnations(in: log) }
         home.places = []
         home.inherited = [home.ending] + home.inherited.prefix(Self.placesMax - 1)
         home.ending = "." + String(UInt32.random(in: .min ... .max), radix: 36)

@@ -22,7 +22,7 @@ struct LogTransfer {
 
     /// Fills the new log with topics that have these ends.
     func run(
-        _ kind: CopyMark.Kind, identity: String, ends: [String: [Int64]], snapshots: [SnapshotStore],
+        _ kind: CopyMarker.Kind, identity: String, ends: [String: [Int64]], snapshots: [SnapshotStore],
         fill: @escaping (TopicPartition, (RecordBundle) async throws -> Void) async throws -> Void,
         last: () async throws -> Void = {}
     ) async throws {
@@ -46,7 +46,7 @@ struct LogTransfer {
     }
 
     /// Copies a log that no node uses.
-    func run(_ kind: CopyMark.Kind, from location: LogLocation) async throws {
+    func run(_ kind: CopyMarker.Kind, from location: LogLocation) async throws {
         let busy = CommandFailure("nodes use the log in \(location.place); stop them first")
         guard try location.directory.map(EmbeddedLog.isInUse) != true else { throw busy }
         let log: any StoredLog = try await location.open()
@@ -98,7 +98,7 @@ extension StoredLog {
             let check = try StartCheck(outline, connectors: .shared, after: earlier)
             let own: Set<String> = check.storedTopics.union(try await tableTopics().map(\.name))
             return (
-                bounds.filter { $0.key.topic.hasPrefix(Coordinator.reservedPrefix) || own.contains($0.key.topic) },
+                bounds.filter { $0.key.topic.hasPrefix(NodeRuntime.reservedPrefix) || own.contains($0.key.topic) },
                 check
             )
         }

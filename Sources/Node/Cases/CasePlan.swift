@@ -71,7 +71,7 @@ struct CasePlan: Sendable {
                     let plan: ReleasePlan = try ReleasePlan(
                         draft, catalog, ConnectorRegistry.shared.descriptions, by: Release.Act(user: "", time: 0))
                     for operation in try plan.atOnce().operations { catalog.apply(operation) }
-                    catalog.remove(Set(catalog.relations(with: .standby).map(\.id)))
+                    catalog.remove(Set(catalog.relations(with: .inactive).map(\.id)))
                 default: break
                 }
             }

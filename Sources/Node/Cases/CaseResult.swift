@@ -18,7 +18,7 @@ struct CaseResult {
     init(_ plan: CasePlan, path: String, line: Int, store: SnapshotStore) async {
         (name, self.path, self.line) = (plan.name, path, line)
         let began: ContinuousClock.Instant = .now
-        for way in CaseRun.Way.allCases where report.isEmpty {
+        for way in CaseRun.Mode.allCases where report.isEmpty {
             do {
                 report = differences(plan, try await CaseRun(plan, way, store: store))
             } catch {

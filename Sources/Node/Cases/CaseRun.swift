@@ -8,7 +8,7 @@ internal import SQL
 /// Runs a case in one way, and finds the rows that it has at each expectation.
 struct CaseRun {
     /// By the law, all give the same rows.
-    enum Way: String, CaseIterable {
+    enum Mode: String, CaseIterable {
         case batch = "in one batch"
         case rowByRow = "row by row"
         case restart = "with restarts"
@@ -20,7 +20,7 @@ struct CaseRun {
     private(set) var unexpected: [(name: String, columns: [String], rows: [[String?]])] = []
 
     /// `store` takes the snapshots of restarts.
-    init(_ plan: CasePlan, _ way: Way, store: SnapshotStore) async throws {
+    init(_ plan: CasePlan, _ way: Mode, store: SnapshotStore) async throws {
         let workers: CaseWorkers = CaseWorkers(plan, workers: way == .restart ? 2 : 1)
         do {
             try await workers.start()
@@ -32,7 +32,7 @@ struct CaseRun {
         await workers.stop()
     }
 
-    private mutating func run(_ plan: CasePlan, _ way: Way, on workers: CaseWorkers, _ store: SnapshotStore)
+    private mutating func run(_ plan: CasePlan, _ way: Mode, on workers: CaseWorkers, _ store: SnapshotStore)
         async throws
     {
         // Whether there are records or a time that no epoch has seen.
@@ -94,7 +94,7 @@ struct CaseRun {
     /// Larger inputs go in so many epochs, because each takes its time.
     private static let epochsMax: Int = 1_000
 
-    private static func parts(of records: RecordSet, _ way: Way) -> [RecordSet] {
+    private static func parts(of records: RecordSet, _ way: Mode) -> [RecordSet] {
         let count: Int = min(records.count, way == .batch ? 1 : way == .restart ? 2 : epochsMax)
         let sets: [UInt16] = (0..<records.count).map { UInt16($0 * count / records.count) }
         return count == 0 ? [] : records.split(by: sets, into: count, placesFrom: nil)

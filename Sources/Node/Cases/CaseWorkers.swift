@@ -12,8 +12,8 @@ final class CaseWorkers {
     var clock: Int64 = CasePlan.firstClock
     /// The relations whose operators run.
     let relations: [Relation]
-    private var setup: LaneSetup
-    private let configuration: CoordinatorConfiguration
+    private var setup: DataflowSetup
+    private let configuration: RuntimeConfiguration
     private var workers: ReplayWorkers?
 
     /// Only what the case looks at is computed.
@@ -33,7 +33,7 @@ final class CaseWorkers {
         var nodes: [GraphNode] = Self.nodes(for: plan)
         let needed: Set<OperatorID> = Set(nodes.map(\.id))
         relations = catalog.ordered.filter { $0.node.map(needed.contains) == true }
-        var sources: [String: [LaneSetup.Table]] = [:]
+        var sources: [String: [DataflowSetup.Table]] = [:]
         for (index, node) in nodes.enumerated() {
             if case .sink(var sink) = node.kind {
                 // A blackhole would keep no rows.
@@ -42,7 +42,7 @@ final class CaseWorkers {
             }
             guard let table: TableSchema = catalog[node.owner]?.schema else { continue }
             if case .source = node.kind {
-                var read = LaneSetup.Table(schema: table, node: node.id, start: [:], keepsDeadLetters: true)
+                var read = DataflowSetup.Table(schema: table, node: node.id, start: [:], keepsDeadLetters: true)
                 // The records of a case are changes of a live table.
                 read.loadedAt = [0]
                 sources[CasePlan.topic(of: table), default: []].append(read)
@@ -52,12 +52,12 @@ final class CaseWorkers {
             else { continue }
             nodes.append(node.collector(id: catalog.nextOperator + index))
         }
-        setup = LaneSetup(
+        setup = DataflowSetup(
             nodes: nodes,
             sources: sources.map {
-                LaneSetup.Source(topic: TopicPlan(name: $0.key), name: $0.key, partitionCount: 1, tables: $0.value)
+                DataflowSetup.Source(topic: TopicPlan(name: $0.key), name: $0.key, partitionCount: 1, tables: $0.value)
             })
-        configuration = CoordinatorConfiguration(workers: workers, connectors: .shared)
+        configuration = RuntimeConfiguration(workers: workers, connectors: .shared)
     }
 
     func start(like snapshot: SnapshotSource? = nil) async throws {

@@ -8,13 +8,13 @@ internal import ServiceLifecycle
 
 /// Connects this node to the others: calls, gossip and exchange edges share one transport.
 ///
-/// Create the coordinator with it. The link starts to work with ``run(_:)``.
+/// Create the node runtime with it. The link starts to work with ``run(_:)``.
 final class ClusterLink: Sendable {
     private struct State {
         var peers: PeerDirectory?
         var transport: ClusterTransport?
         var exchange: NodeExchange?
-        /// The lives that the control log lists.
+        /// The incarnations that the control log lists.
         var listed: Set<NodeID> = []
     }
 
@@ -49,15 +49,15 @@ final class ClusterLink: Sendable {
         table = await MemberPort.table()
     }
 
-    /// The seat of a node that keeps its data in `directory` and serves clients at `http`.
-    func seat(directory: String, http: Endpoint, workers: Int) -> ClusterSeat {
+    /// The cluster context of a node that keeps its data in `directory` and serves clients at `http`.
+    func clusterContext(directory: String, http: Endpoint, workers: Int) -> ClusterContext {
         let http = http.isEveryAddress ? Endpoint(host: settings.address.host, port: http.port) : http
         let actors = ClusterActorSystem(node: unjoined, table: table, limits: Self.argumentLimits) {
             [weak self] (node) async throws(CallError) in
             guard let self else { throw CallError(.unavailable, "this node is stopping") }
             return try await peers().connection(to: node, for: .control)
         }
-        var seat = ClusterSeat(
+        var clusterContext = ClusterContext(
             name: settings.name, directory: directory,
             description: NodeDescription(
                 cluster: settings.address, http: http, workers: workers, zone: settings.zone, build: Dataprism.build),
@@ -73,13 +73,13 @@ final class ClusterLink: Sendable {
                 guard let self else { throw CallError(.unavailable, "this node is stopping") }
                 return try await peers().connection(to: node, for: .data, isForStreams: true)
             })
-        seat.vnodes = settings.vnodes
-        return seat
+        clusterContext.vnodes = settings.vnodes
+        return clusterContext
     }
 
     private var unjoined: NodeID { NodeID(settings.name, PeerIdentity.noIncarnation) }
 
-    /// Takes over the nodes' addresses. From now on, calls to lives that are no longer listed fail.
+    /// Takes over the nodes' addresses. From now on, calls to incarnations that are no longer listed fail.
     private func locate(_ own: NodeID?, _ nodes: [NodeID: Endpoint], _ actors: ClusterActorSystem) {
         actors.setNode(own ?? unjoined)
         let gone = state.with { state in
@@ -97,12 +97,12 @@ final class ClusterLink: Sendable {
     private let failures = AsyncStream.makeStream(of: UInt32.self, bufferingPolicy: .bufferingNewest(1_024))
     private let closed = AsyncStream.makeStream(of: NodeName.self, bufferingPolicy: .bufferingNewest(1_024))
 
-    /// Serves and connects while `coordinator` runs. Returns when it has ended.
-    func run(_ coordinator: Coordinator) async throws {
-        guard let actors = coordinator.actors else { preconditionFailure("a coordinator without a seat") }
-        let port = actors.named(MemberPort.name) { coordinator.memberPort(in: $0) }
+    /// Serves and connects while `runtime` runs. Returns when it has ended.
+    func run(_ runtime: NodeRuntime) async throws {
+        guard let actors = runtime.actors else { preconditionFailure("a coordinator without a seat") }
+        let port = actors.named(MemberPort.name) { runtime.memberPort(in: $0) }
         defer { withExtendedLifetime(port) {} }
-        let id = try await coordinator.clusterID()
+        let id = try await runtime.clusterID()
         var limits = TransportLimits()
         limits.callTimeoutMax = Self.callLimit
         limits.bodyBytesMax = Self.bodyBytesMax
@@ -112,7 +112,7 @@ final class ClusterLink: Sendable {
         let closed = closed.continuation
         let transport = try ClusterTransport(
             TransportConfiguration(local: local, listen: settings.listen, tls: settings.tls, limits: limits),
-            routes: routes(coordinator, actors),
+            routes: routes(runtime, actors),
             events: TransportEvents(closed: { connection in
                 if let name = connection.peer?.node.name { closed.yield(name) }
             }),
@@ -134,7 +134,7 @@ final class ClusterLink: Sendable {
                 for await (own, nodes) in located.stream { await peers.update(own: own, endpoints: nodes) }
             }
             group.addTask { [failures] in
-                for await sequence in failures.stream { await coordinator.gossipFailed(sequence: sequence) }
+                for await sequence in failures.stream { await runtime.gossipFailed(sequence: sequence) }
             }
             if let file = settings.secretFile, let secret = settings.secret {
                 group.addTask { [logger] in
@@ -142,11 +142,11 @@ final class ClusterLink: Sendable {
                 }
             }
             group.addTask { [closed = self.closed] in
-                for await name in closed.stream { await coordinator.connectionClosed(name) }
+                for await name in closed.stream { await runtime.connectionClosed(name) }
             }
-            let isKnown = await coordinator.hasHadNodes
+            let isKnown = await runtime.hasHadNodes
             try await cancelWhenGracefulShutdown { try await self.reach(transport, isKnown: isKnown) }
-            try await coordinator.run()
+            try await runtime.run()
             group.cancelAll()
         }
     }
@@ -203,11 +203,11 @@ final class ClusterLink: Sendable {
 
     // MARK: Serving
 
-    private func routes(_ coordinator: Coordinator, _ actors: ClusterActorSystem) -> TransportRoutes {
+    private func routes(_ runtime: NodeRuntime, _ actors: ClusterActorSystem) -> TransportRoutes {
         var routes = TransportRoutes()
         routes.call(Self.gossipPath) { (_, bytes) async throws(CallError) in
             do throws(CoordinationError) {
-                try await coordinator.receiveGossip(bytes)
+                try await runtime.receiveGossip(bytes)
             } catch {
                 throw CallError(.invalidArgument, error.message)
             }
@@ -216,7 +216,7 @@ final class ClusterLink: Sendable {
         actors.install(in: &routes)
         routes.call(Self.rowsPath) { [table] (_, bytes) async throws(CallError) in
             do throws(CoordinationError) {
-                return try await coordinator.serveRows(bytes)
+                return try await runtime.serveRows(bytes)
             } catch {
                 throw table.answer(to: error)
             }

@@ -32,7 +32,7 @@ struct ClusterSettings: Sendable {
         var tlsCA: String?
 
         /// With what the other places say where no flag is given.
-        func completed(from places: SettingPlaces) async throws -> Flags {
+        func completed(from places: SettingSources) async throws -> Flags {
             try await Flags(
                 name: places.text("name", name), listen: places.text("listen", listen),
                 advertise: places.text("advertise", advertise), join: places.list("join", join, ","),

@@ -147,8 +147,8 @@ struct BackupCommand: AsyncParsableCommand {
                 let reader = try await choice.reader()
                 if reader.backup.export != nil {
                     _ = try await reader.store.state.verify(reader.backup.snapshots.keys.sorted())
-                    for piece in reader.backup.allPieces {
-                        _ = try RecordBundle(bytes: try await reader.store.read(piece).bytes).batches()
+                    for chunk in reader.backup.allChunks {
+                        _ = try RecordBundle(bytes: try await reader.store.read(chunk).bytes).batches()
                     }
                     return BackupReport(reader.backup).show("is whole", json: json)
                 }
@@ -196,9 +196,9 @@ struct BackupCommand: AsyncParsableCommand {
                 let reader = try await choice.reader()
                 guard reader.backup.export == nil else { return try await restore(ofKafka: reader, settings) }
                 let directory: String = settings.log.place
-                let kind: CopyMark.Kind = trial.isOn ? .drill : .restored
+                let kind: CopyMarker.Kind = trial.isOn ? .drill : .restored
                 let read: BackupReader.Outcome = try await NewLog.make(settings, as: kind) {
-                    try await reader.read(into: ($0, CopyMark(kind)))
+                    try await reader.read(into: ($0, CopyMarker(kind)))
                 }
                 var report = BackupReport(reader.backup, read.check, read.findings)
                 report.add("records", JSON(read.records), "the log has \(Display.count(read.records)) records")
@@ -217,14 +217,14 @@ struct BackupCommand: AsyncParsableCommand {
             let rows = Mutexed<[String: Int]?>(nil)
             try await NodeAssembly(settings, logger: Logger.node(json: false, level: .error)).run(serving: false) {
                 guard try await $0.becomesReady() else { return }
-                let isChecked: Bool = try await $0.coordinator.checkArchive()
-                for line in try await $0.coordinator.archiveLines() where line.moved > 0 {
+                let isChecked: Bool = try await $0.runtime.checkArchive()
+                for line in try await $0.runtime.archiveLines() where line.moved > 0 {
                     complain(
                         "warning: the backup lacks the old records of \(line.topic). Keep a copy of the archive, and name it with --archive after a restore"
                             + (isChecked ? "" : ". To test its files too, give --archive now")
                     )
                 }
-                let status: PipelineStatus = await $0.coordinator.status()
+                let status: PipelineStatus = await $0.runtime.status()
                 var failures: [String] = status.sources.compactMapValues(\.failure).sorted(by: <).map {
                     "\"\($0)\" has stopped, so its views are stale or lost: \($1)"
                 }
@@ -246,7 +246,7 @@ struct BackupCommand: AsyncParsableCommand {
         private func restore(ofKafka reader: BackupReader, _ settings: NodeSettings) async throws {
             var report = BackupReport(reader.backup)
             if trial.isOn {
-                for piece in reader.backup.allPieces { _ = try await reader.store.read(piece) }
+                for chunk in reader.backup.allChunks { _ = try await reader.store.read(chunk) }
                 let epoch: Epoch? = reader.backup.export?.files.compactMap { SnapshotFile.Owner(file: $0)?.epoch }.max()
                 _ = try await SnapshotCommand.Bootstrap.found(from: reader.store.state, at: epoch, settings, as: .drill)
                 report.add(views: try await Self.rows(settings, settings.log.place))

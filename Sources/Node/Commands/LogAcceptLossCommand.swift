@@ -21,7 +21,7 @@ extension LogCommand {
                   dataprism log accept-loss --log embedded:data/log
                 """)
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
 
         func run() async throws {
             let directory = try await place.directory()

@@ -23,7 +23,7 @@ struct LogCommand: AsyncParsableCommand {
             Move.self,
         ])
 
-    struct Place: ParsableArguments {
+    struct LogOptions: ParsableArguments {
         @Option(help: ArgumentHelp("The log: \(LogLocation.forms) (default: embedded:data/log).", valueName: "log"))
         var log: String?
 
@@ -66,7 +66,7 @@ struct LogCommand: AsyncParsableCommand {
                   dataprism log topics --log embedded:data/log
                 """)
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
 
         func run() async throws {
             let log = try await place.open()
@@ -112,7 +112,7 @@ struct LogCommand: AsyncParsableCommand {
         @Option(help: "The partition.") var partition = 0
         @Option(help: "The first offset (default: the earliest).") var from: Int64?
         @Option(help: "The most records to print.") var limit = 100
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
 
         func run() async throws {
             let log = try await place.open()
@@ -142,7 +142,7 @@ struct LogCommand: AsyncParsableCommand {
         }
 
         private func show(_ offset: Int64, _ time: Int64, _ key: [UInt8]?, _ value: [UInt8]?) {
-            let marks: String? = key?.withUnsafeBytes(RecordMark.text)
+            let marks: String? = key?.withUnsafeBytes(RecordMarker.text)
             let keyText = marks ?? key.map { String(decoding: $0, as: UTF8.self) }
             let valueText = value.map { String(decoding: $0, as: UTF8.self) }
             if place.json {
@@ -169,10 +169,10 @@ struct LogCommand: AsyncParsableCommand {
 
         @Argument(help: "The topic. It must exist.") var topic: String
         @Option(help: "The partition.") var partition = 0
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
 
         func run() async throws {
-            guard !topic.hasPrefix(Coordinator.reservedPrefix) else {
+            guard !topic.hasPrefix(NodeRuntime.reservedPrefix) else {
                 throw CommandFailure("topic \"\(topic)\" belongs to Dataprism itself; append to a table's topic")
             }
             let log = try await place.open()

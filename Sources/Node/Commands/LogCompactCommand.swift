@@ -15,7 +15,7 @@ extension LogCommand {
                   dataprism log compact --log embedded:data/log
                 """)
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
 
         func run() async throws {
             let directory: String = try await place.directory()

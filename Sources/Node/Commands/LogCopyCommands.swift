@@ -18,7 +18,7 @@ extension LogCommand {
                   dataprism log verify --log embedded:/backups/monday --json
                 """, shouldDisplay: false)
 
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
         @OptionGroup var snapshots: SnapshotsFlag
         @OptionGroup var plugins: PluginFlags
 
@@ -102,7 +102,7 @@ extension LogCommand {
                 """, shouldDisplay: false)
 
         @Argument(help: "A new or empty directory.") var directory: String
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
         @OptionGroup var snapshots: SnapshotsFlag
         @OptionGroup var plugins: PluginFlags
 
@@ -127,7 +127,7 @@ extension LogCommand {
                 """, shouldDisplay: false)
 
         @Argument(help: "A directory that `log backup` made.") var backup: String
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
         @OptionGroup var snapshots: SnapshotsFlag
         @OptionGroup var trial: TestRestoreFlag
         @OptionGroup var plugins: PluginFlags
@@ -149,7 +149,7 @@ extension LogCommand {
         @Option(help: ArgumentHelp("The nodes' --snapshots (default: where they have noted it).", valueName: "place"))
         var snapshots: String?
 
-        func stores(_ directory: String, _ cut: LogCut, _ scratch: ScratchFolder) throws -> [SnapshotStore] {
+        func stores(_ directory: String, _ cut: LogImage, _ scratch: ScratchFolder) throws -> [SnapshotStore] {
             try LogHome.stores(
                 of: .embedded(directory: directory), try LogHome.read(cut.outline), identity: cut.identity,
                 given: snapshots, scratch)
@@ -158,7 +158,8 @@ extension LogCommand {
 
     /// - Parameter kind: nil if it follows from the source.
     private static func copy(
-        from directory: String, to target: String, as kind: CopyMark.Kind?, _ place: Place, _ snapshots: SnapshotsFlag
+        from directory: String, to target: String, as kind: CopyMarker.Kind?, _ place: LogOptions,
+        _ snapshots: SnapshotsFlag
     ) async throws -> SnapshotFiles.Findings {
         try await reporting {
             let (source, scratch) = (try LogSource(directory: directory), ScratchFolder())
@@ -172,11 +173,11 @@ extension LogCommand {
             _ = try await copy.snapshots.delete(files.whole.keys.filter { needed[$0] == nil })
             // A copy of a copy is what that is, unless a node has acted on its mark.
             let home = try LogHome.read(capture.cut.outline)
-            let pending = CopyMark(in: directory).flatMap { $0.token == home?.mark ? nil : $0.kind }
+            let pending = CopyMarker(in: directory).flatMap { $0.token == home?.mark ? nil : $0.kind }
             let isAhead = try home?.isDrill != true && (wasInUse || EmbeddedLog.isInUse(directory))
             let held: LogHome.Held? = kind.flatMap { .of(capture.check, as: $0) }
             let kind = kind ?? pending ?? (isAhead ? .restored : .copied)
-            try await copy.publish(capture.cut, CopyMark(kind))
+            try await copy.publish(capture.cut, CopyMarker(kind))
             let (records, findings) = (capture.cut.records, files.findings(capture.check))
             if place.json {
                 print(json: [

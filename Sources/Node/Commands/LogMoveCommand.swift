@@ -14,7 +14,7 @@ extension LogCommand {
                 """)
 
         @Argument(help: "The new log: kafka://HOST:PORT/PREFIX. No topic may have its prefix yet.") var target: String
-        @OptionGroup var place: Place
+        @OptionGroup var place: LogOptions
         @Option(help: ArgumentHelp("The --snapshots of the new log's nodes.", valueName: "place")) var snapshots: String
         @OptionGroup var plugins: PluginFlags
 

@@ -39,7 +39,7 @@ struct PluginFlags: ParsableArguments {
         let all: [String] = projects.reduce(
             plugins.isEmpty ? listed.split(separator: ":").map(String.init) : plugins, Self.paths)
         try Self.load(
-            all, try HostSettings { given[$0] ?? ProcessInfo.processInfo.environment[SettingPlaces.variable($0)] })
+            all, try HostSettings { given[$0] ?? ProcessInfo.processInfo.environment[SettingSources.variable($0)] })
         return all
     }
 

@@ -46,11 +46,11 @@ struct DevCommand: AsyncParsableCommand {
         if node.check { return node.report(settings, pipeline) }
         let assembly = try await NodeAssembly(settings, logger: Logger.node(json: node.json))
         let (json, replace, force) = (node.json, change.replace || watch, change.force)
-        await assembly.coordinator.awaitPipeline(true)
+        await assembly.runtime.awaitPipeline(true)
         try await assembly.run(serving: true) { assembly in
             var display = NodeDisplay(json: json, settings: assembly.settings)
             display.isWatching = changes != nil
-            try await display.waitUntilReady(assembly.coordinator)
+            try await display.waitUntilReady(assembly.runtime)
             let edited: Set<String> = replace ? assembly.edited.keys : []
             try await pipeline.deploy(to: assembly, replacing: replace, force: force, atStart: true, edited: edited)
             if edited.isEmpty {
@@ -59,12 +59,12 @@ struct DevCommand: AsyncParsableCommand {
                 assembly.edited.forget()
                 display.announce("released", "rebuilt the views of edited code: \(PluginSignature.titles(edited))")
             }
-            if let open: Release = await assembly.coordinator.catalog().0.releases.open.first(where: \.isAutomatic) {
+            if let open: Release = await assembly.runtime.catalog().0.releases.open.first(where: \.isAutomatic) {
                 Logger.node(json: json).warning(
                     "a release waits for the copy of a source, and the last version serves until then",
                     metadata: ["release": "\(open.number)"])
             }
-            await assembly.coordinator.awaitPipeline(false)
+            await assembly.runtime.awaitPipeline(false)
             let watcher: Task<Void, Never>? = changes.map { changes in
                 Task { [display] in await changes.run(assembly, force: force, display) }
             }
@@ -138,7 +138,7 @@ struct NodeCommand: AsyncParsableCommand {
         let json = node.json
         try await assembly.run(serving: true, logsChecklist: true) { assembly in
             var display = NodeDisplay(json: json, settings: assembly.settings)
-            if !assembly.settings.isSafe { try await display.waitUntilReady(assembly.coordinator) }
+            if !assembly.settings.isSafe { try await display.waitUntilReady(assembly.runtime) }
             assembly.edited.warn()
             try await display.run(assembly)
         }
@@ -183,17 +183,17 @@ struct RunCommand: AsyncParsableCommand {
             guard try await assembly.becomesReady() else { return }
             try await pipeline.deploy(to: assembly, replacing: false)
             assembly.edited.warn()
-            let watch = Task { await Self.tellWaitingSinks(assembly.coordinator) }
+            let watch = Task { await Self.tellWaitingSinks(assembly.runtime) }
             defer { watch.cancel() }
             do {
-                guard try await assembly.coordinator.waitUntilDrained() else { return }
+                guard try await assembly.runtime.waitUntilDrained() else { return }
                 // Sinks must also write what comes of the answers.
-                if try await Self.awaitAnswers(assembly), try await !assembly.coordinator.waitUntilDrained() { return }
+                if try await Self.awaitAnswers(assembly), try await !assembly.runtime.waitUntilDrained() { return }
             } catch let error as CoordinationError {
                 throw CommandFailure(error.message)
             }
             isDone.with { $0 = true }
-            let status = await assembly.coordinator.status()
+            let status = await assembly.runtime.status()
             let seconds = (ContinuousClock.now - started) / .seconds(1)
             var known: [String: Refusal.First] = [:]
             let refusals = await Refusal.all(status, assembly.sessions, known: &known)
@@ -224,15 +224,15 @@ struct RunCommand: AsyncParsableCommand {
             try await Task.sleep(for: .milliseconds(200))
             guard .now >= due else { continue }
             due = .now + .seconds(5)
-            let reason: String? = await assembly.coordinator.measures().calls?.first(where: \.isDown)?.lastError
+            let reason: String? = await assembly.runtime.measures().calls?.first(where: \.isDown)?.lastError
             complain(TableText.printable("\(count) rows wait for answers\(reason.map { ": \($0)" } ?? "")"))
         }
-        return await !assembly.coordinator.catalog().0.relations(with: .recorded).isEmpty
+        return await !assembly.runtime.catalog().0.relations(with: .recorded).isEmpty
     }
 
     /// Prints why a sink does not go on, once for each reason, until the task is cancelled. The job waits for it.
-    private static func tellWaitingSinks(_ coordinator: Coordinator) async {
-        let (catalog, _) = await coordinator.catalog()
+    private static func tellWaitingSinks(_ runtime: NodeRuntime) async {
+        let (catalog, _) = await runtime.catalog()
         let sinks = catalog.ordered.filter { SinkDefinition($0, catalog.state) != nil }.map(\.name)
         var told: [String: String] = [:]
         while !sinks.isEmpty {
@@ -241,7 +241,7 @@ struct RunCommand: AsyncParsableCommand {
             } catch {
                 return
             }
-            let connectors = await coordinator.status().connectors
+            let connectors = await runtime.status().connectors
             for name in sinks {
                 guard let status = connectors[name], status.isFailing, let reason = status.lastError,
                     told.updateValue(reason, forKey: name) != reason
@@ -259,7 +259,7 @@ struct RunCommand: AsyncParsableCommand {
     /// The first rows of each materialized view.
     private static func showRows(_ status: PipelineStatus, _ assembly: NodeAssembly) async {
         let columns = isatty(STDOUT_FILENO) == 1 ? Screen.current.columns : .max
-        let (catalog, _) = await assembly.coordinator.catalog()
+        let (catalog, _) = await assembly.runtime.catalog()
         for view in catalog.ordered where view.isQueryable {
             let count = status.views[view.name]?.rows ?? 0
             guard (1...viewRowsMax).contains(count) else { continue }

@@ -55,7 +55,7 @@ struct SQLCommand: AsyncParsableCommand {
         if let text {
             let client = SQLClient(try flags.client, json: flags.json, isInteractive: false)
             client.style = style
-            client.ownStatements = Features.all.statements
+            client.customStatements = Features.all.statements
             isRight = try await client.executeAll(text)
         } else {
             isRight = try await SQLConsole(flags, style: style, own: Features.all.statements).run()

@@ -12,7 +12,7 @@ internal import NIOHTTP1
 
 extension SnapshotCommand {
     /// A node checks all files before it answers, and may have to move them from or to a bucket.
-    private static let patience = TimeAmount.hours(24)
+    private static let timeout = TimeAmount.hours(24)
 
     struct Export: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -35,11 +35,11 @@ extension SnapshotCommand {
             let target = try ArchiveFile(part, O_WRONLY | O_CREAT | O_EXCL)
             defer { unlink(part) }
             let path = "/admin/v1/snapshots/\(snapshot.epoch)/export"
-            let bytes = try await flags.client.exchange("GET", path, timeout: patience) { response in
+            let bytes = try await flags.client.exchange("GET", path, timeout: timeout) { response in
                 guard response.status == .ok, let bytes = response.headers["content-length"].first.flatMap({ Int($0) })
                 else { throw CommandFailure(answer: try await NodeClient.Answer(response).body) }
                 do {
-                    for try await piece in response.body { try target.write(piece, of: bytes) }
+                    for try await chunk in response.body { try target.write(chunk, of: bytes) }
                 } catch  where !(error is CommandFailure) {
                     throw CommandFailure("the node's answer broke off (\(RequestFailure.reason(error))); export again")
                 }
@@ -104,11 +104,11 @@ extension SnapshotCommand {
             } catch let failure as CommandFailure {
                 throw CommandFailure("\(failure)\n  hint: if no node can start, import with --offline")
             }
-            let pieces = AsyncThrowingStream<ByteBuffer, any Error>(unfolding: {
+            let chunks = AsyncThrowingStream<ByteBuffer, any Error>(unfolding: {
                 try source.read().map { ByteBuffer(bytes: $0) }
             })
             let answer = try await flags.client.exchange(
-                "POST", "/admin/v1/snapshots/import", body: .stream(pieces, length: .unknown), timeout: patience
+                "POST", "/admin/v1/snapshots/import", body: .stream(chunks, length: .unknown), timeout: timeout
             ) { try await NodeClient.Answer($0) }
             guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }
             return try JSONDecoder().decode(SnapshotImport.Outcome.self, from: Data(answer.body.utf8))
@@ -120,7 +120,7 @@ extension SnapshotCommand {
             return try await Self.store(settings) { try source.read() }
         }
 
-        /// Imports without a node. `next` gives the export piece by piece, and then nil.
+        /// Imports without a node. `next` gives the export chunk by chunk, and then nil.
         static func store(
             _ settings: NodeSettings, _ next: () async throws -> [UInt8]?
         ) async throws -> SnapshotImport.Outcome {
@@ -134,10 +134,10 @@ extension SnapshotCommand {
             let opening = try await LogOpening(settings, for: .snapshots, logger)
             let log = opening.log
             do {
-                var configuration = CoordinatorConfiguration(workers: 1, connectors: .standard())
+                var configuration = RuntimeConfiguration(workers: 1, connectors: .standard())
                 configuration.snapshots = try opening.snapshots()
-                let intake = Coordinator(log: log, configuration: configuration, logger: logger).importSnapshot()
-                while let piece = try await next() { try await intake.add(piece) }
+                let intake = NodeRuntime(log: log, configuration: configuration, logger: logger).importSnapshot()
+                while let chunk = try await next() { try await intake.add(chunk) }
                 let outcome = try await intake.finish()
                 await log.close()
                 return outcome
@@ -182,14 +182,14 @@ final class ArchiveFile: Sendable {
         return count == 0 ? nil : Array(bytes[..<count])
     }
 
-    func write(_ piece: ByteBuffer, of total: Int) throws {
-        var rest = piece
+    func write(_ chunk: ByteBuffer, of total: Int) throws {
+        var rest = chunk
         while rest.readableBytes > 0 {
             let count = rest.withUnsafeReadableBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
             guard count > 0 else { throw failure("written") }
             rest.moveReaderIndex(forwardBy: count)
         }
-        tell(piece.readableBytes, of: total)
+        tell(chunk.readableBytes, of: total)
     }
 
     /// Gives the file its name, once it is on the disk.

@@ -62,23 +62,26 @@ extension SnapshotCommand {
                 {
                     settings.snapshots = source
                 }
-                let (manifest, founding) = try await Self.found(from: store, at: epoch, settings, as: .founded)
+                let (manifest, bootstrapPlan) = try await Self.found(from: store, at: epoch, settings, as: .founded)
                 KnownLog(settings.data).forget(settings)
-                show(manifest, founding, settings.log.place)
+                show(manifest, bootstrapPlan, settings.log.place)
             }
         }
 
-        static func found(from store: SnapshotStore, at epoch: Epoch?, _ settings: NodeSettings, as kind: CopyMark.Kind)
-            async throws -> (SnapshotManifest, SnapshotOrigin.Founding)
+        static func found(
+            from store: SnapshotStore, at epoch: Epoch?, _ settings: NodeSettings, as kind: CopyMarker.Kind
+        )
+            async throws -> (SnapshotManifest, SnapshotOrigin.BootstrapPlan)
         {
             try await NewLog.make(settings, as: kind) { directory in
                 let new = try NewLog(in: directory)
                 let origin: SnapshotOrigin = try await take(from: store, at: epoch, to: new.snapshots)
                 let content: String = try await new.snapshots.text(
                     run: origin.manifest.run, epoch: origin.manifest.epoch)
-                let founding: SnapshotOrigin.Founding = try origin.found(content: content, connectors: .shared)
-                try await new.publish(founding.cut, CopyMark(kind))
-                return (origin.manifest, founding)
+                let bootstrapPlan: SnapshotOrigin.BootstrapPlan = try origin.found(
+                    content: content, connectors: .shared)
+                try await new.publish(bootstrapPlan.cut, CopyMarker(kind))
+                return (origin.manifest, bootstrapPlan)
             }
         }
 
@@ -158,24 +161,26 @@ extension SnapshotCommand {
             )
         }
 
-        private func show(_ manifest: SnapshotManifest, _ founding: SnapshotOrigin.Founding, _ directory: String) {
+        private func show(
+            _ manifest: SnapshotManifest, _ bootstrapPlan: SnapshotOrigin.BootstrapPlan, _ directory: String
+        ) {
             guard !json else {
                 return print(json: [
                     "directory": JSON(directory), "epoch": JSON(manifest.epoch), "time": JSON(manifest.time),
-                    "emptied": .array(founding.emptied.map { JSON($0) }),
-                    "lacking": .array(founding.lacking.map { JSON($0) }),
-                    "stopped": .array(founding.stopped.map { JSON($0) }),
+                    "emptied": .array(bootstrapPlan.emptied.map { JSON($0) }),
+                    "lacking": .array(bootstrapPlan.lacking.map { JSON($0) }),
+                    "stopped": .array(bootstrapPlan.stopped.map { JSON($0) }),
                 ])
             }
             let lists = [
-                ("the rows of these tables, though views keep what they made of them", founding.emptied),
+                ("the rows of these tables, though views keep what they made of them", bootstrapPlan.emptied),
                 (
                     "the rows of these relations, which the snapshot lacks; drop them and create them again",
-                    founding.lacking
+                    bootstrapPlan.lacking
                 ),
                 (
                     "how far these sinks and sources had got; they stay stopped until `dataprism backup resume`",
-                    founding.stopped
+                    bootstrapPlan.stopped
                 ),
             ]
             print(

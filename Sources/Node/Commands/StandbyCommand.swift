@@ -81,8 +81,8 @@ struct StandbyCommand: AsyncParsableCommand {
                 if last == backup.number { return }
             }
             let sizes: [String: Int] = try await own.records.sizes().merging(try await own.state.sizes()) { $1 }
-            for piece in backup.allPieces where sizes[piece.file] != piece.bytes {
-                _ = try await own.write(try await other.read(piece), of: piece.span)
+            for chunk in backup.allChunks where sizes[chunk.file] != chunk.bytes {
+                _ = try await own.write(try await other.read(chunk), of: chunk.span)
             }
             for (name, size) in backup.snapshots where sizes[name] != size {
                 _ = try await own.state.copy(name, from: other.state).get()

@@ -115,7 +115,7 @@ struct VerifyCommand: AsyncParsableCommand {
                 print("\(view): DIFFERS at epoch \(epoch), in \(first["differing_rows"] ?? "") rows\(note)")
                 let names: [String] = ["key", "served", "computed"]
                 let cells: [[String]] = own.map { row in names.map { row[$0] ?? "(no row)" } }
-                let isCopy: Bool = note.contains(Verification.counterpartNote)
+                let isCopy: Bool = note.contains(Verification.remoteSideNote)
                 for line in TableText.lines(
                     isCopy ? ["key", "here", "there"] : names, cells, isNumber: [false, false, false])
                 { print("  " + line) }

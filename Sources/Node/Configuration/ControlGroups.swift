@@ -16,15 +16,15 @@ struct ControlGroups {
         mounts = Self.text(process + "/mountinfo") ?? ""
     }
 
-    /// How many processors the process may use, rounded up. nil without a limit.
-    var processors: Int? {
+    /// How many CPUs the process may use, rounded up. nil without a limit.
+    var cpus: Int? {
         let unified = folders(of: nil).compactMap { folder in
             // "200000 100000" or "max 100000", in microseconds.
             let parts = (Self.text(folder + "/cpu.max") ?? "").split(whereSeparator: \.isWhitespace)
-            return parts.count == 2 ? Self.processors(parts[0], parts[1]) : nil
+            return parts.count == 2 ? Self.cpus(parts[0], parts[1]) : nil
         }
         let separate = folders(of: "cpu").compactMap { folder in
-            Self.processors(
+            Self.cpus(
                 Self.text(folder + "/cpu.cfs_quota_us") ?? "", Self.text(folder + "/cpu.cfs_period_us") ?? "")
         }
         return (unified + separate).min()
@@ -37,7 +37,7 @@ struct ControlGroups {
         return files.compactMap { Self.text($0).flatMap(Self.number) }.min()
     }
 
-    private static func processors(_ quota: some StringProtocol, _ period: some StringProtocol) -> Int? {
+    private static func cpus(_ quota: some StringProtocol, _ period: some StringProtocol) -> Int? {
         guard let quota = number(quota), let period = number(period) else { return nil }
         return (quota - 1) / period + 1
     }

@@ -124,7 +124,7 @@ struct NodeSettings: Sendable {
     static func load(
         _ flags: Flags, environment: [String: String] = ProcessInfo.processInfo.environment
     ) async throws -> NodeSettings {
-        let places = try await SettingPlaces(
+        let places = try await SettingSources(
             file: flags.configuration, environment: environment, keys: keys)
         let reader: ConfigReader = places.reader
         let data = try await places.text("data", flags.data) ?? "data"
@@ -137,7 +137,7 @@ struct NodeSettings: Sendable {
             } else {
                 try await places.asking("workers", "a whole number") { try await reader.fetchInt(forKey: "workers") }
                     ?? defaultWorkers(
-                        processors: ProcessInfo.processInfo.activeProcessorCount, allowed: ControlGroups().processors)
+                        cpus: ProcessInfo.processInfo.activeProcessorCount, allowed: ControlGroups().cpus)
             }
         try check(workers: workers)
         let memory = try await places.text("memory", flags.memory)
@@ -331,9 +331,9 @@ struct NodeSettings: Sendable {
         }
     }
 
-    /// One worker for each processor of the machine, or for each that the process's control group allows.
-    static func defaultWorkers(processors: Int, allowed: Int?) -> Int {
-        min(processors, allowed ?? processors, workersMax)
+    /// One worker for each CPU of the machine, or for each that the process's control group allows.
+    static func defaultWorkers(cpus: Int, allowed: Int?) -> Int {
+        min(cpus, allowed ?? cpus, workersMax)
     }
 
     static func address(_ text: String, key: String = "http", example: Int = 7070) throws -> (String, Int) {
@@ -347,14 +347,14 @@ struct NodeSettings: Sendable {
 
     /// The log for a command that needs no other setting, as a node would find it.
     static func log(_ flag: String?, configuration: String?) async throws -> LogLocation {
-        let places = try await SettingPlaces(
+        let places = try await SettingSources(
             file: configuration, environment: ProcessInfo.processInfo.environment, keys: keys)
         if let text: String = try await places.text("log", flag) { return try places.log(text) }
         return .embedded(directory: (try await places.text("data", nil) ?? "data") + "/log")
     }
 }
 
-extension SettingPlaces {
+extension SettingSources {
     /// Whoever gives a log-in for Kafka without a log there has forgotten its address, or means a connector.
     fileprivate func checkKafkaSettings(for log: LogLocation) throws {
         guard let directory: String = log.directory, let path,
@@ -374,7 +374,7 @@ extension SettingPlaces {
 
 extension HTTPSFiles.Paths {
     /// nil if the node serves plain HTTP.
-    fileprivate init?(_ flags: NodeSettings.Flags, _ places: SettingPlaces) async throws {
+    fileprivate init?(_ flags: NodeSettings.Flags, _ places: SettingSources) async throws {
         let certificate: String? = try await places.file("http-cert", flags.httpCert)
         let key: String? = try await places.file("http-key", flags.httpKey)
         let authority: String? = try await places.file("http-client-ca", flags.httpClientCA)

@@ -12,7 +12,7 @@ struct NodeDisplay: Sendable {
     let json: Bool
     let settings: NodeSettings
     /// What came of the last change of a watched file.
-    private let news: Mutexed<[String]> = Mutexed([])
+    private let updates: Mutexed<[String]> = Mutexed([])
     /// Then its lines also name the views that have dead letters, which takes a look at each view.
     var isWatching: Bool = false
     private let isTerminal: Bool
@@ -37,20 +37,20 @@ struct NodeDisplay: Sendable {
     }
 
     func announce(_ event: String, _ message: String) {
-        news.with { $0 = message.split(separator: "\n").map(String.init) }
+        updates.with { $0 = message.split(separator: "\n").map(String.init) }
         if json { print(json: ["event": JSON(event), "message": JSON(message)]) } else { print(message) }
         fflush(nil)
     }
 
     /// Shows the replay's progress until the node is ready.
-    func waitUntilReady(_ coordinator: Coordinator) async throws {
+    func waitUntilReady(_ runtime: NodeRuntime) async throws {
         var shown = false
         while true {
-            if await coordinator.waitUntilReady(atMost: .milliseconds(100)) { break }
+            if await runtime.waitUntilReady(atMost: .milliseconds(100)) { break }
             try Task.checkCancellation()
-            let status = await coordinator.status()
+            let status = await runtime.status()
             if status.phase == .stopped { throw CancellationError() }
-            if await coordinator.pluginPause != nil { break }
+            if await runtime.pluginPause != nil { break }
             guard status.replay.total > 0 else { continue }
             if isTerminal {
                 Swift.print(
@@ -70,7 +70,7 @@ struct NodeDisplay: Sendable {
     mutating func run(_ assembly: NodeAssembly) async throws {
         port = try await assembly.listening()
         postgres = assembly.postgresAddress.with { $0 }.map { "postgresql://dataprism@\($0)/dataprism" }
-        let event = await assembly.coordinator.pluginPause != nil || settings.isSafe ? "paused" : "ready"
+        let event = await assembly.runtime.pluginPause != nil || settings.isSafe ? "paused" : "ready"
         if json {
             print(json: ["event": JSON(event), "http": JSON(url), "postgres": JSON(postgres), "pid": JSON(getpid())])
         } else if !isTerminal {
@@ -98,9 +98,9 @@ struct NodeDisplay: Sendable {
 
     /// Prints refused records, sources that wait or have stopped, and notes about records. If `isDue`, it also prints the node's status.
     private mutating func tell(_ assembly: NodeAssembly, isDue: Bool) async {
-        let status = isWatching ? await assembly.coordinator.status() : await assembly.coordinator.briefNodeStatus()
+        let status = isWatching ? await assembly.runtime.status() : await assembly.runtime.briefNodeStatus()
         if isWatching, !json {
-            let failing: [String: String] = Self.failures(status, await assembly.coordinator.catalog().0)
+            let failing: [String: String] = Self.failures(status, await assembly.runtime.catalog().0)
             for (name, line) in failing.sorted(by: <) where !failingViews.contains(name) {
                 print(TableText.printable(line))
             }
@@ -137,7 +137,7 @@ struct NodeDisplay: Sendable {
                 "records_per_second": .number(status.recordsPerSecond),
             ])
         } else {
-            let (catalog, version) = await assembly.coordinator.catalog()
+            let (catalog, version) = await assembly.runtime.catalog()
             if views.version != version { views = (version, catalog.listed.count(where: \.isQueryable)) }
             print(
                 "epoch \(status.committedEpoch), \(Display.count(Int64(status.recordsPerSecond))) records/s, \(views.count) views"
@@ -168,7 +168,7 @@ struct NodeDisplay: Sendable {
     }
 
     private mutating func picture(_ assembly: NodeAssembly, _ round: Int) async -> [String] {
-        let status = await assembly.coordinator.status()
+        let status = await assembly.runtime.status()
         // Names, messages and rows are foreign text. This makes them safe for a terminal.
         let bold = { (text: String) in "\u{1B}[1m\(TableText.printable(text))\u{1B}[0m" }
         let dim = { (text: String) in "\u{1B}[2m\(TableText.printable(text))\u{1B}[0m" }
@@ -182,9 +182,9 @@ struct NodeDisplay: Sendable {
         ]
         let columns = Screen.current.columns
         func add(_ text: String, _ style: (String) -> String = { $0 }) {
-            head += FittedTable.pieces(TableText.printable(text), columns).map(style)
+            head += FittedTable.chunks(TableText.printable(text), columns).map(style)
         }
-        for line in news.with({ $0 }) { add(line, bold) }
+        for line in updates.with({ $0 }) { add(line, bold) }
         for warning in status.warnings ?? [] { add(warning, bold) }
         for (_, trouble) in Self.troubles(status) { add(trouble, bold) }
         for refusal in await Refusal.all(status, assembly.sessions, known: &firstRefusals) {
@@ -192,7 +192,7 @@ struct NodeDisplay: Sendable {
             if let first = refusal.first { add("  the first: \(first.message)") }
         }
         for line in status.inputNotes.flatMap(\.lines) { add(line) }
-        let (catalog, _) = await assembly.coordinator.catalog()
+        let (catalog, _) = await assembly.runtime.catalog()
         for line in Self.failures(status, catalog).values.sorted() { add(line, bold) }
         head.append("")
         let views = catalog.listed.filter(\.isQueryable)

@@ -21,9 +21,9 @@ struct BodyReader: Sendable {
     /// By this factor the room for a body of known length grows. Each step copies the body.
     private static let growth: Int = 64
 
-    /// Where a body may be large, what has come of it is held in `room`.
+    /// Where a body may be large, what has come of it is held in `reservation`.
     func read(
-        _ request: Request, _ context: NodeRequestContext, max: Int? = nil, in room: MemoryBudget.Share? = nil
+        _ request: Request, _ context: NodeRequestContext, max: Int? = nil, in reservation: MemoryBudget.Share? = nil
     ) async throws -> [UInt8] {
         let max = max ?? bytesMax
         let length = request.headers[.contentLength].flatMap { Int($0) }
@@ -45,7 +45,7 @@ struct BodyReader: Sendable {
                 guard bytes.count + part.readableBytes <= max else {
                     throw Failure(.tooLarge, "the body has more than \(max) bytes")
                 }
-                try hold(bytes.count + part.readableBytes, in: room)
+                try hold(bytes.count + part.readableBytes, in: reservation)
                 part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
             }
             return bytes
@@ -55,14 +55,14 @@ struct BodyReader: Sendable {
             throw Failure(.badRequest("bad_request"), "the body ended after \(bytes.count) of \(length ?? 0) bytes")
         }
         guard let encoding else { return bytes }
-        return try inflated(bytes, encoding, max: max, in: room)
+        return try inflated(bytes, encoding, max: max, in: reservation)
     }
 
     private func inTime(_ collect: @escaping @Sendable () async throws -> [UInt8]) async throws -> [UInt8] {
         try await withThrowingTaskGroup(of: [UInt8]?.self) { group in
             group.addTask { try await collect() }
             group.addTask {
-                await Doorbell().wait(atMost: time)
+                await AsyncSignal().wait(atMost: time)
                 try Task.checkCancellation()
                 return nil
             }
@@ -75,32 +75,32 @@ struct BodyReader: Sendable {
     static func late(_ time: Duration) -> Failure { Failure(.requestTimeout, "the body did not come within \(time)") }
 
     /// A packed file that is sent as it is.
-    func unpacked(_ body: [UInt8], _ request: Request, in room: MemoryBudget.Share) throws(Failure) -> [UInt8] {
+    func unpacked(_ body: [UInt8], _ request: Request, in reservation: MemoryBudget.Share) throws(Failure) -> [UInt8] {
         guard request.headers[.contentEncoding] == nil, let encoding = BodyEncoding(firstBytesOf: body) else {
             return body
         }
-        return try inflated(body, encoding, max: bytesMax, in: room)
+        return try inflated(body, encoding, max: bytesMax, in: reservation)
     }
 
     /// Takes room for a body and its records. A client is asked to try again only if that can help.
-    func hold(_ bytes: Int, records: Int = 0, in room: MemoryBudget.Share?) throws(Failure) {
-        guard let room, !room.set(Self.copies * bytes + Self.recordBytes * records) else { return }
-        guard room.bytes <= roomBytes else {
+    func hold(_ bytes: Int, records: Int = 0, in reservation: MemoryBudget.Share?) throws(Failure) {
+        guard let reservation, !reservation.set(Self.copies * bytes + Self.recordBytes * records) else { return }
+        guard reservation.bytes <= roomBytes else {
             throw Failure(
                 .tooLarge, "the body needs more than the \(roomBytes >> 20) MiB of memory that this node has for it",
                 hint: "Send fewer records at once, or start the node with more --memory.")
         }
-        throw Failure(.notReady, room.refusal("the body") + "; try again soon, or send less at once")
+        throw Failure(.notReady, reservation.refusal("the body") + "; try again soon, or send less at once")
     }
 
     /// The room is taken while the body grows, because a few packed bytes may become many.
     private func inflated(
-        _ bytes: [UInt8], _ encoding: BodyEncoding, max: Int, in room: MemoryBudget.Share?
+        _ bytes: [UInt8], _ encoding: BodyEncoding, max: Int, in reservation: MemoryBudget.Share?
     ) throws(Failure) -> [UInt8] {
         var refusal: Failure?
         do throws(InflateError) {
             return try encoding.inflate(bytes, bytesMax: max) { size in
-                do throws(Failure) { try hold(bytes.count + size, in: room) } catch { refusal = error }
+                do throws(Failure) { try hold(bytes.count + size, in: reservation) } catch { refusal = error }
                 return refusal == nil
             }
         } catch {

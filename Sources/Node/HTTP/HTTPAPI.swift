@@ -11,7 +11,7 @@ internal import Session
 /// The HTTP interface. Each group of routes has a file in `Routes`, and `OpenAPIDocument` describes them all.
 struct HTTPAPI {
     let sessions: Sessions
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let settings: NodeSettings
     var link: ClusterLink?
     let queries: QueryMetrics
@@ -24,38 +24,38 @@ struct HTTPAPI {
     var postgres: String?
 
     init(
-        sessions: Sessions, coordinator: Coordinator, settings: NodeSettings, link: ClusterLink? = nil,
+        sessions: Sessions, runtime: NodeRuntime, settings: NodeSettings, link: ClusterLink? = nil,
         queries: QueryMetrics = QueryMetrics(), logger: Logger = Logger(label: "dataprism")
     ) {
-        (self.sessions, self.coordinator, self.settings) = (sessions, coordinator, settings)
+        (self.sessions, self.runtime, self.settings) = (sessions, runtime, settings)
         (self.link, self.queries) = (link, queries)
-        gate = Gate(coordinator, sessions.use, settings, logger)
-        checklist = Checklist(coordinator, gate)
+        gate = Gate(runtime, sessions.use, settings, logger)
+        checklist = Checklist(runtime, gate)
     }
 
     func router() -> Router<NodeRequestContext> {
         let router = Router(context: NodeRequestContext.self, options: .autoGenerateHeadEndpoints)
         var bodies = bodies
-        bodies.roomBytes = coordinator.memory.others
+        bodies.roomBytes = runtime.memory.others
         if !settings.proxies.isEmpty { router.add(middleware: ProxyMiddleware()) }
         router.add(middleware: RequestMetricsMiddleware(metrics: requests))
         router.add(middleware: ConsoleMiddleware(gate: gate, settings: settings))
         router.add(middleware: FailureMiddleware(settings: settings))
         router.add(
             middleware: OpenIDMiddleware(
-                verifier: gate.providers, coordinator: coordinator, bodies: bodies,
+                verifier: gate.providers, runtime: runtime, bodies: bodies,
                 secrets: Secrets(folders: settings.files)))
-        router.add(middleware: GateMiddleware(gate: gate, coordinator: coordinator))
-        router.add(middleware: StartMiddleware(coordinator: coordinator))
-        QueryRoutes(sessions: sessions, coordinator: coordinator, bodies: bodies).add(to: router)
-        ChangeRoutes(coordinator: coordinator, sessions: sessions).add(to: router)
-        LiveRoutes(coordinator: coordinator, sessions: sessions, gate: gate).add(to: router)
+        router.add(middleware: GateMiddleware(gate: gate, runtime: runtime))
+        router.add(middleware: StartMiddleware(runtime: runtime))
+        QueryRoutes(sessions: sessions, runtime: runtime, bodies: bodies).add(to: router)
+        ChangeRoutes(runtime: runtime, sessions: sessions).add(to: router)
+        LiveRoutes(runtime: runtime, sessions: sessions, gate: gate).add(to: router)
         RecordRoutes(
-            sessions: sessions, coordinator: coordinator, bodies: bodies, secrets: Secrets(folders: settings.files)
+            sessions: sessions, runtime: runtime, bodies: bodies, secrets: Secrets(folders: settings.files)
         ).add(to: router)
-        AdminRoutes(coordinator: coordinator, sessions: sessions).add(to: router)
+        AdminRoutes(runtime: runtime, sessions: sessions).add(to: router)
         StatusRoutes(
-            coordinator: coordinator, link: link, logDirectory: settings.log.directory, requests: requests,
+            runtime: runtime, link: link, logDirectory: settings.log.directory, requests: requests,
             queries: queries, sessions: sessions, certificates: NodeCertificates(settings), checklist: checklist,
             postgres: postgres
         ).add(to: router)

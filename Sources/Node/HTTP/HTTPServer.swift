@@ -20,8 +20,8 @@ enum HTTPServer {
         var limits = api.connections
         limits.bodyTime = api.bodies.time
         let connections = limits
-        let way: PushShortcut.Way = PushShortcut.Way(
-            pushes: SmallPushes(api.coordinator), metrics: api.requests, settings: api.settings, gate: api.gate)
+        let way: PushShortcut.Shared = PushShortcut.Shared(
+            pushes: SmallPushes(api.runtime), metrics: api.requests, settings: api.settings, gate: api.gate)
         return Application(
             responder: api.router().buildResponder(),
             server: HTTPServerBuilder { ClientChannel(responder: $0, limits: connections, way: way) },

@@ -11,7 +11,7 @@ internal import Session
 ///
 /// All records are appended, bad ones too. The source that reads them judges them in their partition's order, and
 /// refused ones become rows of `<topic>.dead`. The answer already names the bad ones that are known at once
-/// (``Verdict``).
+/// (``AppendValidation``).
 struct Ingest {
     private(set) var records = RecordSet()
     /// How the body was read.
@@ -71,16 +71,16 @@ struct Ingest {
         var last: UnsafeRawBufferPointer?
         var lengths: [RecordSet.Lengths] = []
         builder.bytes.reserveCapacity(text.count)
-        while let piece = reader.next(in: text, from: position, isLast: true) {
-            defer { position = piece.end }
-            guard !piece.record.isEmpty else { continue }
+        while let chunk = reader.next(in: text, from: position, isLast: true) {
+            defer { position = chunk.end }
+            guard !chunk.record.isEmpty else { continue }
             guard toSkip == 0 else {
                 toSkip -= 1
                 continue
             }
-            last = piece.record
+            last = chunk.record
             let before = builder.bytes.count
-            let outcome = reader.read(piece.record, key: nil, into: &builder)
+            let outcome = reader.read(chunk.record, key: nil, into: &builder)
             lengths.append(RecordSet.Lengths(outcome, bytes: builder.bytes.count - before))
             starts.append(position)
             if starts.count.isMultiple(of: Delta.rowsMax) { try hold(starts.count, builder.bytes.count) }
@@ -109,7 +109,7 @@ struct Ingest {
     /// `late` is present if the records were judged, or some are known to be late. `may_be_late` is present if that is
     /// not known of some accepted ones. `refused` has the first record of each code. `notes` is present if something
     /// was found in the text that may surprise the sender, such as columns that are left out.
-    func answer(_ receipt: AppendReceipt, _ verdict: Verdict, isJudged: Bool) -> JSON {
+    func answer(_ receipt: AppendReceipt, _ verdict: AppendValidation, isJudged: Bool) -> JSON {
         var runs: [(partition: Int, offset: Int64, count: Int64)] = []
         for location in receipt.locations {
             if let last = runs.last, last.partition == location.partition, last.offset + last.count == location.offset {
@@ -119,7 +119,7 @@ struct Ingest {
             }
         }
         let lines = lines(of: verdict.problems.map(\.record) + verdict.firsts.map(\.record))
-        func members(_ problem: Verdict.Problem, _ more: String = "") -> JSON {
+        func members(_ problem: AppendValidation.Problem, _ more: String = "") -> JSON {
             [
                 "line": JSON(lines[problem.record] ?? 1), "code": JSON(problem.code),
                 "message": JSON(problem.message + more),
@@ -158,7 +158,7 @@ struct Ingest {
     }
 
     /// The error of an append without usable records, for clients that ask with `?strict=1`.
-    static func refusal(_ verdict: Verdict, topic: String) -> JSON {
+    static func refusal(_ verdict: AppendValidation, topic: String) -> JSON {
         let count = verdict.counts.refused
         let first = verdict.firsts.first
         let message =

@@ -69,11 +69,11 @@ struct RowsAnswer: Sendable {
     }
 
     /// Makes the token, after the last result. With the header `Dataprism-Frontier: offsets`, it spells the offsets out.
-    mutating func makeToken(for request: Request, _ coordinator: Coordinator, timeout: Duration) async {
-        if epoch != nil { age = coordinator.ageOfRows }
+    mutating func makeToken(for request: Request, _ runtime: NodeRuntime, timeout: Duration) async {
+        if epoch != nil { age = runtime.ageOfRows }
         guard let frontier else { return }
         if Self.frontierHeader.flatMap({ request.headers[$0] }) != "offsets" {
-            token = await coordinator.token(covering: points, timeout: timeout)
+            token = await runtime.token(covering: points, timeout: timeout)
         } else {
             token = frontier.token
         }

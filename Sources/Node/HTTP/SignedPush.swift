@@ -42,13 +42,13 @@ struct SignedPush {
     }
 
     /// Whether the route checks a signature of this request, so that it needs no log-in.
-    static func isExpected(_ request: Request, _ context: NodeRequestContext, _ coordinator: Coordinator) async throws
+    static func isExpected(_ request: Request, _ context: NodeRequestContext, _ runtime: NodeRuntime) async throws
         -> Bool
     {
         guard request.method == .post, context.endpointPath == RecordRoutes.path else { return false }
         // Senders try again after a 503, but may give up after a 401.
-        guard await coordinator.knowsCatalog else { throw Failure(await coordinator.catchingUp) }
-        return Webhook(await coordinator.tables(of: try context.name("topic"))) != nil
+        guard await runtime.knowsCatalog else { throw Failure(await runtime.catchingUp) }
+        return Webhook(await runtime.tables(of: try context.name("topic"))) != nil
     }
 
     private static func failure(_ refusal: Webhook.Refusal) -> Failure {

@@ -33,11 +33,11 @@ final class SmallPushes: Sendable {
 
     private static let groupMax: Int = 256
 
-    private let coordinator: Coordinator
+    private let runtime: NodeRuntime
     /// A topic is here as long as a task writes its pushes.
     private let waiting: Mutex<[String: [Push]]> = Mutex([:])
 
-    init(_ coordinator: Coordinator) { self.coordinator = coordinator }
+    init(_ runtime: NodeRuntime) { self.runtime = runtime }
 
     func add(_ push: Push, to topic: String) {
         let isFirst: Bool = waiting.withLock { waiting in
@@ -68,7 +68,7 @@ final class SmallPushes: Sendable {
     }
 
     private func write(_ group: [Push], to topic: String) async {
-        let tables: [TableSchema] = await coordinator.tables(of: topic)
+        let tables: [TableSchema] = await runtime.tables(of: topic)
         var taken: [(push: Push, ingest: Ingest)] = []
         // Only the route checks signatures.
         guard Webhook(tables) == nil else { return Self.send(group.map { ($0, .declined) }) }
@@ -86,15 +86,15 @@ final class SmallPushes: Sendable {
         }
         let receipt: AppendReceipt
         do throws(CoordinationError) {
-            receipt = try await coordinator.push(records, to: topic, requests: requests)
+            receipt = try await runtime.push(records, to: topic, requests: requests)
         } catch {
             // A foreign key refuses only the pushes that delete. The route takes them one by one.
             if error.code == .notWritable, taken.count > 1 { return Self.send(taken.map { ($0.push, .declined) }) }
             return Self.send(taken.map { ($0.push, .failed(Failure(error))) })
         }
-        let answer: @Sendable () -> Void = { [taken, forecast = coordinator.lateForecast] in
+        let answer: @Sendable () -> Void = { [taken, forecast = runtime.lateForecast] in
             Self.answer(taken, receipt.screened ?? records, receipt, topic, receipt.tables) {
-                $0.outlook(forecast, receipt, requests)
+                $0.estimate(forecast, receipt, requests)
             }
         }
         // The next group is written meanwhile, unless the forecast must see this one first.
@@ -105,11 +105,11 @@ final class SmallPushes: Sendable {
     /// nil unless the body is plain text with records, each of which goes to one partition.
     private func ingest(_ push: Push, _ tables: [TableSchema]) -> Ingest? {
         guard let table: TableSchema = tables.first, BodyEncoding(firstBytesOf: push.body) == nil,
-            table.options["format"] == nil || coordinator.connectors.formats.format(of: table).description.isText
+            table.options["format"] == nil || runtime.connectors.formats.format(of: table).description.isText
         else { return nil }
         do {
             if let name: String = push.origin { _ = try Ingest.origin(named: name, tables) }
-            let ingest: Ingest = try Ingest(push.body, tables: tables, formats: coordinator.connectors.formats)
+            let ingest: Ingest = try Ingest(push.body, tables: tables, formats: runtime.connectors.formats)
             return ingest.records.count > 0 && !ingest.records.hasTruncation ? ingest : nil
         } catch {
             return nil
@@ -118,11 +118,11 @@ final class SmallPushes: Sendable {
 
     private static func answer(
         _ group: [(push: Push, ingest: Ingest)], _ records: RecordSet, _ receipt: AppendReceipt, _ topic: String,
-        _ tables: [TableSchema], _ foresee: (Verdict) -> Verdict.Outlook
+        _ tables: [TableSchema], _ foresee: (AppendValidation) -> AppendValidation.LatenessEstimate
     ) {
         let time: Int64 = receipt.appendTime ?? WallClock.microseconds
-        let all = Verdict(records, tables: tables, appendTime: time, parsed: receipt.parsed)
-        let outlook: Verdict.Outlook = foresee(all)
+        let all = AppendValidation(records, tables: tables, appendTime: time, parsed: receipt.parsed)
+        let estimate: AppendValidation.LatenessEstimate = foresee(all)
         var rest: ArraySlice<AppendReceipt.Location> = receipt.locations[...]
         send(
             group.map { push, ingest in
@@ -135,8 +135,9 @@ final class SmallPushes: Sendable {
                     return RecordBatch(firstOffset: 0, appendTime: time, records: records).slice(offsets)?.records
                         ?? RecordSet()
                 }
-                var verdict: Verdict = all.ofAccepted(count: count) ?? Verdict(stored, tables: tables, appendTime: time)
-                verdict.add(outlook, from: rest.startIndex)
+                var verdict: AppendValidation =
+                    all.ofAccepted(count: count) ?? AppendValidation(stored, tables: tables, appendTime: time)
+                verdict.add(estimate, from: rest.startIndex)
                 return (push, .stored(ingest.answer(own, verdict, isJudged: false).line))
             })
     }

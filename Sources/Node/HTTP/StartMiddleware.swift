@@ -5,7 +5,7 @@ internal import Session
 /// Answers 503 while a node that has just started does not know the pipeline yet. Otherwise it would say that existing
 /// views do not exist.
 struct StartMiddleware: RouterMiddleware {
-    let coordinator: any Readiness
+    let runtime: any Readiness
     /// Whether the pipeline that the node was started with is deployed.
     let isDeployed = Mutexed(false)
 
@@ -16,10 +16,10 @@ struct StartMiddleware: RouterMiddleware {
         _ request: Request, context: NodeRequestContext,
         next: @concurrent (Request, NodeRequestContext) async throws -> Response
     ) async throws -> Response {
-        if !Self.open.contains(request.uri.path), await !coordinator.knowsCatalog {
-            throw Failure(await coordinator.catchingUp)
+        if !Self.open.contains(request.uri.path), await !runtime.knowsCatalog {
+            throw Failure(await runtime.catchingUp)
         }
-        if !isDeployed.with({ $0 }), await !coordinator.awaitsPipeline { isDeployed.with { $0 = true } }
+        if !isDeployed.with({ $0 }), await !runtime.awaitsPipeline { isDeployed.with { $0 = true } }
         if isDeployed.with({ $0 }) { return try await next(request, context) }
         do {
             return try await next(request, context)

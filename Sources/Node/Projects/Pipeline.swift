@@ -97,18 +97,18 @@ struct Pipeline: Sendable {
         -> (release: Release?, notes: [String])
     {
         let releaser: Releaser = Releaser(node.sessions, for: .node)
-        let news: News = node.coordinator.news(of: .catalog)
+        let watch: EventWatch = node.runtime.watch(of: .catalog)
         // The last process has begun it, and the driver completes it.
-        while let open: Release = await node.coordinator.catalog().0.releases.open.first(where: \.isAutomatic) {
+        while let open: Release = await node.runtime.catalog().0.releases.open.first(where: \.isAutomatic) {
             if atStart, try await releaser.mayStart(draft, beside: open) { return (open, []) }
-            try await news.wait(within: .seconds(1))
+            try await watch.wait(within: .seconds(1))
         }
         var draft: ReleaseDraft = draft
         draft.takesOver = force
         text.options.setTerms(of: &draft)
-        let callers: [Relation] = await node.coordinator.catalog().0.relations(with: .plugins)
+        let callers: [Relation] = await node.runtime.catalog().0.relations(with: .plugins)
         draft.rebuilt = Set(
-            callers.filter { $0.standby == nil && $0.schema == nil && !edited.isDisjoint(with: $0.plugins ?? []) }.map(
+            callers.filter { $0.inactive == nil && $0.schema == nil && !edited.isDisjoint(with: $0.plugins ?? []) }.map(
                 \.id))
         if !draft.rebuilt.isEmpty {
             draft.prepare = { _, catalog in catalog.sharing = .nothing }
@@ -116,14 +116,14 @@ struct Pipeline: Sendable {
             draft.keep = 0
         }
         do {
-            if !replacing, await !node.coordinator.catalog().0.ordered.isEmpty {
+            if !replacing, await !node.runtime.catalog().0.ordered.isEmpty {
                 try Self.refuseChanges(try await releaser.plan(draft, measuring: false))
             }
             return try await releaser.runWithNotes(draft, atStart: atStart)
         } catch let error as SessionError where (text.name.isProject || error.position != nil) && !Task.isCancelled {
             // A new table in the database must not keep the node from starting.
             if atStart, !draft.families.isEmpty, error.message.hasPrefix(Consent.refusalStart),
-                await !node.coordinator.catalog().0.releases.files.isEmpty
+                await !node.runtime.catalog().0.releases.files.isEmpty
             {
                 complain("warning: the last version serves. " + text.describe(PipelineText.Problem(error)))
                 return (nil, [])

@@ -16,7 +16,7 @@ struct PipelineText: Sendable {
         /// The error, with its line and a mark under the place.
         func describe(_ problem: Problem, at position: Int?) -> String {
             var lines: [String] = ["\(name(at: position)): \(problem.code): \(problem.message)"]
-            if let place: ErrorPlace = place(position), text?.mayHoldSecret != true { lines += place.lines("  ") }
+            if let place: ErrorPosition = place(position), text?.mayHoldSecret != true { lines += place.lines("  ") }
             if let detail: String = problem.detail { lines.append("  detail: \(detail)") }
             if let hint: String = problem.hint { lines.append("  hint: \(hint)") }
             return lines.joined(separator: "\n")
@@ -24,9 +24,9 @@ struct PipelineText: Sendable {
 
         func name(at position: Int?) -> String { place(position).map { "\(path):\($0.line):\($0.column)" } ?? path }
 
-        private func place(_ position: Int?) -> ErrorPlace? {
+        private func place(_ position: Int?) -> ErrorPosition? {
             guard let position, let text else { return nil }
-            return ErrorPlace(position, in: text)
+            return ErrorPosition(position, in: text)
         }
 
         /// Errors of `body` are about this file.

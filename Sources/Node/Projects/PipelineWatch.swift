@@ -59,7 +59,7 @@ struct PipelineWatch: Sendable {
                     (code, message) = (texts, "the Python code is loaded\n" + Self.keptAnswers(since: before))
                 }
                 message += try await release(node, force: force, edited: edited)
-                message += Self.callers(of: gone, await node.coordinator.catalog().0)
+                message += Self.callers(of: gone, await node.runtime.catalog().0)
                 edited = []
                 node.edited.forget()
             } catch {

@@ -39,7 +39,8 @@ enum Seed {
     private static func read(_ path: String, asText: Set<String>) throws -> ([ColumnSchema], [String]) {
         do {
             guard
-                var found: InputDescription = try FileLook.describe(path, options: ["format": "csv", "header": "true"])
+                var found: InputDescription = try FileSniffer.describe(
+                    path, options: ["format": "csv", "header": "true"])
             else { throw CommandFailure("\(path) is empty; its first line must name the columns") }
             let names: [String] = found.schema.columns.map(\.name)
             for name in asText.sorted() {
@@ -52,7 +53,7 @@ enum Seed {
             var lines: [Int] = []
             while let batch: BatchCutter.Batch = try cutter.next() { lines += batch.lines.map(\.ofInput) }
             found.layout = cutter.layout ?? found.layout
-            guard let all: SourceBatch = try FileLook.rows(of: path, found, count: lines.count + 1) else {
+            guard let all: SourceBatch = try FileSniffer.rows(of: path, found, count: lines.count + 1) else {
                 return (found.schema.columns, [])
             }
             if all.dead.count > 0 {

@@ -34,7 +34,7 @@ final class HTTPSFiles: Sendable {
         let content: Content
         let context: NIOSSLContext
         let postgres: ServerTLS
-        let lives: [CertificateLife]
+        let validities: [CertificateValidity]
     }
 
     private static let interval: Duration = .seconds(1)
@@ -50,12 +50,12 @@ final class HTTPSFiles: Sendable {
 
     var context: NIOSSLContext { loaded.withLock { $0.context } }
     var postgres: ServerTLS { loaded.withLock { $0.postgres } }
-    var lives: [CertificateLife] { loaded.withLock { $0.lives } }
+    var validities: [CertificateValidity] { loaded.withLock { $0.validities } }
     /// Set while the files hold something that the node cannot use.
     var warning: String? { refusal.withLock { $0 } }
 
     private static func load(_ content: Content) throws(ConfigurationFailure) -> Loaded {
-        var lives: [CertificateLife] = [try CertificateLife(content.certificate, isAuthority: false)]
+        var validities: [CertificateValidity] = [try CertificateValidity(content.certificate, isAuthority: false)]
         var configuration: TLSConfiguration = .makeServerConfiguration(
             certificateChain: try content.certificate.certificates().map { .certificate($0) },
             privateKey: .privateKey(try content.key.key()))
@@ -69,9 +69,9 @@ final class HTTPSFiles: Sendable {
             configuration.certificateVerification = .optionalVerification
             // Browsers then offer only certificates of this authority.
             configuration.sendCANameList = true
-            lives.append(try CertificateLife(authority, isAuthority: true))
+            validities.append(try CertificateValidity(authority, isAuthority: true))
         }
-        if let problem: String = lives.compactMap({ $0.problem(now: time(nil)) }).first {
+        if let problem: String = validities.compactMap({ $0.problem(now: time(nil)) }).first {
             throw ConfigurationFailure(problem)
         }
         do {
@@ -80,7 +80,7 @@ final class HTTPSFiles: Sendable {
             let shown: [UInt8] = try content.certificate.certificates().first?.toDERBytes() ?? []
             let postgres: ServerTLS = ServerTLS(
                 context: try NIOSSLContext(configuration: configuration), binding: Certificate(der: shown)?.bindingHash)
-            return Loaded(content: content, context: context, postgres: postgres, lives: lives)
+            return Loaded(content: content, context: context, postgres: postgres, validities: validities)
         } catch {
             throw ConfigurationFailure(
                 "http-key: \(content.key.path) is not the key of the certificate in \(content.certificate.path)")
@@ -89,7 +89,7 @@ final class HTTPSFiles: Sendable {
 
     /// Follows the files.
     func job(_ logger: Logger) -> some Job {
-        Routine<Result<Content, ConfigurationFailure>?>(nil) { [self] before in
+        StatefulJob<Result<Content, ConfigurationFailure>?>(nil) { [self] before in
             let found: Result<Content, ConfigurationFailure> = Result { () throws(ConfigurationFailure) in
                 try Content(paths)
             }

@@ -17,13 +17,13 @@ struct NodeCertificates: Sendable {
         if https == nil, cluster == nil { return nil }
     }
 
-    private var lives: [CertificateLife] {
-        let own: [CertificateLife] = https?.lives ?? []
+    private var validities: [CertificateValidity] {
+        let own: [CertificateValidity] = https?.validities ?? []
         guard let cluster else { return own }
         do {
             return own + [
-                try CertificateLife(PEMFile("tls-cert", cluster.certificate), isAuthority: false),
-                try CertificateLife(PEMFile("tls-ca", cluster.authority), isAuthority: true),
+                try CertificateValidity(PEMFile("tls-cert", cluster.certificate), isAuthority: false),
+                try CertificateValidity(PEMFile("tls-ca", cluster.authority), isAuthority: true),
             ]
         } catch {
             // The transport reports files that it cannot use.
@@ -31,19 +31,19 @@ struct NodeCertificates: Sendable {
         }
     }
 
-    private var endings: [String] { lives.compactMap { $0.warning(now: time(nil)) } }
+    private var endings: [String] { validities.compactMap { $0.warning(now: time(nil)) } }
 
     var warnings: [String] { endings + [https?.warning].compactMap(\.self) }
 
     func append(to metrics: inout MetricsText) {
         metrics.family(
             "certificate_expiry_time_seconds", "gauge", "When a certificate expires, in seconds since 1970.",
-            lives.map { ("setting=\"\($0.option)\"", "\($0.valid.upperBound)") })
+            validities.map { ("setting=\"\($0.option)\"", "\($0.valid.upperBound)") })
     }
 
     /// They follow the files for clients, and write to the log what expires soon.
     func orders(_ logger: Logger) -> [JobOrder] {
-        let warning = Chore {
+        let warning = StatelessJob {
             for text in endings { logger.warning("\(text)") }
             return .after(Self.warningInterval)
         }

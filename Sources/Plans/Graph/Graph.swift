@@ -98,7 +98,7 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
     case repeated(count: Int)
     /// The rows of a materialised view, kept in view shards. They also pass on to the views built on it.
     case view(View)
-    /// Hands the rows to an outlet of the sink's connector.
+    /// Hands the rows to an output of the sink's connector.
     case sink(Sink)
 
     /// Grouping. Output: the group columns, then one column per call. Without calls it is `DISTINCT`. With calls but

@@ -14,7 +14,7 @@ package struct Lineage: Hashable, Sendable, Codable {
     /// For the ``retired`` names that were added and dropped again, how often that has happened. nil for none.
     package var repeatedDrops: [String: Int]?
     /// Oldest first. Later records are read by the table's own columns.
-    package var eras: [Era] = []
+    package var schemaVersions: [SchemaVersion] = []
     /// The types that the key had at first. They still choose a record's partition. nil if they are the same.
     package var keyTypes: [DataType]?
     /// The name by which marks know the column of the event time. nil if that is its own.
@@ -24,6 +24,12 @@ package struct Lineage: Hashable, Sendable, Codable {
     package var firstNames: [String: String]?
     /// Holds ``succession``, outside of this value.
     var successions: [Succession]?
+
+    private enum CodingKeys: String, CodingKey {
+        case predecessor, origins, converted, renamed, fields, retired, repeatedDrops
+        case schemaVersions = "eras"
+        case keyTypes, timeName, first, firstNames, successions
+    }
 
     /// How the fields of a record find their columns.
     package struct Fields: Hashable, Sendable, Codable {
@@ -37,7 +43,7 @@ package struct Lineage: Hashable, Sendable, Codable {
     }
 
     /// Records that are read by other columns, and then converted.
-    package struct Era: Hashable, Sendable, Codable {
+    package struct SchemaVersion: Hashable, Sendable, Codable {
         package var columns: [ColumnSchema]
         package var fields: Fields
         /// For each column of the table, its value over ``columns``.
@@ -80,7 +86,7 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package var keepsTimeRules: Bool?
     /// For a table, each of its ``TableSchema/sourceColumns`` over the former ones. nil if they cannot be converted.
     package var values: [Expression]?
-    /// For a view: the former operators whose state has another shape than their heirs need. nil if there are none.
+    /// For a view: the former operators whose state has another shape than their successors need. nil if there are none.
     package var conversions: [StateConversion]?
     /// If the two versions agree only up to a start: no snapshot beyond these offsets counts. nil if any does.
     package var limits: [StartOffsets]?
@@ -89,7 +95,7 @@ package struct Inheritance: Hashable, Sendable, Codable {
     /// watermarks, until the new one first serves.
     package var sameColumns: [Int?]?
     /// Holds ``terms``, outside of this value.
-    var twinTerms: [TwinTerms]?
+    var twinTerms: [EquivalenceTerms]?
 
     package struct Rows: Hashable, Sendable, Codable {
         /// Of the former upsert operator.
@@ -112,25 +118,25 @@ package struct Inheritance: Hashable, Sendable, Codable {
 }
 
 extension TableSchema {
-    /// The table that reads the records of an era.
-    package func reading(_ era: Lineage.Era) -> TableSchema {
+    /// The table that reads the records of a schema version.
+    package func reading(_ schemaVersion: Lineage.SchemaVersion) -> TableSchema {
         var table: TableSchema = present
-        (table.columns, table.eventTime) = (era.columns, nil)
+        (table.columns, table.eventTime) = (schemaVersion.columns, nil)
         table.timeRules = nil
         // A tombstone has either a generated key or what that is made of.
-        let inputs: [Int] = inputs(of: primaryKey).subtracting(primaryKey).flatMap { era.values[$0].columns }
+        let inputs: [Int] = inputs(of: primaryKey).subtracting(primaryKey).flatMap { schemaVersion.values[$0].columns }
         for column in inputs { table.columns[column].isNullable = true }
         if hasGeneratedKey { table.hasNullKeys = true }
-        table.primaryKey = Set(primaryKey.flatMap { era.values[$0].columns } + inputs).sorted()
+        table.primaryKey = Set(primaryKey.flatMap { schemaVersion.values[$0].columns } + inputs).sorted()
         for column in table.primaryKey { table.columns[column].isTolerant = nil }
-        table.lineage?.fields = era.fields
+        table.lineage?.fields = schemaVersion.fields
         return table
     }
 
-    /// The offset at which the era of this record ends, or its rule for event times. Records on both sides of that offset are
+    /// The offset at which the schema version of this record ends, or its rule for event times. Records on both sides of that offset are
     /// never decoded together.
-    package func endOfEra(at offset: Int64, in partition: Int) -> Int64 {
-        let end: Int64 = lineage?.eras.lazy.compactMap { $0.ends?[partition] }.first { $0 > offset } ?? .max
+    package func endOfSchemaVersion(at offset: Int64, in partition: Int) -> Int64 {
+        let end: Int64 = lineage?.schemaVersions.lazy.compactMap { $0.ends?[partition] }.first { $0 > offset } ?? .max
         return timeRules == nil ? end : min(end, endOfTimeRule(at: offset, in: partition))
     }
 }

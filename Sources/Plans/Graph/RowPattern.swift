@@ -10,7 +10,7 @@ package struct RowPattern: Hashable, Sendable, Codable {
     }
 
     /// One of the rows matched so far.
-    package struct Place: Hashable, Sendable, Codable {
+    package struct Position: Hashable, Sendable, Codable {
         /// nil for any.
         package var variable: Int?
         package var isFirst: Bool = false
@@ -24,7 +24,7 @@ package struct RowPattern: Hashable, Sendable, Codable {
 
     /// A value of the rows matched so far.
     package enum Read: Hashable, Sendable, Codable {
-        case value(column: Int, Place)
+        case value(column: Int, Position)
         case aggregate(AggregateCall, variable: Int?)
         /// The last row's variable, as a bigint.
         case variable
@@ -47,7 +47,7 @@ package struct RowPattern: Hashable, Sendable, Codable {
     /// Where the search goes on after a match.
     package enum Skip: Hashable, Sendable, Codable {
         case pastLastRow, toNextRow
-        case to(Place)
+        case to(Position)
     }
 
     package var steps: [Step] = []

@@ -23,11 +23,11 @@ package struct RowSlice: Hashable, Sendable, Codable {
     package init(_ terms: [Term] = []) { self.terms = terms }
 }
 
-/// How only a slice of some views is built, and how it is joined with the rest of what the main lane has.
-package struct Splice: Hashable, Sendable, Codable {
+/// How only a slice of some views is built, and how it is joined with the rest of what the main dataflow has.
+package struct PartialBackfill: Hashable, Sendable, Codable {
     /// The rows that nodes take on each input while the slice is built.
-    package var sieves: [OperatorID: [RowSlice]] = [:]
-    /// For views and operators with state, the node of the main lane that has the rest. In a replay it is the same id.
+    package var prefilters: [OperatorID: [RowSlice]] = [:]
+    /// For views and operators with state, the node of the main dataflow that has the rest. In a replay it is the same id.
     package var rests: [OperatorID: OperatorID] = [:]
     /// By table, the event times of the records that matter. All records of other tables do.
     package var times: [RelationID: Range<Int64>] = [:]
@@ -36,11 +36,16 @@ package struct Splice: Hashable, Sendable, Codable {
     /// The nodes between each view and its sinks. They get the rows that turn out to differ.
     package var followers: [OperatorID: Set<OperatorID>] = [:]
 
+    private enum CodingKeys: String, CodingKey {
+        case prefilters = "sieves"
+        case rests, times, cut, followers
+    }
+
     package init() {}
 }
 
-/// What a ``Splice`` has done.
-package struct SpliceReport: Hashable, Sendable, Codable {
+/// What a ``PartialBackfill`` has done.
+package struct PartialBackfillReport: Hashable, Sendable, Codable {
     package var recordsRead: Int64 = 0
     /// What the tables have in all.
     package var records: Int64 = 0
@@ -55,7 +60,7 @@ package struct SpliceReport: Hashable, Sendable, Codable {
 
     package init() {}
 
-    package static func += (sum: inout SpliceReport, other: SpliceReport) {
+    package static func += (sum: inout PartialBackfillReport, other: PartialBackfillReport) {
         sum.recordsRead += other.recordsRead
         sum.records += other.records
         sum.entriesBuilt += other.entriesBuilt

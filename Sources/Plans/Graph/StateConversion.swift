@@ -1,23 +1,28 @@
 /// How an operator of a view's new version gets its state, if it cannot load the state of a former operator as it is.
 package struct StateConversion: Hashable, Sendable, Codable {
     /// The operator of the new version.
-    package var heir: OperatorID
+    package var successor: OperatorID
     package var steps: [Step]
 
+    private enum CodingKeys: String, CodingKey {
+        case successor = "heir"
+        case steps
+    }
+
     package enum Step: Hashable, Sendable, Codable {
-        /// The heir is an aggregate, and takes the groups of a former one. It has one source for each of its calls.
-        case groups(Former, calls: [CallSource])
-        /// The heir takes the rows that a former operator or view has kept of one input. `values` are the heir's columns over
+        /// The successor is an aggregate, and takes the groups of a former one. It has one source for each of its calls.
+        case groups(PreviousOperator, calls: [CallSource])
+        /// The successor takes the rows that a former operator or view has kept of one input. `values` are the successor's columns over
         /// those rows. `placedBy` are the columns whose vnode says which worker had a row, if there are any.
-        case rows(Former, port: Int, values: [Expression], placedBy: [Int]?)
-        /// The heir takes the rows that an operator of the new graph has, through the operators without state between them.
+        case rows(PreviousOperator, port: Int, values: [Expression], placedBy: [Int]?)
+        /// The successor takes the rows that an operator of the new graph has, through the operators without state between them.
         case refill(port: Int, from: OperatorID)
         /// The state is valid only if the snapshot has no dead letters of these views.
         case requireNoDeadLetters([RelationID])
     }
 
     /// An operator of the former version.
-    package struct Former: Hashable, Sendable, Codable {
+    package struct PreviousOperator: Hashable, Sendable, Codable {
         package var node: GraphNode
         package var inputTypes: [[DataType]]
 
@@ -40,8 +45,8 @@ package struct StateConversion: Hashable, Sendable, Codable {
         case zeros
     }
 
-    package init(heir: OperatorID, steps: [Step]) {
-        self.heir = heir
+    package init(successor: OperatorID, steps: [Step]) {
+        self.successor = successor
         self.steps = steps
     }
 }

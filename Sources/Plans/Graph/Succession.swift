@@ -1,14 +1,19 @@
 /// Lets a new version of a table keep the verdicts of the version before it, on all records that the former one has judged.
 ///
-/// The new version reads those records in an era that accepts and refuses exactly as the former version does. That era has no
+/// The new version reads those records in a schema version that accepts and refuses exactly as the former version does. That schema version has no
 /// end while the new version is staged. The switch ends it, and a rollback begins another one.
 package struct Succession: Hashable, Sendable, Codable {
     /// How the new version reads a record while the former version serves.
-    package var era: Lineage.Era
+    package var schemaVersion: Lineage.SchemaVersion
     /// By partition, the offsets at which the new version has begun and ceased to serve, in turn.
     package var borders: [[Int: Int64]] = []
 
-    package init(era: Lineage.Era) { self.era = era }
+    private enum CodingKeys: String, CodingKey {
+        case schemaVersion = "era"
+        case borders
+    }
+
+    package init(schemaVersion: Lineage.SchemaVersion) { self.schemaVersion = schemaVersion }
 }
 
 extension Lineage {
@@ -19,7 +24,7 @@ extension Lineage {
     }
 }
 
-extension Lineage.Era {
+extension Lineage.SchemaVersion {
     /// It begins the name of a column that no field is to find.
     package static var unusedMark: Character { "\u{1}" }
 
@@ -34,14 +39,15 @@ extension TableSchema {
     /// This version begins to serve at these offsets, or ceases to.
     package mutating func add(border: [Int: Int64]) {
         guard var next: Lineage = lineage, let succession: Succession = next.succession else { return }
-        var ended: Lineage.Era = next.eras.last?.isOpen == true ? next.eras.removeLast() : presentEra
+        var ended: Lineage.SchemaVersion =
+            next.schemaVersions.last?.isOpen == true ? next.schemaVersions.removeLast() : presentSchemaVersion
         ended.ends = border
-        let start: [Int: Int64] = next.eras.last?.ends ?? [:]
-        if border.contains(where: { $0.value > start[$0.key] ?? 0 }) { next.eras.append(ended) }
+        let start: [Int: Int64] = next.schemaVersions.last?.ends ?? [:]
+        if border.contains(where: { $0.value > start[$0.key] ?? 0 }) { next.schemaVersions.append(ended) }
         if !succession.borders.count.isMultiple(of: 2) {
-            var open: Lineage.Era = succession.era
+            var open: Lineage.SchemaVersion = succession.schemaVersion
             open.ends = border.mapValues { _ in .max }
-            next.eras.append(open)
+            next.schemaVersions.append(open)
         }
         next.succession?.borders.append(border)
         lineage = next

@@ -35,9 +35,9 @@ extension TableSchema {
     }
 
     /// How it reads the records that are appended now. A column that is no field is NULL.
-    package var presentEra: Lineage.Era {
+    package var presentSchemaVersion: Lineage.SchemaVersion {
         let places: [Int] = columns.indices.filter(isField)
-        return Lineage.Era(
+        return Lineage.SchemaVersion(
             columns: received.columns, fields: lineage?.fields ?? Lineage.Fields(),
             values: columns.enumerated().map { place, column in
                 places.firstIndex(of: place).map { .column($0, type: column.type) }

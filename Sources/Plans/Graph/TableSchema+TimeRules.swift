@@ -12,7 +12,7 @@ extension TableSchema {
         eventTime.map { TimeRule.Column(name: lineage?.timeName ?? columns[$0.column].name, place: $0.column) }
     }
 
-    /// The rule that its definition states. A version that stands by follows the rules of the one that serves instead.
+    /// The rule that its definition states. A version that is inactive follows the rules of the one that serves instead.
     package var statedTimeRule: TimeRule {
         var rule = TimeRule()
         rule.column = timeColumn
@@ -77,7 +77,7 @@ extension TableSchema {
         for rule in timeRules ?? [] {
             if let start: Int64 = rule.starts[partition], start > offset { end = min(end, start) }
             for reader in (rule.column?.reader ?? []) + (rule.closedColumn?.reader ?? []) {
-                end = min(end, reader.endOfEra(at: offset, in: partition))
+                end = min(end, reader.endOfSchemaVersion(at: offset, in: partition))
             }
         }
         return end

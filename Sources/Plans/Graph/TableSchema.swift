@@ -18,7 +18,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var origin: Origin?
     /// How statements number the rows that have no value here. nil if they do not.
     package var identity: Identity?
-    /// Set for a column of a ``Lineage/Era`` that was added later. A field that does not fit it counts as missing.
+    /// Set for a column of a ``Lineage/SchemaVersion`` that was added later. A field that does not fit it counts as missing.
     package var isTolerant: Bool?
 
     /// As in `pg_attribute`.
@@ -193,9 +193,9 @@ package struct TableSchema: Hashable, Sendable, Codable {
 
     /// The table as it reads records that are appended now.
     package var present: TableSchema {
-        guard lineage?.eras.isEmpty == false else { return self }
+        guard lineage?.schemaVersions.isEmpty == false else { return self }
         var table: TableSchema = self
-        table.lineage?.eras = []
+        table.lineage?.schemaVersions = []
         return table
     }
 

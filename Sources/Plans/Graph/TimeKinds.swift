@@ -83,7 +83,7 @@ extension OperatorKind {
         }
 
         /// The timestamp in `column` plus `offset` microseconds.
-        package struct Moment: Hashable, Sendable, Codable {
+        package struct ShiftedTime: Hashable, Sendable, Codable {
             package var column: Int
             package var offset: Int64
 
@@ -98,9 +98,9 @@ extension OperatorKind {
         }
 
         package var kind: Kind
-        package var moments: [Moment]
+        package var moments: [ShiftedTime]
 
-        package init(kind: Kind, moments: [Moment]) { (self.kind, self.moments) = (kind, moments) }
+        package init(kind: Kind, moments: [ShiftedTime]) { (self.kind, self.moments) = (kind, moments) }
     }
 }
 

@@ -57,12 +57,12 @@ struct HostMessage {
 
 /// Reads a ``HostMessage`` without its size. Columns share its memory.
 struct HostReader {
-    private struct Cut: CursorError {
-        static func cut(wanted: Int, remaining: Int) -> Cut { Cut() }
+    private struct Truncated: CursorError {
+        static func cut(wanted: Int, remaining: Int) -> Truncated { Truncated() }
     }
 
     private let data: ColumnBuffer
-    private var cursor: ByteCursor<UnsafeRawBufferPointer, Cut>
+    private var cursor: ByteCursor<UnsafeRawBufferPointer, Truncated>
     private(set) var head: [Int] = []
     private var note: Data = Data()
 

@@ -71,7 +71,7 @@ final class HostPool: Sendable {
     /// A process that was killed, or has leaked, is replaced. That repeats the call, unless it `isOnce`.
     func call(_ message: HostMessage, limit: Double, isOnce: Bool = false) throws(RowFailure) -> HostReader {
         var place: NSLock?
-        while !isOnce, !OutsideWork.isForView, place == nil {
+        while !isOnce, !ExternalWork.isForView, place == nil {
             try LongWork.check()
             place =
                 places.first { $0.try() }

@@ -26,7 +26,7 @@ final class HostProcess: @unchecked Sendable {
     private var silence: Int64 = 0
 
     /// Milliseconds after which a thread that waits gives others their turn.
-    private static let turn: Int32 = 2
+    private static let pollMilliseconds: Int32 = 2
 
     init(_ arguments: [String], bytesMax: Int) throws(Fault) {
         self.bytesMax = bytesMax
@@ -117,8 +117,8 @@ final class HostProcess: @unchecked Sendable {
         var watched: pollfd = pollfd(fd: link, events: Int16(event), revents: 0)
         let began: Int64 = MonotonicClock.nanoseconds
         try measure()
-        let isReady: Bool = poll(&watched, 1, Self.turn) > 0
-        OutsideWork.waited(nanoseconds: MonotonicClock.nanoseconds - began)
+        let isReady: Bool = poll(&watched, 1, Self.pollMilliseconds) > 0
+        ExternalWork.waited(nanoseconds: MonotonicClock.nanoseconds - began)
         guard !isReady else { return }
         if LongWork.isOver { throw .cancelled }
         // The whole machine may have been frozen.

@@ -16,7 +16,7 @@ actor Connection {
     /// Handles the messages that have come. An idle connection has none.
     private var worker: Task<Void, Never>?
     /// Something has happened that the worker may have missed.
-    private var hasNews: Bool = false
+    private var hasUpdates: Bool = false
     /// Its place among the connections of its roles.
     private var share: RoleUse.Share?
 
@@ -35,7 +35,7 @@ actor Connection {
         do throws(SessionError) {
             guard let greeting: Greeting = try await StartUp(link, server).run() else { return await close() }
             share = greeting.entry.share
-            try server.seat(pid)
+            try server.reserveSlot(pid)
             try await converse(greeting)
         } catch {
             link.end(error)
@@ -88,7 +88,7 @@ actor Connection {
 
     /// A new task begins on the event loop. One that had waited would go on by way of another thread.
     private func work() {
-        hasNews = worker != nil
+        hasUpdates = worker != nil
         guard worker == nil else { return }
         guard link.ending == nil else {
             // This worker stays, so that no other one begins.
@@ -99,7 +99,7 @@ actor Connection {
         worker = Task {
             await conversation?.serve()
             worker = nil
-            if hasNews || Task.isCancelled { work() }
+            if hasUpdates || Task.isCancelled { work() }
         }
     }
 

@@ -127,8 +127,8 @@ extension Conversation {
         let deadline: ContinuousClock.Instant? = statementEnd
         while true {
             switch try await link.next(until: deadline) {
-            case .copyData(let piece):
-                let read: Result<[Delta], SessionError> = piece.withUnsafeReadableBytes { bytes in
+            case .copyData(let chunk):
+                let read: Result<[Delta], SessionError> = chunk.withUnsafeReadableBytes { bytes in
                     style.apply { Result { () throws(SessionError) in try reader.read(ValueBytes.text(bytes)) } }
                 }
                 for batch in try read.get() { try await session.copy(batch, into: target) }

@@ -62,7 +62,7 @@ final class Conversation {
     func serve() async {
         while !Task.isCancelled || subscription != nil {
             if let answer: SubscriptionAnswer = subscription {
-                do { return try await sendNews(of: answer) } catch {
+                do { return try await sendUpdates(of: answer) } catch {
                     subscription = nil
                     await end(isOwedReady: answer.isOwedReady, after: error)
                     isBusy = false

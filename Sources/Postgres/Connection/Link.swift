@@ -12,7 +12,7 @@ final class Link: ChannelInboundHandler {
 
     private static let aheadBytes: Int = 256 << 10
     /// After it has sent so much, the loop's other connections have their turn.
-    private static let turnBytes: Int = 1 << 20
+    private static let timeSliceBytes: Int = 1 << 20
 
     let channel: any Channel
     var decoder: MessageDecoder = MessageDecoder()
@@ -110,7 +110,7 @@ final class Link: ChannelInboundHandler {
         while !channel.isWritable, ending == nil, !Task.isCancelled, deadline.map({ .now < $0 }) ?? true {
             await wait(until: deadline)
         }
-        guard sentBytes >= Self.turnBytes else { return }
+        guard sentBytes >= Self.timeSliceBytes else { return }
         sentBytes = 0
         // The loop looks at its other sockets only when it has nothing to run.
         await withUnsafeContinuation { (next: UnsafeContinuation<Void, Never>) in

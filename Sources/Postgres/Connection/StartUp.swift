@@ -42,7 +42,7 @@ final class StartUp {
                 try await encrypt(with: nil)
             case .tlsRequest:
                 if exchange(&asked.tls, with: true) { throw .violation("encryption was asked for twice") }
-                try await encrypt(with: server.door.tls)
+                try await encrypt(with: server.authenticator.tls)
             }
         }
     }
@@ -122,20 +122,21 @@ final class StartUp {
         if link.isEncrypted {
             do { certificate = try link.channel.pipeline.syncOperations.nioSSL_peerCertificate() } catch { throw .gone }
         }
-        let visitor: Visitor = Visitor(
+        let connectingClient: ConnectingClient = ConnectingClient(
             user: user, address: link.channel.remoteAddress, isEncrypted: link.isEncrypted, certificate: certificate)
-        switch try await server.door.challenge(visitor) {
+        switch try await server.authenticator.challenge(connectingClient) {
         case .nothing(let entry): return entry
         case .token:
             var body: MessageBody = MessageBody(try await answer(to: .cleartext))
             timer?.cancel()
-            return try await server.door.admit(visitor, .token(try body.text()))
+            return try await server.authenticator.admit(connectingClient, .token(try body.text()))
         case .password(let verifier):
             var scram: ScramExchange = ScramExchange(verifier, binding: tls?.binding)
             let first: String = try scram.begin(try await answer(to: .sasl, scram.mechanisms))
             let last: String? = scram.end(try await answer(to: .saslContinue, first))
             timer?.cancel()
-            let entry: Entry = try await server.door.admit(visitor, .password(fits: last == nil ? nil : verifier))
+            let entry: Entry = try await server.authenticator.admit(
+                connectingClient, .password(fits: last == nil ? nil : verifier))
             link.out.authentication(.saslFinal, last ?? "")
             return entry
         }

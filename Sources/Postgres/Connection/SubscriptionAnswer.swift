@@ -33,7 +33,7 @@ extension Conversation {
     }
 
     /// Sends the rows that are there, and returns when it would have to wait for an epoch.
-    func sendNews(of answer: SubscriptionAnswer) async throws(SessionError) {
+    func sendUpdates(of answer: SubscriptionAnswer) async throws(SessionError) {
         repeat {
             guard !answer.isCancelled, !Task.isCancelled else {
                 answer.rows.cursor?.hasFailed = true

@@ -3,7 +3,7 @@ internal import Glibc
 package import SQL
 package import Session
 
-/// Reads the data of `COPY … FROM` into columns. The data may be cut into pieces anywhere.
+/// Reads the data of `COPY … FROM` into columns. The data may be cut into chunks anywhere.
 package final class CopyReader {
     static let signature: [UInt8] = Array("PGCOPY\n".utf8) + [0xFF, 13, 10, 0]
     /// The letters that stand for the bytes 8 to 13 behind a backslash.
@@ -53,14 +53,14 @@ package final class CopyReader {
 
     package var heldBytes: Int { pending.count }
 
-    /// Reads a piece, and returns the batches that it has filled. After an error, the reader is of no more use.
-    package func read(_ piece: Bytes) throws(SessionError) -> [Delta] {
+    /// Reads a chunk, and returns the batches that it has filled. After an error, the reader is of no more use.
+    package func read(_ chunk: Bytes) throws(SessionError) -> [Delta] {
         if pending.isEmpty {
-            let used: Int = try readRows(piece)
-            pending.append(contentsOf: Bytes(rebasing: piece[used...]))
+            let used: Int = try readRows(chunk)
+            pending.append(contentsOf: Bytes(rebasing: chunk[used...]))
         } else {
             var bytes: [UInt8] = exchange(&pending, with: [])
-            bytes.append(contentsOf: piece)
+            bytes.append(contentsOf: chunk)
             let used: Int = try bytes.withUnsafeBufferPointer { bytes throws(SessionError) in try readRows(bytes) }
             bytes.removeFirst(used)
             pending = bytes

@@ -29,7 +29,7 @@ package enum FrontendMessage: Sendable {
     case sync
     case flush
     case terminate
-    /// The whole of a CopyData message, or a piece of it.
+    /// The whole of a CopyData message, or a chunk of it.
     case copyData(ByteBuffer)
     case copyDone
     case copyFail(String)

@@ -9,7 +9,7 @@ package struct MessageDecoder {
     package static let startUpBytesMax: Int = 10_000
     /// The most bytes of a message that is held whole, which is Bind.
     package static let messageBytesMax: Int = 64 << 20
-    /// The most bytes of a message that is passed on in pieces, or skipped. This is PostgreSQL's bound.
+    /// The most bytes of a message that is passed on in chunks, or skipped. This is PostgreSQL's bound.
     private static let passingBytesMax: Int = 1 << 30
     private static let smallBytesMax: Int = 1 << 16
     /// A Parse message also has a name and the types of its parameters.
@@ -72,10 +72,10 @@ package struct MessageDecoder {
     /// nil until all of it has come.
     package mutating func next() throws(SessionError) -> FrontendMessage? {
         while passing > 0 {
-            guard buffer.readableBytes > 0, let piece = buffer.readSlice(length: min(passing, buffer.readableBytes))
+            guard buffer.readableBytes > 0, let chunk = buffer.readSlice(length: min(passing, buffer.readableBytes))
             else { return nil }
-            passing -= piece.readableBytes
-            if !isSkipping { return .copyData(piece) }
+            passing -= chunk.readableBytes
+            if !isSkipping { return .copyData(chunk) }
         }
         guard let type: UInt8 = buffer.getInteger(at: buffer.readerIndex) else { return nil }
         let limit: Int = try limit(of: type)
@@ -88,9 +88,9 @@ package struct MessageDecoder {
         isSkipping = (isQuery || type == UInt8(ascii: "P")) && length > Self.textBytesMax
         if isSkipping || type == UInt8(ascii: "d") {
             buffer.moveReaderIndex(forwardBy: 5)
-            let piece: ByteBuffer = buffer.readSlice(length: min(length, buffer.readableBytes)) ?? ByteBuffer()
-            passing = length - piece.readableBytes
-            guard isSkipping else { return .copyData(piece) }
+            let chunk: ByteBuffer = buffer.readSlice(length: min(length, buffer.readableBytes)) ?? ByteBuffer()
+            passing = length - chunk.readableBytes
+            guard isSkipping else { return .copyData(chunk) }
             let reason: String = "the text has \(length) bytes; the limit is \(SQLSession.textBytesMax)"
             return .refused(SessionError(.statement, .programLimitExceeded, reason), isSimple: isQuery)
         }

@@ -1,4 +1,4 @@
-/// Parses the records of an era for a table that has got more columns since.
+/// Parses the records of a schema version for a table that has got more columns since.
 ///
 /// The columns of the records' own time judge them, exactly as they did then. The added columns (``ColumnSchema/isTolerant``)
 /// take a second pass, and only if somebody reads them. A field that does not fit such a column counts as missing.
@@ -73,15 +73,16 @@ final class AddedColumnsParser: RecordParser {
     func finish() -> [Column] {
         let own: [Column] = judge.finish()
         var columns: [Int: Column] = Dictionary(uniqueKeysWithValues: zip(judged, own))
-        let (values, misfits) = wanted.isEmpty ? ([], []) : read(wanted)
+        let (values, schemaMismatches) = wanted.isEmpty ? ([], []) : read(wanted)
         for (position, column) in wanted.enumerated() {
-            guard !misfits.isEmpty else {
+            guard !schemaMismatches.isEmpty else {
                 columns[column] = values[position]
                 continue
             }
             // A field that does not fit must not cost the record its other added columns.
-            let alone: (values: [Column], misfits: [Int]) = wanted.count == 1 ? (values, misfits) : read([column])
-            columns[column] = filling(alone.values[0], ofColumn: column, at: alone.misfits)
+            let alone: (values: [Column], schemaMismatches: [Int]) =
+                wanted.count == 1 ? (values, schemaMismatches) : read([column])
+            columns[column] = filling(alone.values[0], ofColumn: column, at: alone.schemaMismatches)
         }
         return table.columns.indices.map { column in
             columns[column]
@@ -90,16 +91,16 @@ final class AddedColumnsParser: RecordParser {
     }
 
     /// Reads some added columns of the accepted records. The values lack the rows whose numbers are among the misfits.
-    private func read(_ columns: [Int]) -> (values: [Column], misfits: [Int]) {
+    private func read(_ columns: [Int]) -> (values: [Column], schemaMismatches: [Int]) {
         if parsers[columns] == nil {
             parsers[columns] = Self.parser(of: columns, in: table)
             parsers[columns]?.build(columns.map { needs[$0] })
         }
         guard let parser: any RecordParser = parsers[columns] else { preconditionFailure("the parser was just made") }
-        var misfits: [Int] = []
+        var schemaMismatches: [Int] = []
         var row: Int = 0
         func add(_ record: UnsafeRawBufferPointer, readable: Int, isTombstone: Bool) {
-            if parser.add(record, readable: readable, isTombstone: isTombstone) != nil { misfits.append(row) }
+            if parser.add(record, readable: readable, isTombstone: isTombstone) != nil { schemaMismatches.append(row) }
             row += 1
         }
         parser.begin(appendTime: appendTime)
@@ -122,20 +123,20 @@ final class AddedColumnsParser: RecordParser {
                 }
             }
         }
-        return (parser.finish(), misfits)
+        return (parser.finish(), schemaMismatches)
     }
 
     /// Puts the column's default, or NULL, into the rows that the values lack.
-    private func filling(_ values: Column, ofColumn index: Int, at misfits: [Int]) -> Column {
-        guard !misfits.isEmpty else { return values }
+    private func filling(_ values: Column, ofColumn index: Int, at schemaMismatches: [Int]) -> Column {
+        guard !schemaMismatches.isEmpty else { return values }
         let column: ColumnSchema = table.columns[index]
         let missing: Expression = column.defaultValue ?? .literal(.null, type: column.type)
         var errors: [RowError] = []
-        let fallback: Column = EraReader.compile(missing.at(clock: .timestamptz(appendTime)))
+        let fallback: Column = SchemaVersionReader.compile(missing.at(clock: .timestamptz(appendTime)))
             .evaluate([], count: 1, errors: &errors)
         var passed: Int = 0
-        let rows: [Int32] = (0..<values.count + misfits.count).map { row in
-            guard passed < misfits.count, misfits[passed] == row else { return Int32(row - passed) }
+        let rows: [Int32] = (0..<values.count + schemaMismatches.count).map { row in
+            guard passed < schemaMismatches.count, schemaMismatches[passed] == row else { return Int32(row - passed) }
             passed += 1
             return Int32(values.count)
         }

@@ -6,14 +6,14 @@ package enum ErasedRecord {
     package static func key(replacing key: [UInt8]?, _ value: [UInt8]?, appendTime: Int64, tables: [TableSchema])
         -> [UInt8]
     {
-        var own: [RecordMark] = []
-        if let key, key.withUnsafeBytes(RecordMark.isErased) { return key }
-        key?.withUnsafeBytes { if RecordMark.isMarked($0) { RecordMark.forEach(in: $0) { own.append($0) } } }
+        var own: [RecordMarker] = []
+        if let key, key.withUnsafeBytes(RecordMarker.isErased) { return key }
+        key?.withUnsafeBytes { if RecordMarker.isMarked($0) { RecordMarker.forEach(in: $0) { own.append($0) } } }
         var times: [UInt64: Int64] = [:]
         for table in tables {
             guard let rules: [TimeRule] = table.timeRules else {
                 if let time: Int64 = eventTime(of: value, appendTime, table) {
-                    times[RecordMark.column(of: table)] = time
+                    times[RecordMarker.column(of: table)] = time
                 }
                 continue
             }
@@ -25,8 +25,8 @@ package enum ErasedRecord {
                 times[Origin(name: column.name).id] = time
             }
         }
-        let passed: [RecordMark] = times.sorted { $0.key < $1.key }.map { .passed(column: $0.key, time: $0.value) }
-        return RecordMark.key([.erased(hadMarks: !own.isEmpty)] + own + passed)
+        let passed: [RecordMarker] = times.sorted { $0.key < $1.key }.map { .passed(column: $0.key, time: $0.value) }
+        return RecordMarker.key([.erased(hadMarks: !own.isEmpty)] + own + passed)
     }
 
     /// nil if the table has none, or refuses the record whatever came before it.

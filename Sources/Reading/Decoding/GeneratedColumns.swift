@@ -17,7 +17,7 @@ struct GeneratedColumns {
                 let isNamed: Expression = .and([.column(table.columns.count, type: .boolean), .not(.isNull(field))])
                 value = .branches([.init(condition: isNamed, value: field)], otherwise: value, type: column.type)
             }
-            return (place, EraReader.compile(value))
+            return (place, SchemaVersionReader.compile(value))
         }
         required = table.inputs(of: table.primaryKey).union(values.map(\.place)).sorted().filter {
             !table.columns[$0].isNullable

@@ -51,11 +51,11 @@ package struct Origins: Hashable, Sendable {
     package private(set) var hasEnded: Bool = false
     /// nil unless the table has ``TableSchema/timeRules``. It has one element, because that holds other origins.
     var progress: [RuleProgress]?
-    /// Whether ``RecordMark/loaded`` has come. Only a table that waits for that mark notes it.
+    /// Whether ``RecordMarker/loaded`` has come. Only a table that waits for that mark notes it.
     package internal(set) var isLoaded: Bool = false
-    /// Set from a ``RecordMark/hold`` on: the partition's watermark for operators, until the hold ends. No verdict depends on it.
+    /// Set from a ``RecordMarker/hold`` on: the partition's watermark for operators, until the hold ends. No verdict depends on it.
     package internal(set) var heldWatermark: Int64?
-    /// The append time of the last ``RecordMark/copy``.
+    /// The append time of the last ``RecordMarker/copy``.
     var copyTime: Int64?
 
     /// With so many origins, only announced ones are still added. Records of the others are judged by the floor.
@@ -128,7 +128,7 @@ package struct Origins: Hashable, Sendable {
         if !isRun { turn(to: .unnamed, isRun: true) }
     }
 
-    package mutating func apply(_ mark: RecordMark) {
+    package mutating func apply(_ mark: RecordMarker) {
         if case .reach(_, let time) = mark {
             if !hasMarks { current.highest = max(current.highest, time) }
             return

@@ -67,6 +67,6 @@ package enum Replacement {
 
     /// nil for any other key.
     package static func row(in key: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-        RecordMark.isMarked(key) && key[2] == UInt8(ascii: "a") ? UnsafeRawBufferPointer(rebasing: key[3...]) : nil
+        RecordMarker.isMarked(key) && key[2] == UInt8(ascii: "a") ? UnsafeRawBufferPointer(rebasing: key[3...]) : nil
     }
 }

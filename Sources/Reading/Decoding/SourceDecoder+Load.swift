@@ -3,8 +3,8 @@ internal import Dataflow
 /// A table with a key has no watermark until its source has completed the first load. Afterwards, a table without an event time
 /// has a ``LoadWatermark``. So joins wait for the load, and for a second copy, as they wait for any watermark.
 extension SourceDecoder {
-    /// A record that is ``RecordMark/loaded``, ``RecordMark/hold`` or ``RecordMark/copy``, with its number in its batch.
-    typealias LoadMark = (number: Int, mark: RecordMark)
+    /// A record that is ``RecordMarker/loaded``, ``RecordMarker/hold`` or ``RecordMarker/copy``, with its number in its batch.
+    typealias LoadMarker = (number: Int, mark: RecordMarker)
 
     /// Whether the table waits for a mark that the records below `position` do not have.
     package func isLoading(at position: Int64) -> Bool {
@@ -16,8 +16,8 @@ extension SourceDecoder {
         schema.waitsForLoad && schema.eventTime == nil && !isLoading(at: position)
     }
 
-    /// nil unless the key of a record with marks begins with a ``LoadMark``.
-    static func loadMark(in key: UnsafeRawBufferPointer) -> RecordMark? {
+    /// nil unless the key of a record with marks begins with a ``LoadMarker``.
+    static func loadMark(in key: UnsafeRawBufferPointer) -> RecordMarker? {
         switch Unicode.Scalar(key[2]) {
         case "L": .loaded
         case "H": .hold
@@ -29,7 +29,7 @@ extension SourceDecoder {
     /// Follows the marks of a batch that was just judged, and sets the watermarks of its rows by them.
     ///
     /// - Parameter truncations: the numbers of the records that truncate the table.
-    func followLoad(_ records: RawRecords, marks: [LoadMark], truncations: [Int]) {
+    func followLoad(_ records: RawRecords, marks: [LoadMarker], truncations: [Int]) {
         var firstLoaded: Int = origins.isLoaded ? 0 : marks.first { $0.mark == .loaded }.map { $0.number + 1 } ?? .max
         if let loadedFrom { firstLoaded = min(firstLoaded, Int(loadedFrom - records.firstOffset)) }
         origins.isLoaded = firstLoaded <= records.count
@@ -48,7 +48,7 @@ extension SourceDecoder {
 
     /// Returns the watermark of the records from each number on. Only the records of a copy tell the hold's time, because
     /// a change that the database has committed meanwhile counts from its own.
-    private func followHolds(_ marks: [LoadMark], _ records: RawRecords) -> [(start: Int, watermark: Int64)] {
+    private func followHolds(_ marks: [LoadMarker], _ records: RawRecords) -> [(start: Int, watermark: Int64)] {
         var current: Int64 {
             (origins.copyTime == records.appendTime ? origins.heldWatermark : nil) ?? LoadWatermark.complete
         }
@@ -66,8 +66,8 @@ extension SourceDecoder {
         return spans
     }
 
-    /// Follows a ``LoadMark`` at this offset in a table of events.
-    func followHold(_ mark: RecordMark, at offset: Int64) {
+    /// Follows a ``LoadMarker`` at this offset in a table of events.
+    func followHold(_ mark: RecordMarker, at offset: Int64) {
         guard schema.primaryKey.isEmpty else { return }
         origins.heldWatermark = mark == .loaded ? nil : watermark(at: offset) ?? .min
     }

@@ -71,7 +71,7 @@ extension SourceDecoder {
         guard let own: TimeRule.Column = history.rules.own, let place: Int = own.place else { return }
         let judging: Origins = exchange(
             &origins, with: (progress.ownName == own.name ? progress.ownTimes : nil) ?? Origins())
-        let scope = MarkScope(seenMax: schema.highestTimeMax(at: records.appendTime))
+        let scope = MarkerScope(seenMax: schema.highestTimeMax(at: records.appendTime))
         let column: Column = columns[place]
         times = (.max, .min)
         column.withValues(as: Int64.self) { values in

@@ -11,10 +11,10 @@ package final class SourceDecoder {
     private let parser: any RecordParser
     private let textParser: TextRecordParser?
     /// For the records that former versions of the table have written, oldest first.
-    private var eras: [EraReader]
+    private var schemaVersions: [SchemaVersionReader]
     private let generated: GeneratedColumns?
     /// Reads present records, if the table has generated columns.
-    private let present: EraReader?
+    private let present: SchemaVersionReader?
     private let isLenient: Bool
     private let recordBytesMax: Int
     /// Dead letters say how far ahead a record is. For older tables they do not, so that a replay gives the same ones.
@@ -23,7 +23,7 @@ package final class SourceDecoder {
     /// nil unless the table has ``TableSchema/timeRules``.
     var history: RuleHistory?
     private let readsMarks: Bool
-    /// Only formats that are converted make ``KeptColumns``. In the others, such bytes are the sender's.
+    /// Only formats that are converted make ``UnchangedColumns``. In the others, such bytes are the sender's.
     private let readsKeptColumns: Bool
     /// The keys with marks in the batch. Pushed records of one origin that follow each other share an entry.
     private var marks: [(records: Range<Int>, key: UnsafeRawBufferPointer)] = []
@@ -49,7 +49,7 @@ package final class SourceDecoder {
             }
             generated?.addNeeds(to: &built)
             if let present { present.build(built) } else { parser.build(built) }
-            for era in eras { era.build(built) }
+            for schemaVersion in schemaVersions { schemaVersion.build(built) }
         }
     }
 
@@ -61,7 +61,7 @@ package final class SourceDecoder {
     /// Its values for the rows from the parser, and for the records with marks by their numbers.
     var watermarks: (rows: [Int64], marks: [Int: Int64]) = ([], [:])
 
-    /// The offset behind ``RecordMark/loaded``, if the control log has it. A reader may begin behind that mark.
+    /// The offset behind ``RecordMarker/loaded``, if the control log has it. A reader may begin behind that mark.
     package var loadedFrom: Int64?
 
     /// Whether ordinary records take the quick way. Tests compare the two ways.
@@ -69,7 +69,7 @@ package final class SourceDecoder {
     /// How many records have taken it.
     package private(set) var quickCount: Int = 0
 
-    /// Before the first record: it reads as on a processor without AVX2. Tests compare that too.
+    /// Before the first record: it reads as on a CPU without AVX2. Tests compare that too.
     package func useNarrowVectors() { textParser?.useNarrowVectors() }
 
     /// The record's copy in a dead letter is cut to this many bytes.
@@ -105,41 +105,43 @@ package final class SourceDecoder {
         isLenient = schema.rules >= ReadingRules.lenient
         self.explainsSkew = explainsSkew || isLenient
         generated = GeneratedColumns(schema)
-        present = generated.map { _ in EraReader(schema.presentEra, of: schema, end: .max) }
+        present = generated.map { _ in SchemaVersionReader(schema.presentSchemaVersion, of: schema, end: .max) }
         parser = present?.parser ?? schema.logForm.parser(for: schema)
         textParser = parser as? TextRecordParser
-        eras = Self.readers(ofErasOf: schema, in: partition)
+        schemaVersions = Self.readers(ofSchemaVersionsOf: schema, in: partition)
     }
 
-    private static func readers(ofErasOf schema: TableSchema, in partition: Int) -> [EraReader] {
-        (schema.lineage?.eras ?? []).compactMap { era in
-            era.ends?[partition].map { EraReader(era, of: schema, end: $0) }
+    private static func readers(ofSchemaVersionsOf schema: TableSchema, in partition: Int) -> [SchemaVersionReader] {
+        (schema.lineage?.schemaVersions ?? []).compactMap { schemaVersion in
+            schemaVersion.ends?[partition].map { SchemaVersionReader(schemaVersion, of: schema, end: $0) }
         }
     }
 
     /// The table has begun or ceased to serve, behind the records that were decoded so far.
     package func catchUp(withBorders borders: [[Int: Int64]]) {
-        givenFields.merge(unknownFieldsOfEras, uniquingKeysWith: +)
+        givenFields.merge(unknownFieldsOfSchemaVersions, uniquingKeysWith: +)
         schema.catchUp(withBorders: borders)
-        eras = Self.readers(ofErasOf: schema, in: partition)
-        countedFieldsOfEras = nil
+        schemaVersions = Self.readers(ofSchemaVersionsOf: schema, in: partition)
+        countedFieldsOfSchemaVersions = nil
         needs = nil
     }
 
     /// Fields of records that match no column, and how many records had each.
     package var unknownFields: [String: Int64] {
         let own: [String: Int64] = givenFields.merging(textParser?.unknownFields ?? [:], uniquingKeysWith: +)
-        return eras.isEmpty ? own : own.merging(unknownFieldsOfEras, uniquingKeysWith: +)
+        return schemaVersions.isEmpty ? own : own.merging(unknownFieldsOfSchemaVersions, uniquingKeysWith: +)
     }
-    private var unknownFieldsOfEras: [String: Int64] {
-        if let countedFieldsOfEras { return countedFieldsOfEras }
+    private var unknownFieldsOfSchemaVersions: [String: Int64] {
+        if let countedFieldsOfSchemaVersions { return countedFieldsOfSchemaVersions }
         let fields: [String: Int64] = schema.unknown(
-            among: eras.reduce(into: [:]) { $0.merge($1.textParser?.unknownFields ?? [:], uniquingKeysWith: +) })
-        countedFieldsOfEras = fields
+            among: schemaVersions.reduce(into: [:]) {
+                $0.merge($1.textParser?.unknownFields ?? [:], uniquingKeysWith: +)
+            })
+        countedFieldsOfSchemaVersions = fields
         return fields
     }
-    /// Each epoch asks for these, and they change only with a record of an era. nil if one has come since.
-    private var countedFieldsOfEras: [String: Int64]?
+    /// Each epoch asks for these, and they change only with a record of a schema version. nil if one has come since.
+    private var countedFieldsOfSchemaVersions: [String: Int64]?
     /// Those of the records whose values it was given.
     private var givenFields: [String: Int64] = [:]
     private static let givenFieldsMax: Int = 32
@@ -162,7 +164,7 @@ package final class SourceDecoder {
         fileprivate let keeping: [(row: Int, weight: Int64)]
         fileprivate let truncations: [(index: Int, weight: Int64)]
         fileprivate let markCount: Int
-        fileprivate let loadMarks: [LoadMark]
+        fileprivate let loadMarks: [LoadMarker]
         fileprivate let dead: DeadLetters
     }
 
@@ -187,16 +189,16 @@ package final class SourceDecoder {
         let spare: DeadLetters? = spareLetters.take()
         spare?.restart(records)
         let dead: DeadLetters = spare ?? DeadLetters(schema.name, partition, records)
-        let era: EraReader? = eras.first { records.firstOffset < $0.end }
-        if era != nil { countedFieldsOfEras = nil }
-        let parser: any RecordParser = era?.parser ?? parser
-        let values: RecordValues? = era == nil ? values : nil
+        let schemaVersion: SchemaVersionReader? = schemaVersions.first { records.firstOffset < $0.end }
+        if schemaVersion != nil { countedFieldsOfSchemaVersions = nil }
+        let parser: any RecordParser = schemaVersion?.parser ?? parser
+        let values: RecordValues? = schemaVersion == nil ? values : nil
         if values == nil { parser.begin(appendTime: records.appendTime) }
         numbers.removeAll(keepingCapacity: true)
         tombstones.removeAll(keepingCapacity: true)
         let total = findMarks(records)
         var markCount: Int = 0
-        var loadMarks: [LoadMark] = []
+        var loadMarks: [LoadMarker] = []
         var truncations: [(index: Int, weight: Int64)] = []
         var keeping: [(row: Int, weight: Int64)] = []
         var position = 0
@@ -232,14 +234,14 @@ package final class SourceDecoder {
                 }
                 continue
             }
-            if valueLength < 0, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
+            if valueLength < 0, readsMarks ? RecordMarker.isMarked(key) : RecordMarker.isErased(key) {
                 let weight: Int64? = Self.weight(ofMarks: key)
                 if weight != nil, schema.primaryKey.isEmpty {
                     dead.add(index, .malformed, Self.noKeyToTruncate, UnsafeRawBufferPointer(start: nil, count: 0))
                 } else {
                     markCount += 1
                     if let weight { truncations.append((index, weight)) }
-                    if let mark: RecordMark = Self.loadMark(in: key) { loadMarks.append((index, mark)) }
+                    if let mark: RecordMarker = Self.loadMark(in: key) { loadMarks.append((index, mark)) }
                 }
                 continue
             }
@@ -262,14 +264,14 @@ package final class SourceDecoder {
                 }
                 continue
             }
-            let partial: KeptColumns? = readsKeptColumns && !isTombstone ? KeptColumns(record) : nil
+            let partial: UnchangedColumns? = readsKeptColumns && !isTombstone ? UnchangedColumns(record) : nil
             let row: UnsafeRawBufferPointer = partial?.row ?? record
             let problem =
                 valueLength < 0 && !isTombstone
                 ? noValue
                 : parser.add(row, readable: total - start - (record.count - row.count), isTombstone: isTombstone)
             if let problem {
-                let isTooLarge: Bool = !row.isEmpty && (era?.textParser ?? textParser)?.wasTooLarge == true
+                let isTooLarge: Bool = !row.isEmpty && (schemaVersion?.textParser ?? textParser)?.wasTooLarge == true
                 dead.add(index, isTooLarge ? .tooLarge : .malformed, problem, row)
                 if deleteRow(ofRefused: row, key: key, at: index, parser) {
                     hasTombstones = true
@@ -286,7 +288,7 @@ package final class SourceDecoder {
         }
         var columns: [Column] = values?.columns ?? parser.finish()
         if !bases.isEmpty { keeping += weightsOfBases() }
-        if values == nil, let reader: EraReader = era ?? present {
+        if values == nil, let reader: SchemaVersionReader = schemaVersion ?? present {
             convert(&columns, &keeping, by: reader, records, dead)
         }
         return Parsed(
@@ -340,10 +342,11 @@ package final class SourceDecoder {
 
     /// Makes the parsed rows those of the table, and leaves out those that do not fit.
     private func convert(
-        _ columns: inout [Column], _ keeping: inout [(row: Int, weight: Int64)], by era: EraReader,
+        _ columns: inout [Column], _ keeping: inout [(row: Int, weight: Int64)], by schemaVersion: SchemaVersionReader,
         _ records: RawRecords, _ dead: DeadLetters
     ) {
-        var failed: [Int: String] = era.convert(&columns, tombstones: tombstones, appendTime: records.appendTime)
+        var failed: [Int: String] = schemaVersion.convert(
+            &columns, tombstones: tombstones, appendTime: records.appendTime)
         if let generated { failed.merge(generated.fill(&columns, tombstones: tombstones)) { first, _ in first } }
         guard !failed.isEmpty else { return }
         for (row, message) in failed.sorted(by: { $0.key < $1.key }) { refuse(row, .malformed, message, records, dead) }
@@ -359,7 +362,7 @@ package final class SourceDecoder {
     private static func weight(ofMarks key: UnsafeRawBufferPointer) -> Int64? {
         guard key[2] != UInt8(ascii: "t") else { return UpsertWeight.truncation }
         var weight: Int64?
-        RecordMark.forEach(in: key) {
+        RecordMarker.forEach(in: key) {
             if case .sweep(let offset) = $0, offset > 0 { weight = UpsertWeight.sweep(below: offset) }
         }
         return weight
@@ -420,7 +423,7 @@ package final class SourceDecoder {
             let key = UnsafeRawBufferPointer(start: records.bytes + position, count: length)
             if let offset: Int64 = RecordBasis.offset(in: key) {
                 if !schema.primaryKey.isEmpty { bases.append((Int32(index), offset)) }
-            } else if hasTime, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
+            } else if hasTime, readsMarks ? RecordMarker.isMarked(key) : RecordMarker.isErased(key) {
                 if let last = marks.last, last.records.upperBound == index, Self.isSameSender(key, last.key) {
                     marks[marks.count - 1].records = last.records.lowerBound..<index + 1
                 } else {
@@ -444,7 +447,7 @@ package final class SourceDecoder {
         return weights
     }
 
-    /// Whether both keys are the same ``RecordMark/only(_:)``.
+    /// Whether both keys are the same ``RecordMarker/only(_:)``.
     package static func isSameSender(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
         a.count == 11 && b.count == 11 && a[2] == UInt8(ascii: "o") && b[2] == a[2]
             && a.loadUnaligned(fromByteOffset: 3, as: UInt64.self)
@@ -481,7 +484,7 @@ package final class SourceDecoder {
     }
 
     /// Which marks count for a column of times, and how far they may bring it.
-    struct MarkScope {
+    struct MarkerScope {
         /// nil for the table's own event time.
         var column: UInt64?
         /// See ``TableSchema/highestTimeMax(at:)``.
@@ -490,15 +493,15 @@ package final class SourceDecoder {
         var newest: Int64 = .max
     }
 
-    private func ruleMarks(at appendTime: Int64) -> MarkScope {
-        guard let history else { return MarkScope(seenMax: schema.highestTimeMax(at: appendTime)) }
-        return MarkScope(
+    private func ruleMarks(at appendTime: Int64) -> MarkerScope {
+        guard let history else { return MarkerScope(seenMax: schema.highestTimeMax(at: appendTime)) }
+        return MarkerScope(
             column: history.markedColumn, seenMax: isLenient && history.rule.skew != nil ? appendTime : .max,
             newest: history.rule.skew.map { Int64(clamping: Int128(appendTime) + Int128($0)) } ?? .max)
     }
 
     /// Applies the marks of the batch to the origins. `body` gets the rows between them, which are of one origin.
-    func forEachRun(of records: RawRecords, _ scope: MarkScope, _ body: (Range<Int>) -> Void) {
+    func forEachRun(of records: RawRecords, _ scope: MarkerScope, _ body: (Range<Int>) -> Void) {
         var (row, record): (Int, Int) = (0, 0)
         func pass(below end: Int, areMarked: Bool) {
             guard end > record else { return }
@@ -512,7 +515,7 @@ package final class SourceDecoder {
         for mark in marks {
             pass(below: mark.records.lowerBound, areMarked: false)
             if addsWatermarks { watermarks.marks[mark.records.lowerBound] = origins.highest }
-            RecordMark.forEach(in: mark.key) {
+            RecordMarker.forEach(in: mark.key) {
                 apply($0, at: records.firstOffset + Int64(mark.records.lowerBound), records.appendTime, scope)
             }
             origins.settle()
@@ -521,8 +524,8 @@ package final class SourceDecoder {
         pass(below: records.count, areMarked: false)
     }
 
-    private func apply(_ mark: RecordMark, at offset: Int64, _ appendTime: Int64, _ scope: MarkScope) {
-        func counts(_ column: UInt64) -> Bool { column == scope.column ?? RecordMark.column(of: schema) }
+    private func apply(_ mark: RecordMarker, at offset: Int64, _ appendTime: Int64, _ scope: MarkerScope) {
+        func counts(_ column: UInt64) -> Bool { column == scope.column ?? RecordMarker.column(of: schema) }
         switch mark {
         case .reach(let column, let time):
             guard counts(column) else { break }
@@ -658,9 +661,9 @@ extension SourceDecoder {
         guard let eventTime: TableSchema.EventTime = ruleTime, let column else { return true }
         guard column.validity == nil || !rows.contains(where: column.isNull) else { return false }
         let before: Origins = origins
-        let scope: MarkScope = ruleMarks(at: appendTime)
-        if RecordBasis.offset(in: key) == nil, readsMarks ? RecordMark.isMarked(key) : RecordMark.isErased(key) {
-            RecordMark.forEach(in: key) { apply($0, at: offset, appendTime, scope) }
+        let scope: MarkerScope = ruleMarks(at: appendTime)
+        if RecordBasis.offset(in: key) == nil, readsMarks ? RecordMarker.isMarked(key) : RecordMarker.isErased(key) {
+            RecordMarker.forEach(in: key) { apply($0, at: offset, appendTime, scope) }
             origins.settle()
         } else {
             origins.passUnmarked()

@@ -76,12 +76,12 @@ package struct RecordBuilder {
         var end = record.count
         while form != .asIs, end > 0, record[end - 1] <= 0x20 { end -= 1 }
         let record = UnsafeRawBufferPointer(rebasing: record[..<end])
-        let mark: TombstoneMark.Reading =
+        let mark: TombstoneMarker.Reading =
             switch form {
-            case .marked: TombstoneMark.isSet(in: record) ? .deleted : .kept
-            case .objectWithMark: TombstoneMark.read(record, readsDebezium: false)
-            case .objectWithAnyMark: TombstoneMark.read(record, readsDebezium: true)
-            case .objectWithOtherMark: TombstoneMark.read(record, readsUsual: false, readsDebezium: true)
+            case .marked: TombstoneMarker.isSet(in: record) ? .deleted : .kept
+            case .objectWithMark: TombstoneMarker.read(record, readsDebezium: false)
+            case .objectWithAnyMark: TombstoneMarker.read(record, readsDebezium: true)
+            case .objectWithOtherMark: TombstoneMarker.read(record, readsUsual: false, readsDebezium: true)
             default: .kept
             }
         if mark == .malformed {
@@ -96,7 +96,7 @@ package struct RecordBuilder {
     /// Deletes the row with a key: a JSON object with the key's columns, or else the value of its only column.
     package mutating func addDeletion(key: UnsafeRawBufferPointer?) -> Outcome {
         guard let key else { return .nothing }
-        if keyColumn == nil, RecordMark.isMarked(key) {
+        if keyColumn == nil, RecordMarker.isMarked(key) {
             return addRefusal(key, because: "the record deletes a row, but its key cannot be read")
         }
         guard let keyColumn, isKeyedByMessage || key.first != UInt8(ascii: "{") else {
@@ -116,7 +116,7 @@ package struct RecordBuilder {
 
     /// Deletes all rows of an upsert table. It needs ``ReadingRules/origins``.
     package mutating func addTruncation() -> Outcome {
-        bytes.append(contentsOf: RecordMark.key([.truncate]))
+        bytes.append(contentsOf: RecordMarker.key([.truncate]))
         return .deletion
     }
 

@@ -96,7 +96,7 @@ package protocol RecordReader: AnyObject {
 
     /// The record of a file or request that begins at `start`. nil if it does not end in `text`, and more may come. By
     /// default, each line is a record.
-    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece?
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk?
 
     /// What the user should know about the last record of a file or request. By default, nothing.
     func note(onLast record: UnsafeRawBufferPointer) -> String?
@@ -112,7 +112,7 @@ extension RecordReader {
         builder.addDeletion(key: key)
     }
 
-    package func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+    package func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk? {
         RecordCutter().line(in: text, from: start, isLast: isLast)
     }
 
@@ -140,7 +140,7 @@ package struct FormatOutput: Sendable {
     /// The column that readers would take for the mark of a removed row. nil if there is none, or if no reader looks
     /// for the mark.
     var markColumn: Int? {
-        repeatsOldBatch || !hasRemovals && key.isEmpty ? nil : columns.firstIndex { $0.name == TombstoneMark.name }
+        repeatsOldBatch || !hasRemovals && key.isEmpty ? nil : columns.firstIndex { $0.name == TombstoneMarker.name }
     }
 
     package init(columns: [ColumnSchema], key: [Int], hasRemovals: Bool, isMessages: Bool) {

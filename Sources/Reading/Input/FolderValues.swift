@@ -41,9 +41,9 @@ extension InputLayout {
     fileprivate func firstFields(of sample: UnsafeRawBufferPointer) -> [String] {
         let reader: CSVReader = CSVReader(self)
         var (position, count): (Int, Int) = (0, 0)
-        while let piece: RecordCutter.Piece = reader.next(in: sample, from: position, isLast: true) {
-            (position, count) = (piece.end, count + (piece.record.isEmpty ? 0 : 1))
-            if count >= max(skipped, 1) { return reader.texts(piece.record)?.map(\.string) ?? [] }
+        while let chunk: RecordCutter.Chunk = reader.next(in: sample, from: position, isLast: true) {
+            (position, count) = (chunk.end, count + (chunk.record.isEmpty ? 0 : 1))
+            if count >= max(skipped, 1) { return reader.texts(chunk.record)?.map(\.string) ?? [] }
         }
         return []
     }
@@ -105,7 +105,7 @@ private final class FolderReader: RecordReader {
         return outcome
     }
 
-    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk? {
         reader.next(in: text, from: start, isLast: isLast)
     }
 }

@@ -40,7 +40,7 @@ package struct InputLayout: Hashable, Sendable, Codable {
         /// deletion.
         case marked
         /// A JSON object. If the table has a key, a record may be a deletion, marked by the field `_deleted` or also by
-        /// `__deleted` (``TombstoneMark``).
+        /// `__deleted` (``TombstoneMarker``).
         case object, objectWithMark, objectWithAnyMark
         /// A JSON object for a table with a key and a column `_deleted`. Only `__deleted` marks a deletion.
         case objectWithOtherMark
@@ -92,8 +92,8 @@ package struct InputLayout: Hashable, Sendable, Codable {
             self.init(.lines, .object)
             return
         }
-        let hasOtherName: Bool = table.columns.contains { $0.name == TombstoneMark.otherName }
-        if table.rules >= ReadingRules.unambiguous, table.columns.contains(where: { $0.name == TombstoneMark.name }) {
+        let hasOtherName: Bool = table.columns.contains { $0.name == TombstoneMarker.otherName }
+        if table.rules >= ReadingRules.unambiguous, table.columns.contains(where: { $0.name == TombstoneMarker.name }) {
             self.init(.lines, hasOtherName ? .object : .objectWithOtherMark)
         } else {
             self.init(.lines, hasOtherName ? .objectWithMark : .objectWithAnyMark)

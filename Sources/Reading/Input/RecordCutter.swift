@@ -8,7 +8,7 @@ package struct RecordCutter: Sendable {
 
     package init(lineEnd: UInt8 = 0x0A) { self.lineEnd = lineEnd }
 
-    package struct Piece {
+    package struct Chunk {
         /// The record without its line end. Empty for text that is no record, such as an empty line.
         package var record: UnsafeRawBufferPointer
         /// Where the next record begins.
@@ -16,15 +16,15 @@ package struct RecordCutter: Sendable {
 
         package init(record: UnsafeRawBufferPointer, end: Int) { (self.record, self.end) = (record, end) }
 
-        var withoutRecord: Piece { Piece(record: UnsafeRawBufferPointer(start: nil, count: 0), end: end) }
+        var withoutRecord: Chunk { Chunk(record: UnsafeRawBufferPointer(start: nil, count: 0), end: end) }
     }
 
     /// The line that begins at `start`. nil if it does not end in `text` and more may come.
     @inline(__always)
-    package func line(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Piece? {
+    package func line(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Chunk? {
         guard start < text.count, let base = text.baseAddress else { return nil }
-        if let end = find(lineEnd, base, start, text.count) { return piece(text, start, end) }
-        return isLast ? piece(text, start, text.count) : nil
+        if let end = find(lineEnd, base, start, text.count) { return chunk(text, start, end) }
+        return isLast ? chunk(text, start, text.count) : nil
     }
 
     @inline(__always)
@@ -35,9 +35,9 @@ package struct RecordCutter: Sendable {
 
     /// The record up to a line end, or to the end of the text.
     @inline(__always)
-    func piece(_ text: UnsafeRawBufferPointer, _ start: Int, _ end: Int) -> Piece {
+    func chunk(_ text: UnsafeRawBufferPointer, _ start: Int, _ end: Int) -> Chunk {
         let stop = end > start && text[end - 1] == 0x0D ? end - 1 : end
-        return Piece(record: UnsafeRawBufferPointer(rebasing: text[start..<stop]), end: min(end + 1, text.count))
+        return Chunk(record: UnsafeRawBufferPointer(rebasing: text[start..<stop]), end: min(end + 1, text.count))
     }
 
     /// A carriage return if lines end with that alone. Quoted fields of such a text may still have line feeds.

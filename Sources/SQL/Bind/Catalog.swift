@@ -36,7 +36,7 @@ package struct Catalog: CatalogView, Equatable {
     /// How the columns of a table's new version come from the old ones. nil to find that out from their names.
     package var columnChanges: ColumnChanges?
     /// The new names of columns, as far as the user has said them. An empty one stands for a drop.
-    package var columnFates: [String: String] = [:]
+    package var columnDispositions: [String: String] = [:]
     /// See ``ReleaseDraft/refilledColumns``.
     package var refilledColumns: Set<String> = []
     /// Set if the view that is being compiled has starts. See ``Relation/starts``.

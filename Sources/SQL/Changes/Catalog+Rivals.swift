@@ -1,7 +1,7 @@
 package import Dataflow
 
 extension Release {
-    /// The version that stands by, and the one that serves.
+    /// The version that is inactive, and the one that serves.
     package func sides(of member: Member) -> (standing: Version?, serving: Version?) {
         state == .switched ? (member.old, member.new) : (member.new, member.old)
     }
@@ -131,7 +131,7 @@ extension Catalog {
         }
     }
 
-    /// Drops the versions that stand by. The record keeps what ``OtherVersion`` needs to build them again.
+    /// Drops the versions that are inactive. The record keeps what ``OtherVersion`` needs to build them again.
     package func settingAside(_ release: Release) -> [CatalogOperation] {
         let places: [Int] = release.members.indices.filter { release.members[$0].change != .renamed }
         var named: Catalog = self
@@ -165,7 +165,7 @@ extension Release {
 
 extension Catalog {
     /// What to tell the client about the releases that give way to its own.
-    package func fates(ofRivalsOf release: Release) -> [String] {
+    package func dispositions(ofRivalsOf release: Release) -> [String] {
         rivals(of: release).filter { !$0.yields }.compactMap { other in
             let loss: String = other.state == .switched ? "can no longer be rolled back" : "must be staged again"
             guard release.keepsRivals else { return other.isOpen ? "release \(other.number) \(loss)" : nil }

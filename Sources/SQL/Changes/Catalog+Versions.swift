@@ -28,7 +28,7 @@ extension Catalog {
     }
 
     private func copies(of operation: CatalogOperation) throws(SQLError) -> [CatalogOperation] {
-        guard let own: Relation = operation.subject.flatMap({ self[$0] }), own.standby == nil else { return [] }
+        guard let own: Relation = operation.subject.flatMap({ self[$0] }), own.inactive == nil else { return [] }
         var copies: [CatalogOperation] = []
         for release in releases.kept where release.isOpen || release.keep > 0 {
             for member in release.members where member.change != .renamed {

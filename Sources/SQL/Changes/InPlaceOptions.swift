@@ -118,7 +118,7 @@ package struct InPlaceOptions {
         // The relation keeps its inputs, so the client needs no right on them.
         own.refusal = nil
         own.restriction = nil
-        for id in others { own.apply(.standBy(id, Standby(.previous, serving: nil))) }
+        for id in others { own.apply(.setInactive(id, InactiveVersion(.previous, serving: nil))) }
         if relation.kind == .sink {
             own.apply(.drop([relation.id]))
         } else {

@@ -17,9 +17,9 @@ package struct NewConstraint: Sendable {
         let tables: [Relation] = before.relations(among: ids).filter { $0.schema != nil }
         guard !tables.isEmpty else { return [] }
         let after: Catalog = operations.reduce(into: before) { $0.apply($1) }
-        func serving(_ id: RelationID?) -> Relation? { id.flatMap { before[before[$0]?.standby?.serving ?? $0] } }
+        func serving(_ id: RelationID?) -> Relation? { id.flatMap { before[before[$0]?.inactive?.serving ?? $0] } }
         return tables.flatMap { staged -> [NewConstraint] in
-            guard let old: Relation = serving(staged.id), old.standby == nil, let new: Relation = after[staged.id]
+            guard let old: Relation = serving(staged.id), old.inactive == nil, let new: Relation = after[staged.id]
             else {
                 return []
             }

@@ -2,7 +2,7 @@ package import Dataflow
 
 extension ReleaseDraft {
     /// Reads a pipeline file. `name` is nil for a text that only adds and changes relations.
-    package init(text: String, file name: PipelineName?, own: [any OwnStatement.Type]) throws(SQLError) {
+    package init(text: String, file name: PipelineName?, own: [any CustomStatement.Type]) throws(SQLError) {
         self.init(source: name?.name ?? "a statement", tag: "APPLY RELEASE")
         file = name?.stored
         for parsed in try SQLCompiler.parse(text, own: own) {
@@ -102,7 +102,7 @@ extension ParsedStatement {
 }
 
 /// A rule that a release must keep. It stands in the pipeline file.
-struct GateRule: OwnStatement {
+struct GateRule: CustomStatement {
     static let form: String =
         "GATE {view | ALL} {UNCHANGED | CHANGES AT MOST n {ROWS | PERCENT}} [WHERE condition] or GATE {expectation | ALL} {MET | VIOLATED BY AT MOST n ROWS}"
     private var isExpectation: Bool = false
@@ -152,7 +152,7 @@ struct GateRule: OwnStatement {
 }
 
 /// A release of one materialized view.
-struct ReplaceView: OwnStatement {
+struct ReplaceView: CustomStatement {
     static let form: String = "CREATE OR REPLACE MATERIALIZED VIEW name AS query"
     private let name: NameSyntax
 

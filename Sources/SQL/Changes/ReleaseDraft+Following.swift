@@ -109,6 +109,6 @@ extension Catalog {
             $0.isInlined && $0.function == nil && $0.uses(column: place, of: table, in: self)
         }
         let direct: Set<RelationID> = (state.columnReaders(of: table)[place] ?? []).union(plain.map(\.id))
-        return relations(among: direct.union(state.dependents(of: direct))).filter { $0.standby == nil }.map(\.id)
+        return relations(among: direct.union(state.dependents(of: direct))).filter { $0.inactive == nil }.map(\.id)
     }
 }

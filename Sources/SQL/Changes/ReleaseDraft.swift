@@ -72,17 +72,17 @@ package struct ReleaseDraft: StatementAction {
     /// Whether it needs no staging if it only adds relations.
     package var addsAtOnce: Bool = true
 
-    /// For versions that are built again: their release, and where and how they stand by.
+    /// For versions that are built again: their release, and where and how they are inactive.
     package var number: Int?
     package var schema: String?
-    package var role: Standby.Role = .staged
+    package var role: InactiveVersion.Role = .staged
 
     /// For a pipeline file: its ``PipelineName/stored``. Relations that it had and no longer has are dropped.
     package var file: String?
     /// The statements whose columns come from their sources, by their places.
     package var lackingColumns: [Int: ParsedStatement] = [:]
     /// Its `CREATE SOURCES` and `CREATE SINKS`. Only a node can say which statements they stand for.
-    package var families: [any OwnStatement] = []
+    package var families: [any CustomStatement] = []
     /// By table, the columns that are dropped and not renamed, and those whose old values become NULL if they do not fit.
     package var droppedColumns: [RelationID: [String]] = [:]
     package var refilledColumns: [RelationID: Set<String>] = [:]

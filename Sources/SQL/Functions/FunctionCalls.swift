@@ -140,15 +140,15 @@ extension QueryBinder {
         var found: [Relation] = innermostView.map(bound) ?? catalog.functions(name)
         // A version that only follows calls the successors of what the old one did, whatever the search path is now.
         if innermostView == nil, catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }) {
-            let heirs: [Relation] = bound(in: old).compactMap(heir)
-            if !heirs.isEmpty, heirs.count == bound(in: old).count { found = heirs }
+            let successors: [Relation] = bound(in: old).compactMap(successor)
+            if !successors.isEmpty, successors.count == bound(in: old).count { found = successors }
         }
         return found.isEmpty || ExpressionBinder.isSpecial(call.name, catalog) ? [] : found
     }
 
     /// What serves under the name of a relation that a release has set aside, or else the relation itself.
-    func heir(of former: Relation) -> Relation? {
-        guard former.standby != nil else { return former }
+    func successor(of former: Relation) -> Relation? {
+        guard former.inactive != nil else { return former }
         guard var name: NameSyntax = CreateHeader(former.statement)?.name else { return nil }
         name.qualifier = name.qualifier ?? former.function?.schema
         return catalog.relation(name.name, in: name.qualifier)
@@ -158,7 +158,7 @@ extension QueryBinder {
     func inputOfFollower(named name: NameSyntax) -> Relation? {
         guard catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), old.function != nil
         else { return nil }
-        return old.bindings?[name.text].flatMap { catalog[$0] }.flatMap(heir)
+        return old.bindings?[name.text].flatMap { catalog[$0] }.flatMap(successor)
     }
 
     fileprivate func note(_ function: Relation, calledAs call: CallSyntax) {

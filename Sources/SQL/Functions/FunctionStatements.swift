@@ -1,6 +1,6 @@
 package import Dataflow
 
-struct CreateFunction: OwnStatement {
+struct CreateFunction: CustomStatement {
     static let form: String =
         "CREATE FUNCTION name ([name] type [DEFAULT value], …) RETURNS {type | SETOF type | TABLE (name type, …)} "
         + "[STRICT] {LANGUAGE sql AS 'query' | RETURN value | RECORDED [WITH (option = value, …)]}"
@@ -113,7 +113,7 @@ struct CreateFunction: OwnStatement {
 }
 
 /// It is a release, if anything calls the function.
-struct ReplaceFunction: OwnStatement {
+struct ReplaceFunction: CustomStatement {
     static let form: String = "CREATE OR REPLACE FUNCTION name (…) …"
     private let create: CreateFunction
 
@@ -133,7 +133,7 @@ struct ReplaceFunction: OwnStatement {
         guard let old: Relation = catalog[named: try catalog.placed(create.syntax.name.relationName).text],
             let was: FunctionHead = old.function
         else { return .create(try create.deployment(plain, catalog), ifNotExists: false) }
-        guard old.standby == nil else { throw Failure(.wrongObjectType, Standby.refusal(of: old.name)) }
+        guard old.inactive == nil else { throw Failure(.wrongObjectType, InactiveVersion.refusal(of: old.name)) }
         let all: [RelationID] = DropBinder.withDependents([old.id], catalog)
         catalog.apply(.drop(all))
         var new: Deployment = try create.deployment(plain, catalog)
@@ -143,7 +143,7 @@ struct ReplaceFunction: OwnStatement {
                 hint:
                     "Use DROP FUNCTION \(old.name) first, or release a pipeline file that has both it and its callers.")
         }
-        let isReleased: Bool = binder.catalog.ordered.contains { $0.standby?.serving == old.id }
+        let isReleased: Bool = binder.catalog.ordered.contains { $0.inactive?.serving == old.id }
         guard all.count == 1, !isReleased else {
             return binder.release(of: old, tag: "CREATE FUNCTION")
         }
@@ -152,7 +152,7 @@ struct ReplaceFunction: OwnStatement {
     }
 }
 
-struct DropFunction: OwnStatement {
+struct DropFunction: CustomStatement {
     static let form: String = "DROP FUNCTION [IF EXISTS] name [(type, …)], … [CASCADE]"
     private let ifExists: Bool
     private var names: [FunctionName] = []
@@ -186,7 +186,7 @@ struct DropFunction: OwnStatement {
     }
 }
 
-struct AlterFunction: OwnStatement {
+struct AlterFunction: CustomStatement {
     static let form: String = "ALTER FUNCTION name [(type, …)] OWNER TO role"
     private let name: FunctionName
     private let owner: String
@@ -214,7 +214,7 @@ extension Catalog {
 
     /// The function in SQL, or the recorded one, that a statement names.
     package func function(_ written: FunctionName) throws(Failure) -> Relation {
-        if let own: Relation = self[written.name], own.recorded != nil, own.standby == nil,
+        if let own: Relation = self[written.name], own.recorded != nil, own.inactive == nil,
             written.parameters == nil || written.inputs.map(\.type) == own.parameters.map(\.type)
         {
             return own
@@ -236,7 +236,7 @@ extension Catalog {
                 .ambiguousFunction, "function name \"\(written.name.text)\" is not unique", at: written.name.location,
                 hint: "Specify the argument list to select the function unambiguously.")
         }
-        guard first.standby == nil else { throw Failure(.wrongObjectType, Standby.refusal(of: first.name)) }
+        guard first.inactive == nil else { throw Failure(.wrongObjectType, InactiveVersion.refusal(of: first.name)) }
         return first
     }
 }

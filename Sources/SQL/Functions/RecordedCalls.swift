@@ -81,7 +81,7 @@ extension QueryBinder {
         let name: NameSyntax = Self.name(of: call)
         var found: Relation? = innermostView.map { $0.input(named: name, in: catalog) } ?? catalog[name]
         if innermostView == nil, catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }) {
-            found = old.input(named: name, in: catalog).flatMap(heir) ?? found
+            found = old.input(named: name, in: catalog).flatMap(successor) ?? found
         }
         guard let found, found.recorded != nil else {
             guard let code = PluginRegistry.candidates(named: call.name, kind: .recorded).first?.signature,

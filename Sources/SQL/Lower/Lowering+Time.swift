@@ -193,7 +193,8 @@ extension Lowering {
         let gate: OperatorKind.Gate = OperatorKind.Gate(
             kind: kind,
             moments: moments.map {
-                OperatorKind.Gate.Moment(column: $0.column, offset: $0.offset, isDate: input.types[$0.column] == .date)
+                OperatorKind.Gate.ShiftedTime(
+                    column: $0.column, offset: $0.offset, isDate: input.types[$0.column] == .date)
             })
         let until: String = expiryText(
             Expiry(column: moments[0].column, offset: moments[0].offset, sources: tables), input.names)

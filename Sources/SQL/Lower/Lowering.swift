@@ -40,7 +40,7 @@ final class Lowering {
     /// Nodes deployed before: an equal one that keeps state is read instead of made again.
     private var deployed = KnownNodes()
 
-    /// The operators of a view come after those of the catalog. With `unshared`, it may read all others (``Supply``).
+    /// The operators of a view come after those of the catalog. With `unshared`, it may read all others (``ImportPlan``).
     init(mode: QueryBinder.Mode, owner: RelationID, catalog: Catalog, unshared: Set<OperatorID>? = nil) {
         self.mode = mode
         self.owner = owner
@@ -61,15 +61,15 @@ final class Lowering {
         if mode == .maintained, kind.expressions.contains(where: \.readsClock) { usesClock = true }
         let key = deployed.key(kind, inputs)
         if let id = known[key] { return id }
-        if let twin = deployed[key], twin.isShareable {
-            known[key] = twin.id
-            titles[twin.id] = "\(title()) (shared with \(catalog.name(of: twin.owner)))"
-            return twin.id
+        if let equivalent = deployed[key], equivalent.isShareable {
+            known[key] = equivalent.id
+            titles[equivalent.id] = "\(title()) (shared with \(catalog.name(of: equivalent.owner)))"
+            return equivalent.id
         }
         let id = OperatorID(nextID)
         nextID += 1
         known[key] = id
-        if let twin = deployed[key] { deployed.add(id, like: twin) }
+        if let equivalent = deployed[key] { deployed.add(id, like: equivalent) }
         nodes.append(GraphNode(id: id, kind: kind, inputs: inputs, types: types, owner: owner))
         titles[id] = title()
         return id

@@ -30,7 +30,7 @@ extension Catalog {
 
     /// Names what goes with a relation or a column. nil if nothing that serves does.
     func notice(ofCascadeTo ids: Set<RelationID>) -> String? {
-        let names: [String] = relations(among: ids).filter { $0.standby == nil }.map {
+        let names: [String] = relations(among: ids).filter { $0.inactive == nil }.map {
             "\($0.kind.word) \(name(of: $0.id))"
         }
         let more: String = names.count > 20 ? " and \(names.count - 20) more" : ""

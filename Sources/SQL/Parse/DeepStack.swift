@@ -58,7 +58,7 @@ enum DeepStack {
             await withCheckedContinuation { continuation in
                 guard job.begin(continuation) else { return }
                 let isTaken: Bool = pool.submit {
-                    ThreadRescue.run {
+                    ThreadTrapHandler.run {
                         job.run(body, budget)
                     } onTrap: {
                         // The new thread would inherit that the handler blocks its signal.

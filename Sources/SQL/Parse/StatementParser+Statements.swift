@@ -2,7 +2,7 @@ internal import Dataflow
 
 /// Finds out whose statement it is: one of ours or PostgreSQL's. PREPARE and EXPLAIN may stand before both.
 extension StatementParser {
-    mutating func statement(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
+    mutating func statement(_ own: [any CustomStatement.Type]) throws(Failure) -> StatementSyntax {
         guard rest.count > 3, begins("prepare"), !sees("PREPARE TRANSACTION") else { return try explainable(own) }
         rest.removeFirst()
         let name = try identifier(allowsKeywords: true)
@@ -29,14 +29,14 @@ extension StatementParser {
 
     private func begins(_ word: String) -> Bool { rest.first?.isWord(word, in: text) == true }
 
-    private mutating func explainable(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
+    private mutating func explainable(_ own: [any CustomStatement.Type]) throws(Failure) -> StatementSyntax {
         guard begins("explain"), !sees("EXPLAIN WHY"), !sees("EXPLAIN STOP") else { return try plain(own) }
         rest.removeFirst()
         let options: ExplainOptions = try ExplainOptions(&self)
         return .explain(try plain(own), options)
     }
 
-    private mutating func plain(_ own: [any OwnStatement.Type]) throws(Failure) -> StatementSyntax {
+    private mutating func plain(_ own: [any CustomStatement.Type]) throws(Failure) -> StatementSyntax {
         var missed: [(form: String, error: Failure)] = []
         let first: [UInt8] = rest.first.map { text[$0.range].prefix(3).map { $0 & ~0x20 } } ?? []
         // The first letters, in upper case, rule out most forms at little cost.

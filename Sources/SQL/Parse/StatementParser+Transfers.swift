@@ -6,7 +6,7 @@ extension StatementParser {
 
     /// Reads what surrounds the query, and leaves the query itself to ``statement(_:)``.
     mutating func transfer(
-        _ own: [any OwnStatement.Type]
+        _ own: [any CustomStatement.Type]
     ) throws(Failure) -> (transfer: Transfer?, syntax: StatementSyntax) {
         func begins(_ word: String) -> Bool { rest.first?.isWord(word, in: text) == true }
         let isMove: Bool = begins("move")
@@ -73,7 +73,7 @@ extension StatementParser {
     // MARK: COPY
 
     private mutating func copy(
-        _ own: [any OwnStatement.Type]
+        _ own: [any CustomStatement.Type]
     ) throws(Failure) -> (transfer: Transfer?, syntax: StatementSyntax) {
         rest.removeFirst()
         if sees("(") {

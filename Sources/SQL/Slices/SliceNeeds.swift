@@ -28,7 +28,7 @@ struct SliceNeeds {
 
     /// The rows of each node that are needed. Nodes that are missing give none.
     private(set) var outputs: [OperatorID: [Term]]
-    private(set) var sieves: [OperatorID: [RowSlice]] = [:]
+    private(set) var prefilters: [OperatorID: [RowSlice]] = [:]
     /// The views' terms that some operator cannot take, with its name.
     private(set) var lost: [Int: String] = [:]
     private let types: [OperatorID: [DataType]]
@@ -46,7 +46,7 @@ struct SliceNeeds {
             }
             // Outside of the slice, the paths of a join need not agree.
             guard node.kind.keepsRows || node.kind.isExchange || node.kind == .paths else { continue }
-            if inputs.contains(where: { !$0.isEmpty }) { sieves[node.id] = inputs.map { RowSlice($0.map(\.term)) } }
+            if inputs.contains(where: { !$0.isEmpty }) { prefilters[node.id] = inputs.map { RowSlice($0.map(\.term)) } }
             for term in terms where counts(node) && !inputs.joined().contains(where: { $0.root == term.root }) {
                 lost[term.root] = node.kind.name
             }

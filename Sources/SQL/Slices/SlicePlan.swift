@@ -4,7 +4,7 @@ import Glibc
 /// Which part of some views is built again.
 package struct SlicePlan: Sendable {
     /// nil if everything must be built.
-    package private(set) var splice: Splice?
+    package private(set) var partialBackfill: PartialBackfill?
     /// The views of which only a slice is built, in order of creation.
     package private(set) var narrowed: [RelationID] = []
     /// The other views and sinks that are built again.
@@ -16,22 +16,22 @@ package struct SlicePlan: Sendable {
     private static let hashesMax: Int = 200_000
 
     /// A term of a replay, and what to call it.
-    package struct Wish: Sendable {
+    package struct NamedTerm: Sendable {
         let term: RowSlice.Term
         let text: String
     }
 
     /// For a replay of the rows of a view that pass all terms. Its readers follow, in the same slice if they have it.
-    package init(replaying view: Relation, _ wishes: [Wish], _ catalog: Catalog) {
+    package init(replaying view: Relation, _ namedTerms: [NamedTerm], _ catalog: Catalog) {
         guard let origin: GraphNode = catalog.nodes.first(where: { $0.id == view.node }) else { return }
-        var terms: [SliceNeeds.Term] = wishes.enumerated().map { SliceNeeds.Term(term: $1.term, root: $0) }
+        var terms: [SliceNeeds.Term] = namedTerms.enumerated().map { SliceNeeds.Term(term: $1.term, root: $0) }
         func needs(_ roots: [OperatorID: [SliceNeeds.Term]]) -> SliceNeeds {
             let own: Set<OperatorID> = Set(catalog.operators(ofViews: Set(roots.keys)).map(\.id))
             return SliceNeeds(roots, catalog.nodes) { own.contains($0.id) }
         }
         for (root, name) in needs([origin.id: terms]).lost.sorted(by: { $0.key < $1.key }) {
             terms.removeAll { $0.root == root }
-            let reason: String = "other rows flow into those of \(wishes[root].text) through its \(name)"
+            let reason: String = "other rows flow into those of \(namedTerms[root].text) through its \(name)"
             if !reasons.contains(reason) { reasons.append(reason) }
         }
         guard !terms.isEmpty else { return }
@@ -50,18 +50,19 @@ package struct SlicePlan: Sendable {
             }
         }
         let found: SliceNeeds = needs(roots)
-        var splice: Splice = Splice()
-        (splice.sieves, splice.times) = (found.sieves, Self.times(found, catalog))
+        var partialBackfill: PartialBackfill = PartialBackfill()
+        (partialBackfill.prefilters, partialBackfill.times) = (found.prefilters, Self.times(found, catalog))
         for node in catalog.operators(ofViews: Set(roots.keys)) where node.kind.keepsRows {
-            splice.rests[node.id] = node.id
+            partialBackfill.rests[node.id] = node.id
             let reason: String =
                 "\(DropBinder.one(node.kind.name)) of \"\(catalog.name(of: node.owner))\" needs all rows of one input"
             let isWide: Bool =
-                found.sieves[node.id]?.prefix(node.kind.takesWatermarks ? 1 : 2).contains { $0.terms.isEmpty } ?? true
+                found.prefilters[node.id]?.prefix(node.kind.takesWatermarks ? 1 : 2).contains { $0.terms.isEmpty }
+                ?? true
             if isWide, !reasons.contains(reason) { reasons.append(reason) }
         }
-        follow(sinksOf: Set(roots.keys), &splice, catalog)
-        self.splice = splice
+        follow(sinksOf: Set(roots.keys), &partialBackfill, catalog)
+        self.partialBackfill = partialBackfill
     }
 
     /// The same terms for a reader that has their columns as they are.
@@ -88,7 +89,9 @@ package struct SlicePlan: Sendable {
     }
 
     /// Sinks without state get the rows that differ. The others are built again.
-    private mutating func follow(sinksOf views: Set<OperatorID>, _ splice: inout Splice, _ catalog: Catalog) {
+    private mutating func follow(
+        sinksOf views: Set<OperatorID>, _ partialBackfill: inout PartialBackfill, _ catalog: Catalog
+    ) {
         for sink in catalog.ordered where sink.kind == .sink && catalog.reads(sink, anyOf: narrowed) {
             let own: [GraphNode] = catalog.operators(ofViews: Set([sink.node].compactMap { $0 }))
             guard !own.contains(where: \.kind.keepsRows) else {
@@ -99,7 +102,7 @@ package struct SlicePlan: Sendable {
             guard !sink.isAppendOnly else { continue }
             for node in own {
                 for input in node.inputs where views.contains(input) {
-                    splice.followers[input, default: []].insert(node.id)
+                    partialBackfill.followers[input, default: []].insert(node.id)
                 }
             }
         }
@@ -122,7 +125,7 @@ package struct SlicePlan: Sendable {
             guard let node: OperatorID = relation.node else { continue }
             roots[node] = []
             for (column, value) in (flow.known[node] ?? [:]).sorted(by: { $0.key < $1.key }) {
-                do { if tests[value] == nil { tests[value] = try SliceSieve.test(among: value, of: rows) } } catch {
+                do { if tests[value] == nil { tests[value] = try SlicePrefilter.test(among: value, of: rows) } } catch {
                     continue
                 }
                 guard let test: RowSlice.Test = tests[value] else { continue }
@@ -136,23 +139,23 @@ package struct SlicePlan: Sendable {
             }
         }
         var found: SliceNeeds = SliceNeeds(roots, catalog.nodes) { _ in false }
-        while case let sizes = found.sieves.values.joined().flatMap(\.terms).map(\.test.size),
+        while case let sizes = found.prefilters.values.joined().flatMap(\.terms).map(\.test.size),
             sizes.reduce(0, +) > Self.hashesMax
         {
             roots = roots.mapValues { $0.filter { $0.term.test.size < sizes.max() ?? 0 } }
             found = SliceNeeds(roots, catalog.nodes) { _ in false }
         }
-        narrowed = readers.filter { $0.node.map { found.sieves[$0] != nil } == true }.map(\.id)
+        narrowed = readers.filter { $0.node.map { found.prefilters[$0] != nil } == true }.map(\.id)
         whole.removeAll(where: narrowed.contains)
         guard !narrowed.isEmpty else { return }
-        var splice: Splice = Splice()
+        var partialBackfill: PartialBackfill = PartialBackfill()
         let own: [GraphNode] = catalog.operators(ofViews: Set(readers.compactMap { $0.kind == .sink ? nil : $0.node }))
         for node in own {
-            splice.sieves[node.id] = found.sieves[node.id]
-            if node.kind.keepsRows, found.sieves[node.id] != nil { splice.rests[node.id] = node.id }
+            partialBackfill.prefilters[node.id] = found.prefilters[node.id]
+            if node.kind.keepsRows, found.prefilters[node.id] != nil { partialBackfill.rests[node.id] = node.id }
         }
-        if isNew { splice.times[table.id] = Self.times(found, catalog)[table.id] }
-        self.splice = splice
+        if isNew { partialBackfill.times[table.id] = Self.times(found, catalog)[table.id] }
+        self.partialBackfill = partialBackfill
     }
 
     /// The range that a time of these rows is in. nil for other values, and if one is NULL.
@@ -213,11 +216,11 @@ extension Catalog {
 
 extension StatementBinder {
     /// The terms of `WHERE condition` over a view, and of `FROM` and `TO` over its time. nil if it has no time for these.
-    package func wishes(
+    package func namedTerms(
         for view: Relation, where condition: ExpressionSyntax?, from: ExpressionSyntax?, to: ExpressionSyntax?,
         in clause: String = "a replay"
-    ) throws(Failure) -> [SlicePlan.Wish]? {
-        var wishes: [SlicePlan.Wish] = []
+    ) throws(Failure) -> [SlicePlan.NamedTerm]? {
+        var namedTerms: [SlicePlan.NamedTerm] = []
         let binder: ExpressionBinder = ExpressionBinder(
             scope: Scope(columns: view.scopeColumns(as: view.localName)), clause: clause)
         for given in try condition.map({ syntax throws(Failure) in try binder.condition(syntax, "WHERE") })?.conjuncts
@@ -230,18 +233,21 @@ extension StatementBinder {
                 )
             }
             let names: String = test.columns.sorted().map { "\"\(view.columns[$0].name)\"" }.joined(separator: ", ")
-            wishes.append(
-                SlicePlan.Wish(term: Self.term(test), text: "the condition on \(names.isEmpty ? "no column" : names)"))
+            namedTerms.append(
+                SlicePlan.NamedTerm(
+                    term: Self.term(test), text: "the condition on \(names.isEmpty ? "no column" : names)"))
         }
-        guard from != nil || to != nil else { return wishes }
+        guard from != nil || to != nil else { return namedTerms }
         let times: [Int] = view.columns.indices.filter { [.timestamp, .timestamptz].contains(view.columns[$0].type) }
         let named: [Int] = times.filter { view.columns[$0].name == "window_start" }
         let likely: [Int] = named + view.eventTimes.map(\.column).sorted() + times.filter(view.key.contains) + times
-        guard let column: Int = likely.first(where: times.contains) else { return wishes.isEmpty ? nil : wishes }
+        guard let column: Int = likely.first(where: times.contains) else {
+            return namedTerms.isEmpty ? nil : namedTerms
+        }
         let type: DataType = view.columns[column].type
         let range: (Int64, Int64) = try self.times(from: from, to: to, as: type)
         let term: RowSlice.Term = RowSlice.Term(.column(column, type: type), .between(range.0, range.1))
-        return wishes + [SlicePlan.Wish(term: term, text: "the range of \"\(view.columns[column].name)\"")]
+        return namedTerms + [SlicePlan.NamedTerm(term: term, text: "the range of \"\(view.columns[column].name)\"")]
     }
 
     /// `FROM` and `TO` in microseconds since 1970.

@@ -57,7 +57,7 @@ extension Catalog {
         /// The version as it is built without the former one's state. nil if it would read records with columns that are gone.
         func rebuilt() throws(SQLError) -> Deployment? {
             let new: Deployment = starts.isEmpty ? plain : try compiled(own)
-            let readsLog: Bool = !state.outlook(of: new).tablesRead.isEmpty
+            let readsLog: Bool = !state.estimate(of: new).tablesRead.isEmpty
             return readsLog && starts.contains(where: \.hasForgottenColumn) ? nil : new
         }
         if !isNew, !inherited, let new: Deployment = try rebuilt() { return new }

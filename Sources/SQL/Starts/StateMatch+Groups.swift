@@ -48,9 +48,9 @@ extension StateMatch {
             let keys: [Expression] = node.types.prefix(width).enumerated().map { .column($0, type: $1) }
             let results: [Expression] = zip(own.spec.calls, sources).map { call, source in
                 var result: Expression = source.map { .column(width + $0, type: call.type) } ?? call.resultOfNoRows
-                if source != nil, call.function == .count { result = Mark.count.applied(to: result) }
+                if source != nil, call.function == .count { result = Marker.count.applied(to: result) }
                 let isCast: Bool = own.partial != nil && TwoPhaseAggregation.final(call, argument: 0).isCast
-                return isCast ? Mark.total.applied(to: result) : result
+                return isCast ? Marker.total.applied(to: result) : result
             }
             return [Branch(origin: former.node.id, values: keys + results)]
         }
@@ -136,7 +136,9 @@ extension StateMatch {
                 return source.map(hasSameState ? StateConversion.CallSource.state : StateConversion.CallSource.result)
                     ?? (isFinal && own.spec.apart != nil && call.function == .count ? .zeros : .empty)
             }
-            return [.groups(StateConversion.Former(node: node, inputTypes: inputTypes(of: node)), calls: calls)]
+            return [
+                .groups(StateConversion.PreviousOperator(node: node, inputTypes: inputTypes(of: node)), calls: calls)
+            ]
         }
         note(own.node, from: former.node, isSame: isSame, step(former.node, isFinal: true))
         // The partial groups of rows that are only added begin anew.

@@ -147,7 +147,7 @@ extension StateMatch {
                 guard node.kind.mayLack(port), moved.columnIndex == nil, moved.literalValue != .null else {
                     return moved
                 }
-                return (port == 0 ? Mark.leftOrNull : .rightOrNull).applied(to: moved)
+                return (port == 0 ? Marker.leftOrNull : .rightOrNull).applied(to: moved)
             }
         }
         return passed.prefix(node.types.count)

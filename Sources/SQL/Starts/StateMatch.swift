@@ -38,7 +38,7 @@ final class StateMatch {
     /// See ``Inheritance/operators``.
     private var operators: [Int: Int] = [:]
     private var conversions: [OperatorID: [StateConversion.Step]] = [:]
-    /// The former operators whose tables the new lane loads already. A snapshot's table is read only once in one pass.
+    /// The former operators whose tables the new dataflow loads already. A snapshot's table is read only once in one pass.
     private var loaded: Set<OperatorID>
     /// The operators whose rows reach the new view through filters and projections alone. Their state must come into memory,
     /// because the view's rows may be computed from it.
@@ -54,17 +54,17 @@ final class StateMatch {
         func attempt(assumesNoFailures: Bool) throws(Failure) -> Inheritance {
             let match = StateMatch(new.graph.nodes, former, limits, assumesNoFailures: assumesNoFailures, catalog)
             try match.matchViews(root, former)
-            var heir = Inheritance(from: old.id, sequence: old.sequence)
-            heir.operators = match.operators
+            var successor = Inheritance(from: old.id, sequence: old.sequence)
+            successor.operators = match.operators
             // The other operators begin empty. They are listed because they, too, stand for records that may be deleted.
-            for node in new.graph.nodes where heir.operators[node.id.rawValue] == nil {
-                heir.operators[node.id.rawValue] = node.id.rawValue
+            for node in new.graph.nodes where successor.operators[node.id.rawValue] == nil {
+                successor.operators[node.id.rawValue] = node.id.rawValue
             }
-            heir.conversions = match.conversions.sorted { $0.key < $1.key }.map {
-                StateConversion(heir: $0.key, steps: $0.value)
+            successor.conversions = match.conversions.sorted { $0.key < $1.key }.map {
+                StateConversion(successor: $0.key, steps: $0.value)
             }
-            heir.limits = limits
-            return heir
+            successor.limits = limits
+            return successor
         }
         do throws(Failure) { return try attempt(assumesNoFailures: false) } catch {
             return try attempt(assumesNoFailures: true)
@@ -110,9 +110,9 @@ final class StateMatch {
         // A snapshot leaves out the rows of a view that only filters and projects the results of one operator.
         if case let sources = feeders(of: former.inputs[0]), sources.count == 1,
             nodes[sources[0]]?.kind.showsAllRows == true,
-            let heir: OperatorID = sourcesOfView.first(where: { operators[$0.rawValue] == sources[0].rawValue })
+            let successor: OperatorID = sourcesOfView.first(where: { operators[$0.rawValue] == sources[0].rawValue })
         {
-            step = .refill(port: 0, from: heir)
+            step = .refill(port: 0, from: successor)
         }
         // A dead letter quotes the input of its operator, so the new operator could not take it back.
         let failing: [GraphNode] = formerNodes.filter { node in
@@ -134,7 +134,8 @@ final class StateMatch {
 
     func rowStep(from former: GraphNode, port: Int, _ values: [Expression]) -> StateConversion.Step {
         .rows(
-            StateConversion.Former(node: former, inputTypes: inputTypes(of: former)), port: port, values: values,
+            StateConversion.PreviousOperator(node: former, inputTypes: inputTypes(of: former)), port: port,
+            values: values,
             placedBy: formerNodes.columnsThatPlace(rowsOf: former.inputs[port]))
     }
 
@@ -224,15 +225,15 @@ final class StateMatch {
     /// The columns of a table that the former graph reads. Those that its new version has lost look as they do in earlier versions' logic.
     private func formerColumns(of table: TableSchema) -> [Expression] {
         var values: [Expression] = table.sourceColumns.enumerated().map { .column($0, type: $1.type) }
-        let heirs: [Relation] = catalog.relations(among: Set(nodes.values.map(\.owner)))
-        guard let heir: Relation = heirs.first(where: { $0.schema?.lineage?.predecessor == table.id }),
-            heir.lostRows != nil,
-            let lineage: Lineage = heir.schema?.lineage
+        let successors: [Relation] = catalog.relations(among: Set(nodes.values.map(\.owner)))
+        guard let successor: Relation = successors.first(where: { $0.schema?.lineage?.predecessor == table.id }),
+            successor.lostRows != nil,
+            let lineage: Lineage = successor.schema?.lineage
         else { return values }
         for (index, column) in table.columns.enumerated() {
             let isKept: Bool =
                 lineage.origins.firstIndex(of: index).map { place in
-                    let type: DataType = heir.columns[place].type
+                    let type: DataType = successor.columns[place].type
                     return type == column.type
                         ? !lineage.converted.contains(place) : values[index].widened(to: type) != nil
                 } ?? false
@@ -296,13 +297,13 @@ final class StateMatch {
         case .call(let key, let operands, let type) where key.hasPrefix("cast_") && operands.count == 1:
             // A number that was widened, or added up in two phases, fits its former type.
             if let inner: Expression = operands[0].children.first, inner.type == type,
-                operands[0] == inner.widened(to: operands[0].type) || operands[0] == Mark.total.applied(to: inner)
+                operands[0] == inner.widened(to: operands[0].type) || operands[0] == Marker.total.applied(to: inner)
             {
                 return inner
             }
         case .coalesce(let operands, _):
             if let inner: Expression = operands[0].children.first {
-                if operands[0] == Mark.count.applied(to: inner) { return operands[0] }
+                if operands[0] == Marker.count.applied(to: inner) { return operands[0] }
                 if operands[0].isOuter, operands == [operands[0], inner] { return inner }
             }
         default: break
@@ -311,7 +312,7 @@ final class StateMatch {
     }
 
     /// Calls that only describe a value.
-    enum Mark: String, CaseIterable {
+    enum Marker: String, CaseIterable {
         /// The result of a count, which is never NULL.
         case count = "mark count"
         /// A count or a sum as the second phase of an aggregate gives it.
@@ -330,12 +331,12 @@ extension Expression {
     var isNeverTrue: Bool { literalValue.map { $0 != .boolean(true) } ?? false }
 
     fileprivate var isMark: Bool {
-        if case .call(let key, _, _) = self { StateMatch.Mark(rawValue: key) != nil } else { false }
+        if case .call(let key, _, _) = self { StateMatch.Marker(rawValue: key) != nil } else { false }
     }
 
     fileprivate var isOuter: Bool {
         children.count == 1
-            && [StateMatch.Mark.leftOrNull, .rightOrNull].contains { self == $0.applied(to: children[0]) }
+            && [StateMatch.Marker.leftOrNull, .rightOrNull].contains { self == $0.applied(to: children[0]) }
     }
 }
 

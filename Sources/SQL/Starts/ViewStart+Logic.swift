@@ -126,7 +126,7 @@ extension ViewStart.Input {
         let names: [String?] = [catalog.beforeRelease?[id]?.name, name]
         guard
             let leaf: Plan.Leaf = candidates.first(where: { $0.id == id || lineage($0) != nil })
-                ?? candidates.first(where: { catalog[$0.id]?.standby?.serving == id })
+                ?? candidates.first(where: { catalog[$0.id]?.inactive?.serving == id })
                 ?? candidates.first(where: { names.contains($0.name) })
                 ?? candidates.first(where: { $0.id.label == id.label })
         else { throw .noStart("an earlier version reads \"\(name)\", and this one does not") }
@@ -135,12 +135,12 @@ extension ViewStart.Input {
         let values: [Expression] = zip(columns, step.types).enumerated().map { index, column in
             let own: Lineage? = index < width ? lineage(leaf) : nil
             let place: Int? = own.map { $0.origins.firstIndex(of: index) } ?? leaf.names.firstIndex(of: column.0)
-            func lost(_ fate: String) -> Expression {
+            func lost(_ disposition: String) -> Expression {
                 if let table: Relation = catalog[leaf.id], table.lostRows != nil {
                     return .forgotten(column.0, type: column.1, offset: present[table.columns.count + 1])
                 }
                 return .call(
-                    Expression.lostPrefix + "column \"\(column.0)\" of \"\(leaf.name)\", which \(fate)", [],
+                    Expression.lostPrefix + "column \"\(column.0)\" of \"\(leaf.name)\", which \(disposition)", [],
                     type: column.1)
             }
             guard let place else { return lost("is dropped") }

@@ -1,7 +1,7 @@
 internal import Dataflow
 
 /// Gives a sink another input, of which it writes the difference. Or lets it write all rows of its input anew.
-struct AlterSink: OwnStatement {
+struct AlterSink: CustomStatement {
     static let form = "ALTER SINK name SET FROM view | RESYNC"
     private let name: NameSyntax
     /// nil to write all rows anew.

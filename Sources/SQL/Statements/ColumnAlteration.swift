@@ -1,7 +1,7 @@
 internal import Dataflow
 
 /// The forms of ALTER TABLE that change columns or options. They write the table's next CREATE statement, and release it.
-package struct ColumnAlteration: OwnStatement {
+package struct ColumnAlteration: CustomStatement {
     package static let form: String =
         "ALTER TABLE [IF EXISTS] name {ADD | DROP | RENAME | ALTER} [COLUMN] … | {SET | RESET} (option, …)"
 

@@ -1,6 +1,6 @@
 package import Dataflow
 
-struct CommentOn: OwnStatement {
+struct CommentOn: CustomStatement {
     static let form: String =
         "COMMENT ON {TABLE | VIEW | MATERIALIZED VIEW | SINK | COLUMN | CONSTRAINT | INDEX | SCHEMA | FUNCTION} name IS {'text' | NULL}"
     private static let bytesMax: Int = 8 << 10

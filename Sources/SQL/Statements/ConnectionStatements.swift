@@ -1,6 +1,6 @@
 package import Dataflow
 
-struct CreateConnection: OwnStatement {
+struct CreateConnection: CustomStatement {
     static let form: String = "CREATE CONNECTION [IF NOT EXISTS] name WITH (connector = '…', …)"
     private let ifNotExists: Bool
     private let name: String
@@ -50,7 +50,7 @@ struct CreateConnection: OwnStatement {
     }
 }
 
-struct ReplaceConnection: OwnStatement {
+struct ReplaceConnection: CustomStatement {
     static let form: String = "CREATE OR REPLACE CONNECTION name WITH (connector = '…', …)"
     private var create: CreateConnection
 
@@ -62,7 +62,7 @@ struct ReplaceConnection: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try create.bind(binder) }
 }
 
-struct AlterConnection: OwnStatement {
+struct AlterConnection: CustomStatement {
     static let form: String = "ALTER CONNECTION name {SET (option = '…', …) | RESET (option, …) | OWNER TO role}"
     private let name: String
     private let location: Int
@@ -96,7 +96,7 @@ struct AlterConnection: OwnStatement {
     }
 }
 
-struct DropConnection: OwnStatement {
+struct DropConnection: CustomStatement {
     static let form: String = "DROP CONNECTION [IF EXISTS] name [CASCADE]"
     private let ifExists: Bool
     private let name: String
@@ -117,8 +117,8 @@ struct DropConnection: OwnStatement {
         _ = try catalog.connection(name, at: location)
         let users: [Relation] = catalog.state.users(ofConnection: name)
         var dropped: Set<RelationID> = Set(users.map(\.id))
-        if let kept: Relation = users.first(where: { $0.standby != nil }), !cascades,
-            users.allSatisfy({ $0.standby != nil }),
+        if let kept: Relation = users.first(where: { $0.inactive != nil }), !cascades,
+            users.allSatisfy({ $0.inactive != nil }),
             let release: Release = catalog.releases.all.last(where: { release in
                 release.members.contains { $0.old?.id == kept.id || $0.new?.id == kept.id }
             })

@@ -1,7 +1,7 @@
 package import Dataflow
 
 /// An alert is a table with a key, which has a row for each thing that the alert is or was about. So every sink can tell them.
-struct CreateAlert: OwnStatement {
+struct CreateAlert: CustomStatement {
     static let form: String = "CREATE ALERT name [WITH (for = '…', …)] AS query"
     private static let table: String = """
         CREATE TABLE t (id text PRIMARY KEY, status text NOT NULL, labels jsonb NOT NULL, annotations jsonb NOT NULL,
@@ -84,7 +84,7 @@ struct CreateAlert: OwnStatement {
     }
 }
 
-struct ReplaceAlert: OwnStatement {
+struct ReplaceAlert: CustomStatement {
     static let form: String = "CREATE OR REPLACE ALERT name …"
     private let replace: ReplaceView
 
@@ -93,7 +93,7 @@ struct ReplaceAlert: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try replace.bind(binder, as: .alert) }
 }
 
-struct DropAlert: OwnStatement {
+struct DropAlert: CustomStatement {
     static let form: String = "DROP ALERT [IF EXISTS] name, … [CASCADE]"
     private let drop: DropSyntax
 
@@ -147,18 +147,19 @@ extension Catalog {
         let mayReadDeadLetters: Bool = alert.query.lowercased().contains("dead")
         let query: DefinitionSyntax? = mayReadDeadLetters ? DefinitionSyntax("CREATE ALERT a AS \(alert.query)") : nil
         for case let owner? in (query?.nodes(NameSyntax.self) ?? []).map(\.ownerOfDeadLetters?.text) {
-            ids += (self[named: owner].map { [$0] } ?? relations(with: .topic(owner))).filter { $0.standby == nil }.map(
-                \.id)
+            ids += (self[named: owner].map { [$0] } ?? relations(with: .topic(owner))).filter { $0.inactive == nil }
+                .map(
+                    \.id)
         }
         return Set(ids).sorted().compactMap { self[$0] }
     }
 
     fileprivate func input(_ id: RelationID, named name: String) -> Relation? {
-        heir(of: id) ?? self[named: name] ?? entries.last { $0.firstName == id.label }
+        successor(of: id) ?? self[named: name] ?? entries.last { $0.firstName == id.label }
     }
 
     /// The relation itself, or the version that releases have put in its place.
-    private func heir(of first: RelationID) -> Relation? {
+    private func successor(of first: RelationID) -> Relation? {
         if let own: Relation = entry(first) { return own }
         var id: RelationID = first
         for release in releases.all where release.state == .switched || release.state == .rolledBack {
@@ -169,7 +170,7 @@ extension Catalog {
         }
         if let last: Relation = entry(id) { return last }
         // Old releases are forgotten, but a table knows its first version.
-        return self[id]?.standby?.serving.flatMap { self[$0] }
+        return self[id]?.inactive?.serving.flatMap { self[$0] }
             ?? entries.last { $0.schema?.lineage?.first == first }
     }
 }

@@ -1,7 +1,7 @@
 internal import Dataflow
 
 /// An expectation is a materialized view of the rows that violate it.
-struct CreateExpectation: OwnStatement {
+struct CreateExpectation: CustomStatement {
     static let form: String =
         "CREATE EXPECTATION name {ON relation CHECK (condition) [ON VIOLATION {COUNT | EXCLUDE | HOLD}] | [ON relation, …] [ON VIOLATION {COUNT | HOLD}] [WITH (grace = '…')] AS query}"
     /// Without the grace time.
@@ -151,7 +151,7 @@ struct CreateExpectation: OwnStatement {
     }
 }
 
-struct ReplaceExpectation: OwnStatement {
+struct ReplaceExpectation: CustomStatement {
     static let form: String = "CREATE OR REPLACE EXPECTATION name …"
     private let replace: ReplaceView
 
@@ -162,7 +162,7 @@ struct ReplaceExpectation: OwnStatement {
     }
 }
 
-struct DropExpectation: OwnStatement {
+struct DropExpectation: CustomStatement {
     static let form: String = "DROP EXPECTATION [IF EXISTS] name, … [CASCADE]"
     private let drop: DropSyntax
 

@@ -1,7 +1,7 @@
 internal import CPgQuery
 internal import Dataflow
 
-struct CreateIndex: OwnStatement {
+struct CreateIndex: CustomStatement {
     static let form: String = "CREATE INDEX [IF NOT EXISTS] [name] ON relation (column [ASC | DESC], …)"
     fileprivate var isUnique: Bool = false
     private let location: Int
@@ -158,7 +158,7 @@ struct CreateIndex: OwnStatement {
     }
 }
 
-struct CreateUniqueIndex: OwnStatement {
+struct CreateUniqueIndex: CustomStatement {
     static let form: String = "CREATE UNIQUE INDEX [IF NOT EXISTS] [name] ON relation (column [ASC | DESC], …)"
     private var index: CreateIndex
 
@@ -170,7 +170,7 @@ struct CreateUniqueIndex: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try index.bind(binder) }
 }
 
-struct DropIndex: OwnStatement {
+struct DropIndex: CustomStatement {
     static let form: String = "DROP INDEX [IF EXISTS] name, …"
     private let ifExists: Bool
     private var names: [NameSyntax] = []
@@ -199,7 +199,7 @@ struct DropIndex: OwnStatement {
     }
 }
 
-struct RenameIndex: OwnStatement {
+struct RenameIndex: CustomStatement {
     static let form: String = "ALTER INDEX [IF EXISTS] name RENAME TO new_name"
     private let ifExists: Bool
     private let name: NameSyntax

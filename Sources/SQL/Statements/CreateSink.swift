@@ -1,6 +1,6 @@
 internal import Dataflow
 
-struct CreateSink: OwnStatement {
+struct CreateSink: CustomStatement {
     static let form = "CREATE SINK name FROM view WITH (connector = '…')"
     private let ifNotExists: Bool
     private let sinkName: NameSyntax

@@ -1,5 +1,5 @@
 /// Another name for CREATE TABLE. A connector that has fixed columns needs no list of them.
-struct CreateSource: OwnStatement {
+struct CreateSource: CustomStatement {
     static let form = "CREATE SOURCE [IF NOT EXISTS] name (column type, …) WITH (connector = '…')"
     private(set) var table: CreateTableSyntax
 
@@ -19,7 +19,7 @@ struct CreateSource: OwnStatement {
 }
 
 /// PostgreSQL's grammar reads every other CREATE TABLE.
-struct CreateTableWithoutColumns: OwnStatement {
+struct CreateTableWithoutColumns: CustomStatement {
     static let form = "CREATE TABLE [IF NOT EXISTS] name [(column type, …)] WITH (connector = '…')"
     private(set) var table: CreateTableSyntax
 

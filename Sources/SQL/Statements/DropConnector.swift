@@ -1,4 +1,4 @@
-struct DropSource: OwnStatement {
+struct DropSource: CustomStatement {
     static let form = "DROP SOURCE [IF EXISTS] name, … [CASCADE]"
     private let drop: DropSyntax
 
@@ -7,7 +7,7 @@ struct DropSource: OwnStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try binder.drop(drop) }
 }
 
-struct DropSink: OwnStatement {
+struct DropSink: CustomStatement {
     static let form = "DROP SINK [IF EXISTS] name, …"
     private let drop: DropSyntax
 

@@ -11,7 +11,7 @@ package enum FoundOptions {
     static func inherit(by table: inout TableSchema, _ catalog: Catalog) {
         guard table.connector == "kafka" else { return }
         let others: [Relation] = catalog.relations(with: .topic(table.topic))
-        let nearest: Relation? = others.first { $0.id == catalog.replaced } ?? others.first { $0.standby == nil }
+        let nearest: Relation? = others.first { $0.id == catalog.replaced } ?? others.first { $0.inactive == nil }
         guard let other: TableSchema = nearest?.schema, other.formatName == table.formatName else { return }
         for name in names where table.options[name] == nil { table.options[name] = other.options[name] }
     }

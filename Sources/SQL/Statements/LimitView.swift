@@ -1,7 +1,7 @@
 internal import Dataflow
 
 /// Changes the memory limit or the promise of a view, or removes them.
-struct LimitView: OwnStatement {
+struct LimitView: CustomStatement {
     static let form = "ALTER MATERIALIZED VIEW name SET (memory = '…', freshness = '…') | RESET (memory, freshness)"
     private let name: NameSyntax
     private var options: [OptionSyntax] = []

@@ -1,7 +1,7 @@
 internal import Dataflow
 
 /// Gives a column of a view another name. As in PostgreSQL, whatever reads the view goes on with the same column.
-struct RenameViewColumn: OwnStatement {
+struct RenameViewColumn: CustomStatement {
     static let form: String = "ALTER {VIEW | MATERIALIZED VIEW} [IF EXISTS] name RENAME [COLUMN] column TO new_name"
     private let name: NameSyntax
     private let ifExists: Bool

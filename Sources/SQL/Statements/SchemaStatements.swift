@@ -1,6 +1,6 @@
 package import Dataflow
 
-struct CreateSchema: OwnStatement {
+struct CreateSchema: CustomStatement {
     static let form: String = "CREATE SCHEMA [IF NOT EXISTS] name [AUTHORIZATION role]"
     private let ifNotExists: Bool
     private let location: Int
@@ -37,7 +37,7 @@ struct CreateSchema: OwnStatement {
     }
 }
 
-struct DropSchema: OwnStatement {
+struct DropSchema: CustomStatement {
     static let form: String = "DROP SCHEMA [IF EXISTS] name, … [CASCADE]"
     private let ifExists: Bool
     private var names: [String] = []
@@ -95,7 +95,7 @@ struct DropSchema: OwnStatement {
     }
 }
 
-struct AlterSchema: OwnStatement {
+struct AlterSchema: CustomStatement {
     static let form: String = "ALTER SCHEMA name {RENAME TO new_name | OWNER TO role}"
     private let name: String
     private let isRename: Bool

@@ -102,7 +102,7 @@ extension QueryBinder {
     }
 }
 
-package struct CreateSequence: OwnStatement {
+package struct CreateSequence: CustomStatement {
     package static let form: String =
         "CREATE SEQUENCE [IF NOT EXISTS] name [AS type] [START WITH n] [INCREMENT BY n] [OWNED BY column]"
 
@@ -163,7 +163,7 @@ package struct CreateSequence: OwnStatement {
     }
 }
 
-package struct DropSequence: OwnStatement {
+package struct DropSequence: CustomStatement {
     package static let form: String = "DROP SEQUENCE [IF EXISTS] name, …"
 
     private var drop: DropSyntax

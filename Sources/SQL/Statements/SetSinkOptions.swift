@@ -1,7 +1,7 @@
 internal import Dataflow
 
 /// Changes or removes options of a sink that touch no row.
-struct SetSinkOptions: OwnStatement {
+struct SetSinkOptions: CustomStatement {
     static let form: String = "ALTER SINK name {SET | RESET} (option, …)"
     private let name: NameSyntax
     private let options: [OptionSyntax]

@@ -67,7 +67,7 @@ extension ParsedStatement {
     }
 
     /// The same statement, written in another way.
-    package func rewritten(as other: String, own: [any OwnStatement.Type]) throws(SQLError) -> ParsedStatement {
+    package func rewritten(as other: String, own: [any CustomStatement.Type]) throws(SQLError) -> ParsedStatement {
         guard let parsed: ParsedStatement = try SQLCompiler.parse(other, own: own).first else { return self }
         var new: ParsedStatement = ParsedStatement(
             text: parsed.text, position: position, syntax: parsed.syntax,

@@ -140,7 +140,7 @@ package struct TableAlteration: Sendable {
 
     private func checkUnreferenced(keyOf table: Relation, _ catalog: Catalog) throws(Failure) {
         let users: [Relation] = catalog.relations(with: .refers(table.id)).filter { user in
-            user.standby == nil
+            user.inactive == nil
                 && (user.constraints ?? []).contains {
                     $0.target == table.id && Set($0.targetColumns) == Set(table.key)
                 }

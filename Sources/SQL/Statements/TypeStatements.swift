@@ -1,6 +1,6 @@
 package import Dataflow
 
-struct CreateType: OwnStatement {
+struct CreateType: CustomStatement {
     static let form: String = "CREATE TYPE name AS ENUM ('label', …)"
     /// Each column and each comparison of the type holds all its labels.
     private static let labelsMax: Int = 1_000
@@ -56,15 +56,15 @@ struct CreateType: OwnStatement {
 }
 
 /// A release of the type. The tables and views that use it follow.
-struct AlterType: OwnStatement {
+struct AlterType: CustomStatement {
     static let form: String =
         "ALTER TYPE name {ADD VALUE [IF NOT EXISTS] 'label' [{BEFORE | AFTER} 'other'] | RENAME VALUE 'label' TO 'other'}"
 
-    private enum Place { case last, before(String), after(String), instead(of: String) }
+    private enum Position { case last, before(String), after(String), instead(of: String) }
 
     private let name: NameSyntax
     private let label: String
-    private var place: Place = .last
+    private var place: Position = .last
     private var ifNotExists: Bool = false
 
     init(_ parser: inout StatementParser) throws(Failure) {
@@ -105,7 +105,7 @@ struct AlterType: OwnStatement {
         try CreateType.check(new.labels)
         var changes: [RelationID: ColumnChanges] = [:]
         for table in binder.catalog.relations(with: .reads(relation.id)) where table.schema != nil {
-            guard case .instead(let other) = place, table.standby == nil, !table.isTemporary else { continue }
+            guard case .instead(let other) = place, table.inactive == nil, !table.isTemporary else { continue }
             changes[table.id] = try renaming(other, of: old, in: table)
         }
         draft.rereads = Array(changes.keys)
@@ -135,7 +135,7 @@ struct AlterType: OwnStatement {
     }
 }
 
-struct DropType: OwnStatement {
+struct DropType: CustomStatement {
     static let form: String = "DROP TYPE [IF EXISTS] name, … [CASCADE]"
 
     private var drop: DropSyntax

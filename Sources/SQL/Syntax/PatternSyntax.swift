@@ -103,7 +103,7 @@ struct PatternSyntax: Sendable {
         } else if !parser.take("PAST LAST ROW") {
             try parser.expect("TO")
             let isFirst: Bool = !parser.take("LAST") && parser.take("FIRST")
-            var place = RowPattern.Place(variable: try variable(&parser))
+            var place = RowPattern.Position(variable: try variable(&parser))
             place.isFirst = isFirst
             skip = .to(place)
         }

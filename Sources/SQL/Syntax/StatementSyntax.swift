@@ -10,7 +10,7 @@ indirect enum StatementSyntax: Sendable {
     case explain(StatementSyntax, ExplainOptions)
     case show(name: String, location: Int)
     case session(SessionCommand)
-    case own(any OwnStatement)
+    case own(any CustomStatement)
 }
 
 /// The name of a relation. Its qualifier is a schema, or in `orders.dead` another relation.

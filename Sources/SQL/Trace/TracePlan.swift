@@ -74,7 +74,7 @@ extension StatementBinder {
             throw .unsupported("a system relation or function in a trace", at: name.location)
         }
         var plan: TracePlan = TracePlan(relation: relation, query: query, scanned: scanned, catalog: catalog)
-        plan.terms = try (wishes(for: relation, where: condition, from: nil, to: nil, in: "a trace") ?? [])
+        plan.terms = try (namedTerms(for: relation, where: condition, from: nil, to: nil, in: "a trace") ?? [])
             .enumerated().map { SliceNeeds.Term(term: $1.term, root: $0) }
         guard catalog.refusal?(.read, relation.id) == nil else { return plan }
         let unstored: [GraphNode] = relation.isInlined ? try operators(ofPlainView: name) : []

@@ -5,7 +5,7 @@ package import Dataflow
 /// It differs from a ``RowSlice`` in two ways. Its sets have whole hashes, so that no stranger is reported. And a row on
 /// which a term fails is inside, so that its error is found.
 package struct TraceSlice: Sendable {
-    package typealias Sieve = (Delta) -> Delta
+    package typealias Prefilter = (Delta) -> Delta
 
     let terms: [SliceNeeds.Term]
     /// The hashes of the terms that test ``RowSlice/Test/among(_:)``, by their roots.
@@ -23,7 +23,7 @@ package struct TraceSlice: Sendable {
     }
 
     /// What truncates a table belongs to every slice.
-    package func sieve(keepsFailures: Bool = true) throws(QueryError) -> Sieve {
+    package func prefilter(keepsFailures: Bool = true) throws(QueryError) -> Prefilter {
         let values: [CompiledExpression] = try terms.map { term throws(QueryError) in try term.term.value.compiled() }
         return { all in
             if all.isTruncation { return all }
@@ -42,7 +42,7 @@ package struct TraceSlice: Sendable {
     }
 
     func rows(of all: [Delta], keepsFailures: Bool = true) throws(QueryError) -> [Delta] {
-        all.map(try sieve(keepsFailures: keepsFailures)).filter { $0.count > 0 }
+        all.map(try prefilter(keepsFailures: keepsFailures)).filter { $0.count > 0 }
     }
 
     private func passes(_ term: SliceNeeds.Term, _ column: Column, count: Int) -> [Bool] {

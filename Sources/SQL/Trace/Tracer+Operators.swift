@@ -5,8 +5,8 @@ extension Tracer {
     func run(_ node: GraphNode, over inputs: [(types: [DataType], history: TraceHistory)]) throws
         -> (TraceHistory, errors: [Delta])
     {
-        let outlets: TraceOutlets = TraceOutlets()
-        let worker: Worker = try worker(for: node, inputs.map(\.types), outlets)
+        let rowOutputs: TraceOutputs = TraceOutputs()
+        let worker: Worker = try worker(for: node, inputs.map(\.types), rowOutputs)
         var history: TraceHistory = TraceHistory(horizon: inputs.map(\.history.horizon).max() ?? .min)
         let changes: [[Int64: [Delta]]] = inputs.map { $0.history.changes(from: history.horizon) }
         var times: Set<Int64> = Set(changes.flatMap(\.keys) + [history.horizon])
@@ -16,7 +16,7 @@ extension Tracer {
         var held: Int = 0
         var failure: QueryError?
         worker.pause = { [unowned worker, input] in
-            let bytes: Int = worker.stateBytes + outlets.rows.bytes + outlets.errors.bytes
+            let bytes: Int = worker.stateBytes + rowOutputs.rows.bytes + rowOutputs.errors.bytes
             do throws(QueryError) { try input.take(bytes - exchange(&held, with: bytes)) } catch {
                 failure = error
                 worker.end()
@@ -36,15 +36,15 @@ extension Tracer {
             }
             worker.finishSources()
             if let failure { throw failure }
-            let made: [Delta] = exchange(&outlets.rows.batches, with: []).net
+            let made: [Delta] = exchange(&rowOutputs.rows.batches, with: []).net
             if !made.isEmpty { history.changes[time] = made }
         }
-        try input.take(outlets.rows.bytes + outlets.errors.bytes - held)
-        return (history, outlets.errors.batches.net)
+        try input.take(rowOutputs.rows.bytes + rowOutputs.errors.bytes - held)
+        return (history, rowOutputs.errors.batches.net)
     }
 
     /// Its inputs have the numbers of their ports.
-    private func worker(for node: GraphNode, _ inputs: [[DataType]], _ outlets: TraceOutlets) throws -> Worker {
+    private func worker(for node: GraphNode, _ inputs: [[DataType]], _ rowOutputs: TraceOutputs) throws -> Worker {
         var nodes: [GraphNode] = []
         func add(_ kind: OperatorKind, _ ids: [OperatorID], _ types: [DataType]) {
             nodes.append(
@@ -54,7 +54,7 @@ extension Tracer {
         add(node.kind.plain, nodes.map(\.id), node.types)
         add(.view(.init(id: node.owner, key: [])), [OperatorID(inputs.count)], node.types)
         let worker: Worker = Worker(index: 0, workerCount: 1)
-        do throws(GraphError) { try worker.install(nodes, outlets: outlets) } catch {
+        do throws(GraphError) { try worker.install(nodes, rowOutputs: rowOutputs) } catch {
             throw QueryError(code: .objectNotInPrerequisiteState, message: error.message)
         }
         return worker
@@ -72,8 +72,8 @@ extension Tracer {
     }
 }
 
-private struct TraceOutlets: OutletProvider {
-    final class Batches: Outlet {
+private struct TraceOutputs: OutputProvider {
+    final class Batches: RowOutput {
         var batches: [Delta] = []
         /// Of all that it has ever got.
         private(set) var bytes: Int = 0
@@ -88,9 +88,9 @@ private struct TraceOutlets: OutletProvider {
     let rows: Batches = Batches()
     let errors: Batches = Batches()
 
-    func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { rows }
-    func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { rows }
-    func errorOutlet(owner: RelationID) -> any Outlet { errors }
+    func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput { rows }
+    func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput { rows }
+    func errorOutput(owner: RelationID) -> any RowOutput { errors }
 }
 
 extension OperatorKind {

@@ -82,13 +82,13 @@ package final class Tracer {
             terms += try self.terms(plan.relation.key, types, among: plan.relation.key, of: served)
         }
         let last: TraceStep = try await step(root, terms, for: plan.relation.id)
-        let sieve: TraceSlice.Sieve = try slice(terms).sieve(keepsFailures: false)
-        let rows: [Delta] = last.rows.map(sieve).filter { $0.count > 0 }
+        let prefilter: TraceSlice.Prefilter = try slice(terms).prefilter(keepsFailures: false)
+        let rows: [Delta] = last.rows.map(prefilter).filter { $0.count > 0 }
         findings.records = try records(behind: rows, of: last)
         findings.isFaithful = (rows.map { $0.selecting(shown) } + served.map { $0.negated() }).net.isEmpty
         findings.horizon = last.history.horizon
         findings.changes = last.history.changes.sorted { $0.key < $1.key }.map { time, changes in
-            (time, changes.map { sieve($0).selecting(shown) }.net)
+            (time, changes.map { prefilter($0).selecting(shown) }.net)
         }
         try findDrops(in: last, terms, isMissing: served.isEmpty)
         return findings
@@ -151,9 +151,9 @@ package final class Tracer {
         }
         (step.history, step.errors) = try run(node, over: step.inputs.map { ($0.node.types, $0.history) })
         step.made = step.history.all.net
-        let sieve: TraceSlice.Sieve = try slice(terms).sieve()
-        step.rows = step.made.map(sieve).filter { $0.count > 0 }
-        step.history.changes = step.history.changes.mapValues { $0.map(sieve).filter { $0.count > 0 } }
+        let prefilter: TraceSlice.Prefilter = try slice(terms).prefilter()
+        step.rows = step.made.map(prefilter).filter { $0.count > 0 }
+        step.history.changes = step.history.changes.mapValues { $0.map(prefilter).filter { $0.count > 0 } }
             .filter { !$0.value.isEmpty }
         return step
     }

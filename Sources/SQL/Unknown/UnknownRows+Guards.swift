@@ -6,7 +6,7 @@ internal import Dataflow
 /// they go on over the rows that have answers, and only conditions on them wait. No result goes on without a row that has failed.
 extension UnknownRows {
     /// While `rows` has any, these columns have running results.
-    private typealias Doubt = (rows: Plan, columns: Set<Int>)
+    private typealias Uncertainty = (rows: Plan, columns: Set<Int>)
 
     func guarded(_ plan: Plan) throws(Failure) -> Plan {
         if let known: Plan = findings.guarded[isForeign]?[plan] { return known }
@@ -30,7 +30,8 @@ extension UnknownRows {
         guard !plan.readsRecursion else { return result }
         switch plan {
         case .filter(.aggregate(let input, let groupBy, let calls), let condition):
-            let inherited: [Doubt] = moved(try doubts(of: input), by: groupBy.map { [$0] } + calls.map(\.columnsRead))
+            let inherited: [Uncertainty] = moved(
+                try doubts(of: input), by: groupBy.map { [$0] } + calls.map(\.columnsRead))
             return without(inherited, in: condition.columnsUsed, result)
         case .filter(let input, let condition): return without(try doubts(of: input), in: condition.columnsUsed, result)
         case .join(let left, let right, let join):
@@ -177,7 +178,7 @@ extension UnknownRows {
 
     // MARK: Running results
 
-    private func doubts(of plan: Plan) throws(Failure) -> [Doubt] {
+    private func doubts(of plan: Plan) throws(Failure) -> [Uncertainty] {
         guard plan.mayWait, !ignoresWaitingRows, !plan.readsRecursion else { return [] }
         switch plan {
         case .leaf: return try definition(of: plan).map(foreign.doubts) ?? []
@@ -189,7 +190,7 @@ extension UnknownRows {
                 }
         case .unionAll(let inputs): return Array(try inputs.map(doubts).joined())
         default:
-            var all: [Doubt] = try plan.inputs.first.map(doubts) ?? []
+            var all: [Uncertainty] = try plan.inputs.first.map(doubts) ?? []
             let added: Range<Int> = min(plan.inputs[0].types.count, plan.types.count)..<plan.types.count
             if plan.inputs.count == 2, !added.isEmpty {
                 all += try doubts(of: plan.inputs[1]).map { ($0.rows, Set($0.columns.map { $0 + added.lowerBound })) }
@@ -202,12 +203,12 @@ extension UnknownRows {
     }
 
     /// - Parameter sources: for each new column, those that it is made of.
-    private func moved(_ doubts: [Doubt], by sources: [Set<Int>]) -> [Doubt] {
+    private func moved(_ doubts: [Uncertainty], by sources: [Set<Int>]) -> [Uncertainty] {
         doubts.map { own in (own.rows, Set(sources.indices.filter { !sources[$0].isDisjoint(with: own.columns) })) }
     }
 
-    private func without(_ doubts: [Doubt], in read: Set<Int>, _ rows: Plan) -> Plan {
-        let own: [Doubt] = doubts.filter { !$0.columns.isDisjoint(with: read) }
+    private func without(_ doubts: [Uncertainty], in read: Set<Int>, _ rows: Plan) -> Plan {
+        let own: [Uncertainty] = doubts.filter { !$0.columns.isDisjoint(with: read) }
         if !own.isEmpty { findings.holdsResults = true }
         return own.reduce(rows) { $0.without($1.rows, by: []) }
     }

@@ -9,7 +9,7 @@ extension Action.Context {
     /// The node's roles and rights, as far as it has read them.
     package var policy: Policy {
         get throws(SessionError) {
-            guard let policy: Policy = rights?.policy ?? coordinator.lastPolicy else {
+            guard let policy: Policy = rights?.policy ?? runtime.lastPolicy else {
                 throw SessionError(CoordinationError(.notReady, "the node is starting"))
             }
             return policy
@@ -26,8 +26,8 @@ extension Action.Context {
             held.change.withLock { $0 = (operations, needs) }
             return StatementResult(.session(tag))
         }
-        await coordinator.readAccessNews()
-        let before: Policy = try coordinator.lastPolicy ?? policy
+        await runtime.readAccessUpdates()
+        let before: Policy = try runtime.lastPolicy ?? policy
         let text: String = operations.map { $0.text(before.catalog) }.joined(separator: ", ")
         try await caller.require(needs, rights, for: text)
         var after: Access = before.access
@@ -57,9 +57,9 @@ extension Action.Context {
         var conflicts: Int = 0
         while true {
             let history: HistoryLink? =
-                changesPolicies ? try await platform.appendHistory(of: [], operations, await platform.catalog().0) : nil
+                changesPolicies ? try await backend.appendHistory(of: [], operations, await backend.catalog().0) : nil
             do throws(CoordinationError) {
-                return try await coordinator.change(access: operations, history: history)
+                return try await runtime.change(access: operations, history: history)
             } catch {
                 conflicts += 1
                 guard error.code == .conflict, history != nil, conflicts < SQLSession.conflictsMax else {

@@ -13,11 +13,11 @@ package struct Caller: Sendable {
     }
 
     private let state: State
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
 
-    package init(_ client: Client, _ coordinator: Coordinator) {
+    package init(_ client: Client, _ runtime: NodeRuntime) {
         state = State(client)
-        self.coordinator = coordinator
+        self.runtime = runtime
     }
 
     package var client: Client { state.client.withLock { $0 } }
@@ -27,9 +27,9 @@ package struct Caller: Sendable {
     /// What it may do now. nil if no rule holds for it.
     package func rights() async throws(SessionError) -> Rights? {
         let client: Client = client
-        if [.node, .anyone, .keeper].contains(client.identity), client.session.role == nil { return nil }
+        if [.node, .anyone, .admin].contains(client.identity), client.session.role == nil { return nil }
         let policy: Policy
-        do throws(CoordinationError) { policy = try await coordinator.policy() } catch { throw SessionError(error) }
+        do throws(CoordinationError) { policy = try await runtime.policy() } catch { throw SessionError(error) }
         guard let rights: Rights = policy.rights(ofClient: client, now: WallClock.microseconds) else {
             if let role: String = client.session.role {
                 throw SessionError(
@@ -46,7 +46,7 @@ package struct Caller: Sendable {
     package func act() async throws(SessionError) -> Release.Act {
         let rights: Rights? = try await rights()
         var act = Release.Act(user: rights?.user ?? Access.admin, time: WallClock.microseconds)
-        if let rights, rights.login.user != rights.user, await coordinator.keepsHistory {
+        if let rights, rights.login.user != rights.user, await runtime.keepsHistory {
             act.login = rights.login.user
         }
         return act
@@ -56,9 +56,9 @@ package struct Caller: Sendable {
     func stillHas(_ known: Rights?) -> Bool {
         let client: Client = client
         guard let known else {
-            return [.node, .anyone, .keeper].contains(client.identity) && client.session.role == nil
+            return [.node, .anyone, .admin].contains(client.identity) && client.session.role == nil
         }
-        return known.hold(under: coordinator.currentPolicy, as: client.session.role, now: WallClock.microseconds)
+        return known.hold(under: runtime.currentPolicy, as: client.session.role, now: WallClock.microseconds)
             && (known.policy.access.rowSecurity == nil || known.session == client.session)
     }
 
@@ -74,7 +74,7 @@ package struct Caller: Sendable {
 
     /// Writes a refusal to the audit log, and returns it.
     package func refused(_ error: SessionError, _ rights: Rights, _ action: String) async -> SessionError {
-        await coordinator.audit(
+        await runtime.audit(
             often: AuditEntry(
                 client, user: rights.login.user, action, outcome: AuditEntry.refused, reason: error.message))
         var error: SessionError = error
@@ -89,7 +89,7 @@ package struct Caller: Sendable {
 
     /// Writes a change to the audit log. `failure` is why it failed.
     package func record(_ action: String, _ rights: Rights?, failure: String?) async {
-        await coordinator.audit(
+        await runtime.audit(
             AuditEntry(
                 client, user: rights?.login.user ?? Access.admin, action,
                 outcome: failure == nil ? AuditEntry.done : "failed",

@@ -11,7 +11,7 @@ extension SQLSession {
     /// - Parameter catalog: the catalog before the statement.
     func holdDefaultGrants(onNewObjectsOf operations: [CatalogOperation], _ catalog: Catalog, in open: Transaction) {
         let held: [AccessOperation] = open.work.grants.filter { if case .defaults = $0 { true } else { false } }
-        guard !held.isEmpty, let committed: Access = platform.lastPolicy?.access else { return }
+        guard !held.isEmpty, let committed: Access = backend.lastPolicy?.access else { return }
         var own: Access = committed
         for operation in held {
             // The transaction may have dropped the schema since. Any other error fails its COMMIT.
@@ -28,7 +28,7 @@ extension SQLSession {
     ///
     /// - Parameter catalog: the catalog after that change.
     func grantsOfSameMoment(_ work: TransactionWork, _ catalog: Catalog?) -> [AccessOperation] {
-        guard let catalog, platform.lastPolicy?.access.defaults?.grants.isEmpty == false else { return [] }
+        guard let catalog, backend.lastPolicy?.access.defaults?.grants.isEmpty == false else { return [] }
         return work.grants(asIn: catalog, catalog)
     }
 }

@@ -19,12 +19,12 @@ extension SQLSession {
         -> StatementResult
     {
         try refuseIfReadOnly(action.name, in: open)
-        var context: Action.Context = try await platform.context()
+        var context: Action.Context = try await backend.context()
         let held: HeldGrant = HeldGrant()
         context.held = held
         let result: StatementResult = try await Action.run(action, context, catalog, isInTransaction: false)
         let (operations, needs): ([AccessOperation], [Demand]) = held.change.withLock { $0 }
-        try await platform.caller.require(needs, context.rights, in: catalog, for: action.name.lowercased())
+        try await backend.caller.require(needs, context.rights, in: catalog, for: action.name.lowercased())
         guard open.work.grants.count + operations.count <= Self.grantsMax else {
             throw SessionError(
                 .statement, .programLimitExceeded, "a transaction can hold \(Self.grantsMax) grants at most",
@@ -42,8 +42,8 @@ extension SQLSession {
     func makeGrants(of work: TransactionWork, done: TransactionWork, _ context: Action.Context) async -> SessionError? {
         guard !work.grants.isEmpty else { return nil }
         do {
-            try await platform.coordinator.readControlLog()
-            let newest: Catalog = await platform.catalog().0
+            try await backend.runtime.readControlLog()
+            let newest: Catalog = await backend.catalog().0
             _ = try await context.change(
                 work.grants(asIn: done.catalog, newest), needs: [.logIn], tag: "GRANT")
             return nil
@@ -60,9 +60,9 @@ extension Action.Context {
     /// Fails if the operations would.
     func check(_ operations: [AccessOperation], _ catalog: Catalog) async throws(SessionError) {
         guard !operations.isEmpty else { return }
-        await coordinator.readAccessNews()
+        await runtime.readAccessUpdates()
         var access: Access = try policy.access
-        if let last: Policy = coordinator.lastPolicy { access = last.access }
+        if let last: Policy = runtime.lastPolicy { access = last.access }
         do throws(AccessError) { try access.apply(operations, catalog.state, time: WallClock.microseconds) } catch {
             throw SessionError(error)
         }
@@ -71,16 +71,18 @@ extension Action.Context {
 
 extension TransactionWork {
     /// For each relation that it has altered or truncated, the version that gets its grants.
-    var heirs: [RelationID: RelationID] {
-        operations.deployments.reversed().reduce(into: [:]) { heirs, new in
-            if let former: RelationID = new.succeeds { heirs[former] = heirs[new.relation.id] ?? new.relation.id }
+    var successors: [RelationID: RelationID] {
+        operations.deployments.reversed().reduce(into: [:]) { successors, new in
+            if let former: RelationID = new.succeeds {
+                successors[former] = successors[new.relation.id] ?? new.relation.id
+            }
         }
     }
 
     /// Its grants on what it has not dropped. What it has created gets other ids if COMMIT binds it again.
     func grants(asIn committed: Catalog?, _ newest: Catalog) -> [AccessOperation] {
         let dropped: Set<RelationID> = Set(operations.dropped)
-        let heirs: [RelationID: RelationID] = heirs
+        let successors: [RelationID: RelationID] = successors
         func present(_ object: String) -> String? {
             if let schema: Namespace = catalog?.namespaces.values.first(where: { $0.id == object }) {
                 return committed?.namespaces[schema.name]?.id
@@ -88,7 +90,7 @@ extension TransactionWork {
             if let connection: Connection = catalog?.connections.values.first(where: { $0.id == object }) {
                 return committed?.connections[connection.name]?.id
             }
-            var id: RelationID = heirs[RelationID(object)] ?? RelationID(object)
+            var id: RelationID = successors[RelationID(object)] ?? RelationID(object)
             if dropped.contains(id) { return nil }
             if created[id] != nil, let name: String = catalog?[id]?.name { id = committed?[named: name]?.id ?? id }
             return newest.serving(for: id).rawValue

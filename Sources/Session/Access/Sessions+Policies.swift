@@ -14,10 +14,10 @@ extension Sessions {
         at point: (epoch: Epoch, frontier: Frontier)? = nil
     ) async throws(SessionError) {
         guard let rights, !rights.mayDoAll, relations.count > 1 else { return }
-        let tables: [RelationID: (stopped: [RelationID], hasOthers: Bool)] = await coordinator.stoppedTables(
+        let tables: [RelationID: (stopped: [RelationID], hasOthers: Bool)] = await runtime.stoppedTables(
             under: relations, at: point)
         guard !tables.isEmpty else { return }
-        let catalog: CatalogState = await coordinator.currentCatalog()
+        let catalog: CatalogState = await runtime.currentCatalog()
         for id in relations where tables[id]?.hasOthers != false && rights.restriction(on: id, in: catalog)?.rows != nil
         {
             let inputs: [RelationID] = await allRows(of: catalog[id], for: client)?.relations ?? relations
@@ -37,7 +37,7 @@ extension Sessions {
     /// Whether a policy on one of these relations can fail for a row. The error could then quote a row that it hides.
     func policiesCanFail(on relations: [RelationID], for client: Client, _ rights: Rights?) async -> Bool {
         guard let rights, !rights.mayDoAll else { return false }
-        let catalog: CatalogState = await coordinator.currentCatalog()
+        let catalog: CatalogState = await runtime.currentCatalog()
         for id in relations where rights.restriction(on: id, in: catalog)?.rows != nil {
             guard let plan: QueryPlan = await allRows(of: catalog[id], for: client)?.plan else { return true }
             if plan.graph.nodes.contains(where: \.kind.failsRows) { return true }
@@ -63,7 +63,7 @@ extension SQLSession {
     /// The error of a query, without its message if that may quote a hidden row.
     func hidingValues(of error: SessionError, in relations: [RelationID]) async -> SessionError {
         guard error.origin == .execution, error.code.text.hasPrefix("22"),
-            await platform.sessions.policiesCanFail(on: relations, for: platform.caller.client, rights)
+            await backend.sessions.policiesCanFail(on: relations, for: backend.caller.client, rights)
         else { return error }
         return .ofHiddenRow(error.code)
     }

@@ -9,33 +9,33 @@ extension Sessions {
     ///
     /// - Parameter id: the ``SinkDefinition/id``, which stays when the sink is planned anew.
     package func followPolicies(ofSink id: Int64) async throws(SessionError) -> Wake {
-        let platform = Platform(self, for: .node)
-        let (catalog, version): (Catalog, Int64) = await platform.catalog()
-        guard let policy: Policy = coordinator.lastPolicy,
+        let backend = SessionBackend(self, for: .node)
+        let (catalog, version): (Catalog, Int64) = await backend.catalog()
+        guard let policy: Policy = runtime.lastPolicy,
             let sink: Relation = catalog.relations(with: .sink).first(where: { $0.history?.id ?? $0.sequence == id }),
             SinkDefinition(sink, catalog.state) != nil, policy.catalog[sink.id] != nil,
-            policy.standing(ofSink: sink) == .outdated
+            policy.authorization(ofSink: sink) == .outdated
         else {
-            await coordinator.note(obstacle: nil, toPoliciesOfSink: id)
+            await runtime.note(obstacle: nil, toPoliciesOfSink: id)
             return .on(.catalog)
         }
         let owners: Catalog = catalog.limited(to: policy.rights(ofOwnerOf: sink)).with(system.objects)
-        let connectors: [ConnectorDescription] = coordinator.connectors.descriptions
+        let connectors: [ConnectorDescription] = runtime.connectors.descriptions
         let operations: [CatalogOperation]
         do throws(SQLError) {
             operations = try await SQLCompiler.binding { () throws(Failure) in
                 try owners.followingPolicies(sink, connectors)
             }
         } catch {
-            await coordinator.note(obstacle: error.message, toPoliciesOfSink: id)
+            await runtime.note(obstacle: error.message, toPoliciesOfSink: id)
             return .on(.catalog)
         }
-        await coordinator.note(obstacle: nil, toPoliciesOfSink: id)
+        await runtime.note(obstacle: nil, toPoliciesOfSink: id)
         do throws(SessionError) {
-            try await platform.change(operations, after: version)
+            try await backend.change(operations, after: version)
         } catch {
             guard error.origin != .node(.conflict) else { return .now }
-            await coordinator.note(obstacle: error.message, toPoliciesOfSink: id)
+            await runtime.note(obstacle: error.message, toPoliciesOfSink: id)
             throw error
         }
         return .on(.catalog)

@@ -86,7 +86,7 @@ extension Caller {
         case .drop(let ids): return Self.drop(ids, catalog)
         case .dismiss(let id, _), .index(let id, _, _): return [.own(id)]
         case .order(let id, _): return [.steer(id)]
-        case .standBy(let id, _), .review(let id, _): return [.own(id)]
+        case .setInactive(let id, _), .review(let id, _): return [.own(id)]
         case .alter(let id, _): return [.own(id)] + reach(ofOptionsIn: operation, catalog)
         case .setOptions(let id, _, _): return [.own(id)] + reach(ofOptionsIn: operation, catalog)
         case .job: return []
@@ -124,7 +124,7 @@ extension Caller {
     private static func drop(_ ids: [RelationID], _ catalog: Catalog) -> [Demand] {
         let all: Set<RelationID> = Set(ids)
         return ids.filter {
-            catalog[$0].map { $0.schema != nil && $0.standby == nil } == true
+            catalog[$0].map { $0.schema != nil && $0.inactive == nil } == true
                 || all.isDisjoint(with: catalog[$0]?.dependencies ?? [])
         }.map { .own(all.contains(catalog.state.serving(for: $0)) ? catalog.state.serving(for: $0) : $0) }
     }
@@ -151,7 +151,7 @@ extension Caller {
         let others: [Demand] = catalog.relations(with: .topic(topic)).map { .own($0.id) }
         demands += others
         do throws(CoordinationError) {
-            guard others.isEmpty, rights.allows(create, in: catalog), try await coordinator.hasUsedTopic(topic) else {
+            guard others.isEmpty, rights.allows(create, in: catalog), try await runtime.hasUsedTopic(topic) else {
                 return demands
             }
         } catch {
@@ -196,23 +196,23 @@ extension Caller {
 
     /// What a connector with these options needs. Require it before the node touches any file, secret or address.
     package func reach(_ connector: String, _ given: [String: String]) -> [Demand] {
-        coordinator.connectors.demands(of: connector, given)
+        runtime.connectors.demands(of: connector, given)
     }
 
     private func description(of connector: String) -> ConnectorDescription? {
-        coordinator.connectors.descriptions.first { $0.name == connector }
+        runtime.connectors.descriptions.first { $0.name == connector }
     }
 }
 
 extension [CatalogOperation] {
-    /// If they are a release, the schemas in which versions stand by. These belong to nobody.
+    /// If they are a release, the schemas in which versions are inactive. These belong to nobody.
     fileprivate func schemasOfRelease(_ catalog: Catalog) -> Set<String> {
         guard contains(where: { if case .job(.release) = $0 { true } else { false } }) else { return [] }
         var all: Catalog = catalog
         for case .setSchema(let namespace) in self where all.namespaces[namespace.name] == nil {
             all.apply(.setSchema(namespace))
         }
-        return Set(all.namespaces.keys.filter(all.isForStandby))
+        return Set(all.namespaces.keys.filter(all.isForInactiveVersions))
     }
 
     /// If they are a release, what it touches without needing to own it: the relations that only follow, its new versions
@@ -225,7 +225,7 @@ extension [CatalogOperation] {
             if member.change == .follows { ids.append(catalog[named: member.name]?.id) }
         }
         // The same transaction may have replaced them before.
-        for case .standBy(let id, _) in self where catalog[id]?.standby?.serving.map(ids.contains) == true {
+        for case .setInactive(let id, _) in self where catalog[id]?.inactive?.serving.map(ids.contains) == true {
             ids.append(id)
         }
         return Set(ids.compactMap { $0 })

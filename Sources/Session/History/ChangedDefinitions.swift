@@ -63,7 +63,8 @@ struct ChangedDefinitions {
         // Other tables lose their foreign keys with the target.
         case .drop(let ids): ids + ids.flatMap { before.relations(with: .refers($0)).map(\.id) }
         case .alter(let id, _): [id]
-        case .bind(let id, _, _), .move(let id, _, _, _), .own(let id, _), .standBy(let id, _), .comment(let id, _, _),
+        case .bind(let id, _, _), .move(let id, _, _, _), .own(let id, _), .setInactive(let id, _),
+            .comment(let id, _, _),
             .index(let id, _, _), .addConstraint(let id, _), .dropConstraint(let id, _), .setOptions(let id, _, _),
             .setDeadLetters(let id, _), .limit(let id, _), .promise(let id, _):
             [id]
@@ -89,7 +90,7 @@ struct ChangedDefinitions {
         }
         func state(_ number: Int, _ catalog: Catalog) -> DefinitionChange.State? {
             guard let own: Namespace = catalog.namespaces.values.first(where: { $0.number == number }),
-                !catalog.isForStandby(schema: own.name)
+                !catalog.isForInactiveVersions(schema: own.name)
             else { return nil }
             let name: String = SQLText.typed(own.name)
             let comment: String = own.comment.map { "\nCOMMENT ON SCHEMA \(name) IS \(SQLText.literal($0));" } ?? ""

@@ -66,11 +66,11 @@ package final class LiveGroup: Sendable {
         try await sessions.live.catchUp(outbox, settings)
     }
 
-    /// From now on, `listener` is called on any thread when there may be news. It must return at once.
+    /// From now on, `listener` is called on any thread when there may be updates. It must return at once.
     package func listen(_ listener: @escaping @Sendable () -> Void) { outbox.listen(listener) }
 
     /// Whether ``take(upTo:)`` has a batch or an error.
-    package var hasNews: Bool { outbox.hasNews }
+    package var hasUpdates: Bool { outbox.hasUpdates }
 
     /// The next batch. nil if there is none yet, or if its rows have more than `bytesMax` bytes. It never waits.
     ///

@@ -104,7 +104,7 @@ final class LiveOutbox: Sendable {
 
     func listen(_ listener: @escaping @Sendable () -> Void) { state.withLock { $0.listener = listener } }
 
-    var hasNews: Bool { state.withLock { $0.end != nil || !$0.isMerging && !$0.queue.isEmpty } }
+    var hasUpdates: Bool { state.withLock { $0.end != nil || !$0.isMerging && !$0.queue.isEmpty } }
 
     func take(upTo bytesMax: Int) throws(SessionError) -> LiveBatch? {
         try state.withLock { (state) throws(SessionError) in

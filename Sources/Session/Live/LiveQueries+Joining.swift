@@ -51,12 +51,12 @@ extension LiveQueries {
             }
         }
         // Another node may be a little ahead. A token of a log that is gone may name any epoch.
-        if let token { _ = await coordinator.reaches(token.epoch, within: .seconds(2)) }
+        if let token { _ = await runtime.reaches(token.epoch, within: .seconds(2)) }
         let end: ContinuousClock.Instant = .now + subscriber.request.settings.waitLimit
         while true {
             do throws(SessionError) {
-                let turn: Doorbell = try await turnstile.enter()
-                defer { turnstile.leave(turn) }
+                let permit: AsyncSignal = try await admissionQueue.enter()
+                defer { admissionQueue.leave(permit) }
                 let binding: Binding = try await bind(subscriber, after: token, sessions)
                 guard let start: LiveBaseline = try await join([subscriber], binding) else { continue }
                 defer { stopJoining([subscriber]) }
@@ -68,16 +68,17 @@ extension LiveQueries {
                 return await finishJoining([subscriber], with: first, at: start.step)
             } catch {
                 guard [.node(.superseded), .overload].contains(error.origin), .now < end else { throw error }
-                await Doorbell().wait(atMost: .milliseconds(100))
+                await AsyncSignal().wait(atMost: .milliseconds(100))
             }
         }
     }
 
     /// Binds a subscription's query anew. Any later change that concerns it makes it outdated.
     ///
-    /// - Parameter turn: the caller's place in the turnstile. It is given up once the query is planned.
+    /// - Parameter permit: the caller's place in the admission queue. It is given up once the query is planned.
     func bind(
-        _ subscriber: Subscriber, after token: LiveToken? = nil, leaving turn: Doorbell? = nil, _ sessions: Sessions
+        _ subscriber: Subscriber, after token: LiveToken? = nil, leaving permit: AsyncSignal? = nil,
+        _ sessions: Sessions
     )
         async throws(SessionError) -> Binding
     {
@@ -86,35 +87,35 @@ extension LiveQueries {
             let client: Client = group.client
             var request: LiveRequest = subscriber.request
             let prepared: PreparedQuery
-            let policy: Policy? = coordinator.lastPolicy
-            let catalog: CatalogState = await coordinator.currentCatalog()
+            let policy: Policy? = runtime.lastPolicy
+            let catalog: CatalogState = await runtime.currentCatalog()
             do throws(SessionError) {
                 (prepared, request.subject) = try await sessions.open(request.settingsForRuns, for: client)
                     .prepare(request.subject, columns: subscriber.listener == nil ? nil : subscriber.columns)
             } catch {
                 // Policies have the new names at once, while queries may still get those from before a rename.
-                let isSettled: Bool = policy === coordinator.lastPolicy && policy?.catalog ?? catalog == catalog
+                let isSettled: Bool = policy === runtime.lastPolicy && policy?.catalog ?? catalog == catalog
                 guard !isSettled, subscriber.listener != nil else { throw error }
                 var passing: SessionError = error
                 passing.origin = .node(.notReady)
                 throw passing
             }
-            if let turn { turnstile.leave(turn) }
+            if let permit { admissionQueue.leave(permit) }
             var after = Frontier()
             if subscriber.listener == nil {
                 after = request.settings.after
                 if request.settings.awaitsWrites {
-                    after = try await Platform(sessions, for: client).awaitWrites(
+                    after = try await SessionBackend(sessions, for: client).awaitWrites(
                         under: prepared.relations, request.settings)
                 }
             }
             let tokens: [RelationID: ResumeTokens]
             do throws(CoordinationError) {
-                tokens = try await coordinator.prepareToFollow(
+                tokens = try await runtime.prepareToFollow(
                     prepared.relations, after: after, timeout: request.settings.waitLimit)
-                if let token, let now: Moment = step?.pin.moment,
+                if let token, let now: LogPosition = step?.pin.logPosition,
                     tokens.values.contains(where: { $0.place(of: token.text, now: now) != nil }),
-                    await !coordinator.reaches(token.epoch, within: request.settings.waitLimit)
+                    await !runtime.reaches(token.epoch, within: request.settings.waitLimit)
                 {
                     throw CoordinationError(
                         .timeout, "this node did not reach that epoch within \(request.settings.waitLimit)")
@@ -155,9 +156,9 @@ extension LiveQueries {
         }
         while !query.isRetired, query.content == nil || query.backlog?.since.epoch ?? .max < binding.epoch {
             guard !Task.isCancelled else { throw .cancelled }
-            let bell = Doorbell()
-            query.waiting.append(bell)
-            await bell.wait()
+            let signal = AsyncSignal()
+            query.waiting.append(signal)
+            await signal.wait()
         }
         if let failure: SessionError = query.failure { throw failure }
         guard !query.isRetired, !subscribers.contains(where: \.isOutdated),
@@ -258,7 +259,7 @@ extension LiveQueries {
         query.backlog = nil
         query.runningTask.take()?.cancel()
         query.wakeWaiting()
-        if !toReview.isEmpty { coordinator.commitBell.ring() }
+        if !toReview.isEmpty { runtime.commitSignal.notify() }
     }
 
     private func releaseIfUnused(_ query: SharedQuery) {
@@ -311,7 +312,7 @@ extension LiveQueries {
         guard let group: SubscriberGroup = groups.removeValue(forKey: ObjectIdentifier(outbox)) else { return }
         slots[group.slot][ObjectIdentifier(outbox)] = nil
         for subscriber in exchange(&group.subscribers, with: []) { drop(subscriber) }
-        for bell in group.waiting { bell.ring() }
+        for signal in group.waiting { signal.notify() }
     }
 
     // MARK: Waiting for writes
@@ -319,9 +320,9 @@ extension LiveQueries {
     func catchUp(_ outbox: LiveOutbox, _ settings: SessionSettings) async throws(SessionError) {
         guard let group: SubscriberGroup = groups[ObjectIdentifier(outbox)], let sessions else { return }
         let end: ContinuousClock.Instant = .now + settings.waitLimit
-        let after: Frontier = try await Platform(sessions, for: group.client).awaitWrites(
+        let after: Frontier = try await SessionBackend(sessions, for: group.client).awaitWrites(
             under: group.relations, settings)
-        do { _ = try await coordinator.prepareToFollow([], after: after, timeout: settings.waitLimit) } catch {
+        do { _ = try await runtime.prepareToFollow([], after: after, timeout: settings.waitLimit) } catch {
             throw SessionError(error)
         }
         let wanted: LiveStep = try await synchronize()
@@ -333,9 +334,9 @@ extension LiveQueries {
                 throw SessionError(
                     CoordinationError(.timeout, "the subscriptions did not catch up within \(settings.waitLimit)"))
             }
-            let bell = Doorbell()
-            group.waiting.append(bell)
-            await bell.wait(atMost: end - .now)
+            let signal = AsyncSignal()
+            group.waiting.append(signal)
+            await signal.wait(atMost: end - .now)
         }
     }
 }

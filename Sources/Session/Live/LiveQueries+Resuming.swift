@@ -99,8 +99,8 @@ extension LiveQueries {
 
     /// The rows at a baseline, in any order.
     ///
-    /// - Parameter heir: the relation that may have replaced the baseline's.
-    func rows(at baseline: LiveBaseline, allowsReplay: Bool, heir: RelationID? = nil) async throws(SessionError)
+    /// - Parameter successor: the relation that may have replaced the baseline's.
+    func rows(at baseline: LiveBaseline, allowsReplay: Bool, successor: RelationID? = nil) async throws(SessionError)
         -> [Delta]
     {
         switch baseline.content {
@@ -108,8 +108,9 @@ extension LiveQueries {
         case .rowByRow(let query):
             let found: [Delta]
             do {
-                found = try await coordinator.rows(
-                    for: query, at: baseline.query.moment(at: baseline.step), allowsReplay: allowsReplay, heir: heir)
+                found = try await runtime.rows(
+                    for: query, at: baseline.query.logPosition(at: baseline.step), allowsReplay: allowsReplay,
+                    successor: successor)
             } catch { throw SessionError(ofThePast: error) }
             return try await query.results(of: found, hidesRows: baseline.query.key.hidesRows)
         }
@@ -117,14 +118,14 @@ extension LiveQueries {
 
     /// How the relation of a query that goes row by row has changed since a token. nil if that is not known.
     private func changes(since token: LiveToken, upTo start: LiveBaseline, mayReadPast: Bool) async -> [Delta]? {
-        let now: Moment = start.query.moment(at: start.step)
+        let now: LogPosition = start.query.logPosition(at: start.step)
         guard let id: RelationID = start.query.rowByRow?.relation, let relation: FollowedRelation = followed[id],
             let (epoch, isCurrent) = relation.tokens.place(of: token.text, now: now)
         else { return nil }
         if isCurrent { return [] }
         guard mayReadPast, epoch < now.epoch else { return nil }
         if let rows: [Delta] = relation.recent.rows(after: epoch, upTo: now.epoch) { return rows }
-        do { return try await coordinator.keptChanges(of: id, after: epoch, upTo: now.epoch) } catch { return nil }
+        do { return try await runtime.keptChanges(of: id, after: epoch, upTo: now.epoch) } catch { return nil }
     }
 
     /// The changes that lead to `rows` from the rows with `checksum`, given the `missed` changes of the relation.
@@ -161,7 +162,7 @@ extension LiveQueries {
         // Policies of the past would go by the memberships of the past.
         guard isSigned else { return nil }
         do {
-            guard let pin: PinnedEpoch = try await coordinator.keptEpoch(token.epoch, of: query.prepared.relations)
+            guard let pin: PinnedEpoch = try await runtime.keptEpoch(token.epoch, of: query.prepared.relations)
             else { return nil }
             let run: PreparedQuery.Run = try await query.prepared.run(
                 among: sessions, at: pin, clock: WallClock.microseconds)

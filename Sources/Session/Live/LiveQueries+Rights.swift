@@ -13,9 +13,9 @@ extension LiveQueries {
         async throws(SessionError)
         -> SubscriberGroup
     {
-        let rights: Rights? = try await Caller(client, coordinator).rights()
+        let rights: Rights? = try await Caller(client, runtime).rights()
         let signer: TokenSigner?
-        do { signer = try await coordinator.tokenSigner(for: rights) } catch { throw SessionError(error) }
+        do { signer = try await runtime.tokenSigner(for: rights) } catch { throw SessionError(error) }
         if let end: SessionError = outbox.end { throw end }
         let id = ObjectIdentifier(outbox)
         if let group: SubscriberGroup = groups[id], !replacesClient { return group }
@@ -28,7 +28,7 @@ extension LiveQueries {
         groups[id] = group
         slots[group.slot][id] = group
         run(sessions)
-        if let policy: Policy = coordinator.lastPolicy { check(group, under: policy) }
+        if let policy: Policy = runtime.lastPolicy { check(group, under: policy) }
         return group
     }
 
@@ -40,7 +40,7 @@ extension LiveQueries {
 
     /// Ends the groups whose log-in has ended, and outdates the subscriptions whose rights may have changed.
     func checkRights() {
-        guard let newest: Policy = coordinator.lastPolicy else { return }
+        guard let newest: Policy = runtime.lastPolicy else { return }
         let last: Policy? = exchange(&policy, with: newest)
         let now: Int64 = WallClock.microseconds
         guard last !== newest || now >= firstExpiry else { return }
@@ -81,7 +81,7 @@ extension LiveQueries {
         // A former administrator needs signed tokens from now on.
         guard group.signer == nil, !rights.mayDoAll else { return }
         Task {
-            do throws(CoordinationError) { group.signer = try await coordinator.tokenSigner(for: rights) } catch {
+            do throws(CoordinationError) { group.signer = try await runtime.tokenSigner(for: rights) } catch {
                 close(group.outbox, SessionError(error))
             }
         }
@@ -105,8 +105,8 @@ extension LiveQueries {
         }
         // A new relation or function may hide one in a later schema of the search path, or be a better overload.
         let added = Set(
-            new.ordered.filter { old[$0.id] == nil && $0.standby == nil && old[named: $0.name] == nil }.map(\.word))
-        let mayHide: Bool = !added.isEmpty && old.ordered.contains { $0.standby == nil && added.contains($0.word) }
+            new.ordered.filter { old[$0.id] == nil && $0.inactive == nil && old[named: $0.name] == nil }.map(\.word))
+        let mayHide: Bool = !added.isEmpty && old.ordered.contains { $0.inactive == nil && added.contains($0.word) }
         // A plan does not say which plain views, functions and types it has used, or whose rights.
         let concernsAll: Bool =
             mayHide || old.namespaces != new.namespaces
@@ -156,7 +156,7 @@ extension LiveQueries {
     }
 
     private func review(_ cohort: [Subscriber], from baseline: LiveBaseline, _ sessions: Sessions) async {
-        let end: ContinuousClock.Instant = .now + Self.patience
+        let end: ContinuousClock.Instant = .now + Self.timeout
         var open: [Subscriber] = cohort
         var pause: Duration = .milliseconds(50)
         while !open.isEmpty {
@@ -180,7 +180,7 @@ extension LiveQueries {
             open.removeAll { $0.isOver || $0.listener?.baseline !== baseline }
             for subscriber in open { subscriber.isOutdated = true }
             if hasFailed, !open.isEmpty {
-                await Doorbell().wait(atMost: pause)
+                await AsyncSignal().wait(atMost: pause)
                 pause = min(pause * 2, .seconds(1))
             }
         }
@@ -191,9 +191,9 @@ extension LiveQueries {
     {
         if !subscriber.isOutdated, let binding: Binding = formerBinding(of: baseline) { return .success(binding) }
         do throws(SessionError) {
-            let turn: Doorbell = try await turnstile.enter()
-            defer { turnstile.leave(turn) }
-            return .success(try await bind(subscriber, leaving: turn, sessions))
+            let permit: AsyncSignal = try await admissionQueue.enter()
+            defer { admissionQueue.leave(permit) }
+            return .success(try await bind(subscriber, leaving: permit, sessions))
         } catch { return .failure(error) }
     }
 
@@ -214,8 +214,8 @@ extension LiveQueries {
         guard queries[binding.key] !== baseline.query else {
             return await unfreeze(subscribers.filter { !$0.isOutdated })
         }
-        let turn: Doorbell = try await turnstile.enter()
-        defer { turnstile.leave(turn) }
+        let permit: AsyncSignal = try await admissionQueue.enter()
+        defer { admissionQueue.leave(permit) }
         guard let start: LiveBaseline = try await join(subscribers, binding) else { return }
         defer { stopJoining(subscribers) }
         let rows: LiveChanges = try await allRows(at: start)
@@ -245,7 +245,7 @@ extension LiveQueries {
         do throws(SessionError) {
             // After a change of nodes, the shards lack the last epoch that the subscribers have seen.
             let before: [Delta] = try await self.rows(
-                at: baseline, allowsReplay: true, heir: start.query.rowByRow?.relation)
+                at: baseline, allowsReplay: true, successor: start.query.rowByRow?.relation)
             return await Self.sum(before.map { $0.negated() } + rows.rows, rows.columns, memory)
         } catch {
             guard error.mayPass else { return nil }

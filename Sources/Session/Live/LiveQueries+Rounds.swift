@@ -49,13 +49,13 @@ extension LiveQueries {
         for (costClass, queries) in Dictionary(grouping: rest, by: \.costClass)
         where slowRounds.insert(costClass).inserted {
             let began: ContinuousClock.Instant = .now
-            let done: Doorbell = begin(QueryRound(queries, at: step), tasks: 2)
+            let done: AsyncSignal = begin(QueryRound(queries, at: step), tasks: 2)
             Task {
                 // A query that has become dearer does not hold up its former class.
                 await done.wait(atMost: queries.reduce(Self.quickWaitMax) { $0 + $1.cost * 4 })
-                await Doorbell().wait(atMost: .now - began)
+                await AsyncSignal().wait(atMost: .now - began)
                 slowRounds.remove(costClass)
-                coordinator.commitBell.ring()
+                runtime.commitSignal.notify()
             }
         }
         guard !quick.isEmpty else { return false }
@@ -63,13 +63,13 @@ extension LiveQueries {
         return rest.first.map { !$0.isRunning && $0.backlog != nil && $0.cost < Self.quickCostMax } == true
     }
 
-    /// Returns the bell that rings at the round's end.
-    private func begin(_ round: QueryRound, tasks: Int) -> Doorbell {
+    /// Returns the signal that is notified at the round's end.
+    private func begin(_ round: QueryRound, tasks: Int) -> AsyncSignal {
         for query in round.open {
             due[ObjectIdentifier(query)] = nil
             query.isRunning = true
         }
-        let done = Doorbell()
+        let done = AsyncSignal()
         round.taskCount = min(tasks, round.open.count)
         for _ in 0..<round.taskCount {
             Task {
@@ -78,7 +78,7 @@ extension LiveQueries {
                     await query.runningTask?.value
                 }
                 round.taskCount -= 1
-                if round.taskCount == 0 { done.ring() }
+                if round.taskCount == 0 { done.notify() }
             }
         }
         return done
@@ -119,7 +119,7 @@ extension LiveQueries {
         _ changes: [Delta], needsRun: Bool, completeViews: [RelationID], at pin: PinnedEpoch, _ catalog: CatalogState,
         _ sessions: Sessions
     ) async throws(SessionError) -> RunOutcome {
-        let memory: MemoryBudget = sessions.coordinator.memory
+        let memory: MemoryBudget = sessions.runtime.memory
         // No row of the epoch was written after this time. A tick for each query would burden the log.
         let clock: Int64 = WallClock.microseconds
         var rowByRow: RowByRowQuery?
@@ -132,7 +132,7 @@ extension LiveQueries {
             guard rowByRow != nil, !completeViews.isEmpty else { break }
             // Only a run of the whole query minds failed rows.
             do {
-                let lacking: [RelationID] = try await sessions.coordinator.viewsLackingRows(
+                let lacking: [RelationID] = try await sessions.runtime.viewsLackingRows(
                     among: completeViews, at: pin)
                 if !lacking.isEmpty { rowByRow = nil }
             } catch { throw SessionError(error) }
@@ -188,7 +188,7 @@ extension LiveQueries {
                 if rows.count > 0 { note(rows, of: id, for: query, since: step) }
             }
         }
-        if query.backlog != nil { coordinator.commitBell.ring() }
+        if query.backlog != nil { runtime.commitSignal.notify() }
     }
 
     private func publish(_ update: QueryUpdate, of query: SharedQuery) {
@@ -228,11 +228,11 @@ extension LiveQueries {
         for (number, group) in groups.enumerated() {
             let relations: [RelationID] = group.relations
             if step.positions[relations] == nil {
-                step.positions[relations] = await coordinator.positions(coveredBy: step.pin.frontier, under: relations)
+                step.positions[relations] = await runtime.positions(coveredBy: step.pin.frontier, under: relations)
             }
             if step.stale[relations] == nil {
                 let point: (Epoch, Frontier) = (step.epoch, step.pin.frontier)
-                step.stale[relations] = Set(await coordinator.stoppedTables(under: relations, at: point).keys)
+                step.stale[relations] = Set(await runtime.stoppedTables(under: relations, at: point).keys)
             }
             // Rows that an expectation holds are older than the step.
             let isHeld: Bool =
@@ -290,7 +290,7 @@ extension LiveQueries {
             group.outbox.add(
                 LiveOutbox.QueuedBatch(epoch: step.epoch, position: position, items: items), mergesAll: hasMoved)
         }
-        for bell in exchange(&group.waiting, with: []) { bell.ring() }
+        for signal in exchange(&group.waiting, with: []) { signal.notify() }
     }
 
     func noChanges(of query: SharedQuery) -> LiveChanges {
@@ -300,15 +300,17 @@ extension LiveQueries {
     private func token(of subscriber: Subscriber, _ query: SharedQuery, at step: LiveStep, _ group: SubscriberGroup)
         -> String
     {
-        let moment: Moment = query.moment(at: step)
+        let logPosition: LogPosition = query.logPosition(at: step)
         let rowByRow: RowByRowQuery? = query.rowByRow
         var place: String?
         if let id: RelationID = rowByRow?.relation, let tokens: ResumeTokens = followed[id]?.tokens {
-            if step.places[id]?.epoch != moment.epoch { step.places[id] = (moment.epoch, tokens.token(of: moment)) }
+            if step.places[id]?.epoch != logPosition.epoch {
+                step.places[id] = (logPosition.epoch, tokens.token(of: logPosition))
+            }
             place = step.places[id]?.text
         }
         let text: String = LiveToken.text(
-            place: place ?? LiveToken.place(at: moment.epoch), isOfWholeRelation: rowByRow?.isWhole == true,
+            place: place ?? LiveToken.place(at: logPosition.epoch), isOfWholeRelation: rowByRow?.isWhole == true,
             checksum: subscriber.checksum, columnsHash: subscriber.columnsHash)
         return group.signer?.signed(text) ?? text
     }

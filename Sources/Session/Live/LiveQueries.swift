@@ -11,13 +11,13 @@ actor LiveQueries {
     /// The most subscriptions of a node.
     static let subscribersMax: Int = 100_000
     /// How long subscribers wait for a node or a relation that is not ready. Then they can try another node.
-    static let patience: Duration = .seconds(30)
+    static let timeout: Duration = .seconds(30)
     /// The seconds between two heartbeats of a client.
     static let beatSeconds: Int = 10
 
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let memory: MemoryBudget
-    let turnstile = Turnstile()
+    let admissionQueue = AdmissionQueue()
     /// Set while the loop runs. The sessions refer to this actor, so it must not keep them longer.
     var sessions: Sessions?
     /// The newest step. All changes up to it have been routed.
@@ -37,7 +37,7 @@ actor LiveQueries {
     var toReview: [Subscriber] = []
     /// See ``EpochChanges/stopped``.
     var stopped: Set<RelationID> = []
-    var former = FormerResults()
+    var former = PreviousResults()
     /// The classes of cost that have a slow round, or rest after one.
     var slowRounds: Set<Int> = []
     /// When the first log-in expires, in microseconds since 1970.
@@ -47,9 +47,9 @@ actor LiveQueries {
     private var awaitingStep: [CheckedContinuation<Result<Void, SessionError>, Never>] = []
     private var seconds: Int = 0
 
-    init(_ coordinator: Coordinator) {
-        self.coordinator = coordinator
-        memory = coordinator.memory
+    init(_ runtime: NodeRuntime) {
+        self.runtime = runtime
+        memory = runtime.memory
     }
 
     /// Begins the loop, unless it runs. It ends when there is no group and no followed relation.
@@ -64,7 +64,7 @@ actor LiveQueries {
         guard sessions != nil else { throw .cancelled }
         try await withCheckedContinuation { continuation in
             awaitingStep.append(continuation)
-            coordinator.commitBell.ring()
+            runtime.commitSignal.notify()
         }.get()
         guard let step else { throw .cancelled }
         return step
@@ -86,7 +86,7 @@ actor LiveQueries {
                 let failure = SessionError(error)
                 outcome = .failure(failure)
                 checkRights()
-                if !failure.mayPass || .now - well > Self.patience { endAll(failure) }
+                if !failure.mayPass || .now - well > Self.timeout { endAll(failure) }
                 pause = .milliseconds(100)
             }
             for continuation in waiting { continuation.resume(returning: outcome) }
@@ -96,18 +96,18 @@ actor LiveQueries {
             }
             beginReviews()
             if await runRounds() { continue }
-            await coordinator.commitBell.wait(atMost: max(.milliseconds(1), min(pause, nextSecond - .now)))
+            await runtime.commitSignal.wait(atMost: max(.milliseconds(1), min(pause, nextSecond - .now)))
         }
         sessions = nil
         step = nil
         policy = nil
-        former = FormerResults()
+        former = PreviousResults()
     }
 
     /// Goes to the newest epoch.
     private func advance() async throws(CoordinationError) {
         var asked: [RelationID] = Array(followed.keys)
-        var next: EpochChanges = try await coordinator.changes(of: asked, after: step?.pin, upTo: nil)
+        var next: EpochChanges = try await runtime.changes(of: asked, after: step?.pin, upTo: nil)
         var checked: [RelationID] = []
         var lacking: [RelationID] = []
         // A query may have begun at the former step meanwhile.
@@ -120,8 +120,8 @@ actor LiveQueries {
             guard !more.isEmpty || !views.isEmpty else { break }
             asked += more
             checked += views
-            if !more.isEmpty { next = try await coordinator.changes(of: more, after: step?.pin, upTo: next) }
-            if !views.isEmpty { lacking += try await coordinator.viewsLackingRows(among: views, at: next.pin) }
+            if !more.isEmpty { next = try await runtime.changes(of: more, after: step?.pin, upTo: next) }
+            if !views.isEmpty { lacking += try await runtime.viewsLackingRows(among: views, at: next.pin) }
         }
         // From here on, nothing is awaited. Until `step` moves, a baseline has the rows from before these changes.
         let now = LiveStep(next)

@@ -36,10 +36,10 @@ extension SQLSession {
             }
             return (own, subject)
         case .relation(let known, let choice):
-            let catalog: Catalog = await platform.catalogForQueries()
+            let catalog: Catalog = await backend.catalogForQueries()
             // After a release, it is the version that serves that counts, unless the client has named another one.
             guard let found: Relation = catalog[known.id] ?? catalog[named: known.name],
-                var relation: Relation = known.standby == nil ? catalog[catalog.serving(for: found.id)] : found,
+                var relation: Relation = known.inactive == nil ? catalog[catalog.serving(for: found.id)] : found,
                 relation.hasShards
             else { throw SessionError(CoordinationError(.relationUnknown, "\"\(known.name)\" was dropped")) }
             var rows: RowQuery = choice ?? RowQuery(relation: relation.name)

@@ -22,7 +22,7 @@ final class LiveStep {
         catalogOfQueries = Catalog(changes.catalog)
     }
 
-    var epoch: Epoch { pin.moment.epoch }
+    var epoch: Epoch { pin.logPosition.epoch }
 }
 
 /// A query that one or more subscriptions follow. It runs once for all of them. Only ``LiveQueries`` touches it.
@@ -83,8 +83,8 @@ final class SharedQuery {
     var isRetired: Bool = false
     var failure: SessionError?
     var listeners: [ObjectIdentifier: Listener] = [:]
-    /// The bells of those who wait for it to begin or to catch up.
-    var waiting: [Doorbell] = []
+    /// The signals of those who wait for it to begin or to catch up.
+    var waiting: [AsyncSignal] = []
     /// How many subscriptions are about to listen.
     var joiners: Int = 0
     /// Set during a run. It is cancelled when nobody needs the query any more.
@@ -118,9 +118,9 @@ final class SharedQuery {
         (prepared.relations + inlined).map { step.pin.holds.oldest(over: [$0])?.since.epoch }
     }
 
-    func moment(at step: LiveStep) -> Moment { hold(at: step)?.moment ?? step.pin.moment }
+    func logPosition(at step: LiveStep) -> LogPosition { hold(at: step)?.logPosition ?? step.pin.logPosition }
 
-    func wakeWaiting() { for bell in exchange(&waiting, with: []) { bell.ring() } }
+    func wakeWaiting() { for signal in exchange(&waiting, with: []) { signal.notify() } }
 }
 
 /// The changes of a query between two epochs.
@@ -230,8 +230,8 @@ final class SubscriberGroup {
     var epoch: Epoch = .min
     /// The subscriptions whose last update is older get one with the next batch, even without changes.
     var wantsTokensSince: ContinuousClock.Instant?
-    /// The bells of those who wait for its next batch.
-    var waiting: [Doorbell] = []
+    /// The signals of those who wait for its next batch.
+    var waiting: [AsyncSignal] = []
 
     init(_ outbox: LiveOutbox, _ client: Client, slot: Int) {
         self.outbox = outbox

@@ -47,7 +47,7 @@ extension SQLSession {
         var typed: ParsedStatement = statement
         let found = Parameters(declared)
         typed.parameters = found
-        let bound: BoundStatement = try await bind(typed, await platform.catalogForQueries())
+        let bound: BoundStatement = try await bind(typed, await backend.catalogForQueries())
         let parameters: [ColumnSchema] = found.types.map { $0 ?? ColumnSchema(name: "", type: .text) }
         return PreparedStatement(text, statement, parameters: parameters, columns: bound.columns, plan: nil)
     }
@@ -57,12 +57,12 @@ extension SQLSession {
         -> Subscription
     {
         try refuseInThePast("SUBSCRIBE")
-        let catalog: Catalog = await platform.catalogForQueries()
+        let catalog: Catalog = await backend.catalogForQueries()
         _ = try await bind(statement, catalog)
         let request: LiveRequest
         do { request = try own.request(settingsForSubscription, settings.applied(to: catalog)) } catch {
             throw SessionError(.statement, error.code, error.message, hint: error.hint)
         }
-        return try await Subscription(request, for: platform.caller.client, platform.sessions)
+        return try await Subscription(request, for: backend.caller.client, backend.sessions)
     }
 }

@@ -16,25 +16,25 @@ package final class Subscription: Sendable {
 
     package let columns: [ColumnSchema]
     private let group: LiveGroup
-    private let bell: Doorbell = Doorbell()
+    private let signal: AsyncSignal = AsyncSignal()
     private let lastToken: Mutex<String?> = Mutex(nil)
 
     package init(_ request: LiveRequest, for client: Client, _ sessions: Sessions) async throws(SessionError) {
         group = LiveGroup(for: client, sessions)
         columns = try await group.add(request, as: 0)
-        group.listen { [bell] in bell.ring() }
+        group.listen { [signal] in signal.notify() }
     }
 
-    /// From now on, `listener` is called on any thread when there may be news. It must return at once.
+    /// From now on, `listener` is called on any thread when there may be updates. It must return at once.
     package func listen(_ listener: @escaping @Sendable () -> Void) {
-        group.listen { [bell] in
-            bell.ring()
+        group.listen { [signal] in
+            signal.notify()
             listener()
         }
     }
 
     /// Whether ``take(upTo:)`` has an event or an error.
-    package var hasNews: Bool { group.hasNews }
+    package var hasUpdates: Bool { group.hasUpdates }
 
     /// The next event. nil if there is none yet, or if it has more than `bytesMax` bytes.
     ///
@@ -64,7 +64,7 @@ package final class Subscription: Sendable {
         while true {
             if let event: LiveEvent = try take() { return event }
             if Task.isCancelled { throw .cancelled }
-            await bell.wait()
+            await signal.wait()
         }
     }
 

@@ -82,12 +82,12 @@ extension Action.Context {
             let own: Rights = policy.rights(ofClient: client, now: now)
         else { return self }
         return Action.Context(
-            sessions: sessions, caller: Caller(client, coordinator), rights: own, version: version,
+            sessions: sessions, caller: Caller(client, runtime), rights: own, version: version,
             connection: connection)
     }
 }
 
-extension Platform {
+extension SessionBackend {
     /// How the client's role reads names and times. nil if no setting is stored for it.
     package func readingOfRole() async throws(SessionError) -> (schemas: [String], style: TextStyle)? {
         guard lastPolicy?.storedSettings(for: caller.client, now: WallClock.microseconds).isEmpty == false else {

@@ -26,8 +26,8 @@ extension SQLSession {
 
     /// Applies the settings of the client's role, and then those that it sends when it connects. RESET goes back to them.
     package func start(with parameters: [(name: String, value: String)]) async throws(SessionError) {
-        let rights: Rights? = try await platform.caller.rights()
-        settings.begin(for: platform.caller.client, rights, platform.lastPolicy)
+        let rights: Rights? = try await backend.caller.rights()
+        settings.begin(for: backend.caller.client, rights, backend.lastPolicy)
         for (name, value) in parameters { try set(name, to: value, isLocal: false) }
         history.initial = settings
     }
@@ -72,9 +72,9 @@ extension SQLSession {
     }
 
     private func check(role: String) throws(SessionError) {
-        var client: Client = platform.caller.client
+        var client: Client = backend.caller.client
         client.session.role = role
-        guard let policy: Policy = platform.coordinator.lastPolicy, policy.access[role: role] != nil else {
+        guard let policy: Policy = backend.runtime.lastPolicy, policy.access[role: role] != nil else {
             throw SessionError(.statement, .invalidParameterValue, "role \"\(role.prefix(200))\" does not exist")
         }
         guard policy.rights(ofClient: client, now: WallClock.microseconds) == nil else { return }
@@ -128,7 +128,7 @@ extension SQLSession {
             }
             (columns, rows) = ([beginsImplicitly ? Setting.named(name)?.name ?? name : name.lowercased()], [[value]])
         }
-        if !beginsImplicitly, await platform.catalog().0[named: name] != nil { return nil }
+        if !beginsImplicitly, await backend.catalog().0[named: name] != nil { return nil }
         return StatementResult(
             .rows(Rows(columns.map { ColumnSchema(name: $0, type: .text) }, rows.map { $0.map(Datum.text) }), of: .show)
         )

@@ -17,8 +17,8 @@ package struct Action: StatementAction {
         package let connection: OpenSession?
         /// Set if a change of rights must wait for COMMIT.
         package var held: HeldGrant?
-        var coordinator: Coordinator { sessions.coordinator }
-        package var platform: Platform { Platform(sessions, for: caller.client, on: connection) }
+        var runtime: NodeRuntime { sessions.runtime }
+        package var backend: SessionBackend { SessionBackend(sessions, for: caller.client, on: connection) }
         package var drafts: any DraftFeature {
             get throws(SessionError) { try sessions.features.first((any DraftFeature).self) }
         }
@@ -99,16 +99,16 @@ extension BoundStatement {
 
 extension Action.Context {
     /// For a change of rights that is only worked out.
-    package init(_ platform: Platform, rights: Rights?, holding held: HeldGrant) {
+    package init(_ backend: SessionBackend, rights: Rights?, holding held: HeldGrant) {
         self.init(
-            sessions: platform.sessions, caller: platform.caller, rights: rights, version: 0, connection: nil,
+            sessions: backend.sessions, caller: backend.caller, rights: rights, version: 0, connection: nil,
             held: held)
     }
 
     /// For a job. No rule holds for it, and no client waits.
     package init(ofNode sessions: Sessions) {
         self.init(
-            sessions: sessions, caller: Caller(.node, sessions.coordinator),
+            sessions: sessions, caller: Caller(.node, sessions.runtime),
             rights: nil, version: 0, connection: nil)
     }
 }

@@ -3,7 +3,7 @@ internal import Dataflow
 internal import SQL
 
 /// Has the connection notified whenever a view has changed. It is a subscription that sends only its tokens.
-struct Listen: OwnStatement {
+struct Listen: CustomStatement {
     static let form: String = "LISTEN name"
 
     private let name: NameSyntax
@@ -62,7 +62,7 @@ extension SQLSession {
         }
         var request = LiveRequest(.relation(view, rows: nil), settingsForSubscription)
         request.start = .nothing
-        let subscription = try await Subscription(request, for: platform.caller.client, platform.sessions)
+        let subscription = try await Subscription(request, for: backend.caller.client, backend.sessions)
         if channels.updateValue(Listening(subscription, channel, connection), forKey: channel) == nil {
             transaction?.endings.append { session, isCommitted in if !isCommitted { session.channels[channel] = nil } }
         }

@@ -2,8 +2,8 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A mode that keeps writers out takes the tables' turns. The weaker modes have nothing to keep out: readers take no lock.
-struct LockTables: OwnStatement {
+/// A mode that keeps writers out takes the tables' locks. The weaker modes have nothing to keep out: readers take no lock.
+struct LockTables: CustomStatement {
     static let form: String = "LOCK [TABLE] names [IN mode MODE] [NOWAIT]"
     private static let weakModes: [String] = ["ACCESS SHARE", "ROW SHARE", "ROW EXCLUSIVE", "SHARE UPDATE EXCLUSIVE"]
     private static let strongModes: [String] = ["SHARE ROW EXCLUSIVE", "SHARE", "EXCLUSIVE", "ACCESS EXCLUSIVE"]
@@ -47,7 +47,7 @@ struct LockTables: OwnStatement {
             let open: Transaction = try session.block(for: tag)
             for table in tables {
                 try session.refuseIfReadOnly(tag, in: open)
-                try await session.takeTurn(on: table, in: open, waits: waits, readsRows: false)
+                try await session.takeLock(on: table, in: open, waits: waits, readsRows: false)
             }
         }
         return .action(action)

@@ -2,9 +2,9 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A lock that means what its clients agree on. It is the turn of a name that no topic can have, so it holds on all nodes.
+/// A lock that means what its clients agree on. It is the lock of a name that no topic can have, so it holds on all nodes.
 struct AdvisoryLock {
-    let turn: TableTurn
+    let tableLock: TableLock
     /// How often the session must unlock it.
     var sessionCount: Int = 0
     var isOfTransaction: Bool = false
@@ -20,14 +20,14 @@ extension SQLSession {
                 .statement, .programLimitExceeded, "the session has \(Self.advisoryLocksMax) advisory locks already")
         }
         try await confirmLock(name)
-        var held: AdvisoryLock = advisoryLocks[name] ?? AdvisoryLock(turn: platform.coordinator.makeTurn())
-        if advisoryLocks[name] == nil, try await !take(name, with: held.turn, waits: waits) { return false }
+        var held: AdvisoryLock = advisoryLocks[name] ?? AdvisoryLock(tableLock: backend.runtime.makeLock())
+        if advisoryLocks[name] == nil, try await !take(name, with: held.tableLock, waits: waits) { return false }
         if !forTransaction {
             held.sessionCount += 1
         } else if let open: Transaction = transaction, !held.isOfTransaction {
             held.isOfTransaction = true
-            open.endings.append { [weak turn = held.turn] session, _ in
-                guard let own: AdvisoryLock = session.advisoryLocks[name], own.turn === turn else { return }
+            open.endings.append { [weak tableLock = held.tableLock] session, _ in
+                guard let own: AdvisoryLock = session.advisoryLocks[name], own.tableLock === tableLock else { return }
                 session.advisoryLocks[name]?.isOfTransaction = false
                 if own.sessionCount == 0 { session.advisoryLocks[name] = nil }
             }
@@ -37,10 +37,10 @@ extension SQLSession {
         return true
     }
 
-    private func take(_ name: String, with turn: TableTurn, waits: Bool) async throws(SessionError) -> Bool {
+    private func take(_ name: String, with tableLock: TableLock, waits: Bool) async throws(SessionError) -> Bool {
         let (end, lockEnd): (ContinuousClock.Instant, ContinuousClock.Instant) = (deadline, .now + settings.lockLimit)
         do throws(CoordinationError) {
-            if case .taken = try await turn.take(name, waits: waits, until: min(end, lockEnd)) { return true }
+            if case .taken = try await tableLock.take(name, waits: waits, until: min(end, lockEnd)) { return true }
         } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
         guard waits else { return false }
         if Task.isCancelled { throw .cancelled }
@@ -50,9 +50,9 @@ extension SQLSession {
 
     /// A new driver knows no locks. Their sessions are told once.
     func confirmLock(_ name: String) async throws(SessionError) {
-        guard let turn: TableTurn = advisoryLocks[name]?.turn else { return }
+        guard let tableLock: TableLock = advisoryLocks[name]?.tableLock else { return }
         do throws(SessionError) {
-            _ = try await take(name, with: turn, waits: false)
+            _ = try await take(name, with: tableLock, waits: false)
         } catch {
             guard error.origin == .node(.conflict) else { throw error }
             advisoryLocks[name] = nil
@@ -79,7 +79,7 @@ extension SQLSession {
     func releaseLocks(where isOver: (AdvisoryLock) -> Bool) async {
         for (name, held) in advisoryLocks where held.sessionCount == 0 && isOver(held) {
             advisoryLocks[name] = nil
-            await held.turn.release()
+            await held.tableLock.release()
         }
     }
 }

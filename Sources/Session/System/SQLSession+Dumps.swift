@@ -7,10 +7,10 @@ extension SQLSession {
     /// Names what the dump will lack. nil for other clients, and if it is whole.
     package func dumpWarning() async throws(SessionError) -> String? {
         guard settings.isDump else { return nil }
-        let rights: Rights? = try await platform.caller.rights()
-        let catalog: Catalog = await platform.catalogForQueries().limited(to: rights)
+        let rights: Rights? = try await backend.caller.rights()
+        let catalog: Catalog = await backend.catalogForQueries().limited(to: rights)
         let all: [Relation] = catalog.listed
-        let policy: Policy? = platform.coordinator.lastPolicy
+        let policy: Policy? = backend.runtime.lastPolicy
         var lacking: [String] =
             all.filter(\.isBeyondDumps).map { "\($0.kind.word) \($0.name)" }
             + all.filter(\.hasOptions).map { "the options of \($0.name)" }
@@ -44,8 +44,8 @@ extension Catalog {
     /// Without versions that do not serve, and without what PostgreSQL has no statement for.
     var dumped: Catalog {
         var catalog: Catalog = self
-        catalog.remove(Set(ordered.filter { $0.standby != nil || $0.isBeyondDumps }.map(\.id)))
-        for name in namespaces.keys where isForStandby(schema: name) { catalog.apply(.dropSchema(name)) }
+        catalog.remove(Set(ordered.filter { $0.inactive != nil || $0.isBeyondDumps }.map(\.id)))
+        for name in namespaces.keys where isForInactiveVersions(schema: name) { catalog.apply(.dropSchema(name)) }
         return catalog
     }
 }

@@ -5,28 +5,28 @@ internal import Synchronization
 
 /// Gives a plan the rows of the system's relations, and the values of its functions.
 extension SQLSession {
-    /// A plan that names nothing of ``SystemObjects`` any more. It can run as long as the loan is kept.
-    func filled(_ given: QueryPlan) async throws(SessionError) -> (plan: QueryPlan, loan: FunctionLoan?) {
+    /// A plan that names nothing of ``SystemObjects`` any more. It can run as long as the lease is kept.
+    func filled(_ given: QueryPlan) async throws(SessionError) -> (plan: QueryPlan, lease: FunctionLease?) {
         configured = nil
         let clock: Int64? = settings.asOf == nil ? transaction?.clock : nil
         let plan: QueryPlan = clock == nil ? given : given.at(clock: clock)
         guard plan.readsSystem == true else { return (plan, nil) }
-        let committed: Catalog = await platform.catalogForQueries()
+        let committed: Catalog = await backend.catalogForQueries()
         var catalog: Catalog = withTemporary(transaction?.work.catalog ?? committed).limited(to: rights).with(
-            platform.sessions.system.objects)
+            backend.sessions.system.objects)
         if settings.isDump { catalog = catalog.dumped }
         // The node's own schema has the name of the usual user, but is not that user's.
         catalog.searchPath = settings.searchPath.compactMap { name in
             name != "$user" ? name : catalog.namespaces[settings.user]?.name
         }
         let context: SystemContext = SystemContext(
-            coordinator: platform.coordinator, queries: queries, rights: rights, catalog: catalog,
+            runtime: backend.runtime, queries: queries, rights: rights, catalog: catalog,
             settings: shownSettings, sessions: connected, own: connection, prepared: prepared.named,
             changes: SettingChanges(shownSettings), session: self, locks: lockCalls,
-            began: clock.map { statementClock ?? $0 }, heirs: transaction?.work.heirs ?? [:])
+            began: clock.map { statementClock ?? $0 }, successors: transaction?.work.successors ?? [:])
         configured = context.changes
-        let loan: FunctionLoan = FunctionLoan()
-        return (try await platform.sessions.system.fill(plan, in: context, loan), loan)
+        let lease: FunctionLease = FunctionLease()
+        return (try await backend.sessions.system.fill(plan, in: context, lease), lease)
     }
 
     /// Does what `set_config` was asked to do in the query that has just run.

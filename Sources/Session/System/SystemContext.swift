@@ -10,15 +10,15 @@ package protocol SystemSchemas: Sendable {
     /// What the binder must know of them.
     var objects: SystemObjects { get }
 
-    /// The plan with their rows and values, so that it names none of them any more. It can run as long as the loan is kept.
-    func fill(_ plan: QueryPlan, in context: SystemContext, _ loan: FunctionLoan) async throws(SessionError)
+    /// The plan with their rows and values, so that it names none of them any more. It can run as long as the lease is kept.
+    func fill(_ plan: QueryPlan, in context: SystemContext, _ lease: FunctionLease) async throws(SessionError)
         -> QueryPlan
 }
 
 /// What one run of a query knows about its session and its node.
 package struct SystemContext: Sendable {
-    package let coordinator: Coordinator
-    package let queries: QueryRoom
+    package let runtime: NodeRuntime
+    package let queries: QueryScheduler
     /// nil if no rule holds for the client.
     package let rights: Rights?
     /// With the changes of the session's transaction. Its `shown` relations are those that the client may see.
@@ -33,21 +33,21 @@ package struct SystemContext: Sendable {
     package let locks: LockCalls?
     /// When the statement began. nil if it reads the clock of the log.
     package var began: Int64?
-    /// See ``TransactionWork/heirs``.
-    package var heirs: [RelationID: RelationID] = [:]
+    /// See ``TransactionWork/successors``.
+    package var successors: [RelationID: RelationID] = [:]
     package var memo: QueryMemo = QueryMemo()
     /// The query needs only the rows with this name. nil if it may need all.
     package var onlyName: String?
 
     package func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }
 
-    package var platform: Platform { session.platform }
+    package var backend: SessionBackend { session.backend }
 
     /// A session of the node that sees what the client has written.
     package func reader() async -> SQLSession {
         var own: SessionSettings = SessionSettings()
         (own.after, own.waitLimit) = (settings.after.merging(await session.seen), settings.waitLimit)
-        return session.platform.sessions.open(own)
+        return session.backend.sessions.open(own)
     }
 }
 

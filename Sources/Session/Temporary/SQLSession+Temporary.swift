@@ -12,12 +12,12 @@ struct TemporaryStore {
         /// How many records there were when none of them was out of date.
         var tidyCount: Int
         /// nil while a transaction has it, and after a rollback.
-        var decoded: OwnTable?
+        var decoded: TransactionTable?
     }
 
     var relations: TemporaryRelations = TemporaryRelations()
     var tables: [RelationID: Table] = [:]
-    var room: MemoryBudget.Share?
+    var reservation: MemoryBudget.Share?
     var quota: RoleUse.Share?
 
     var byteCount: Int { tables.values.reduce(0) { $0 + $1.records.byteCount + ($1.decoded?.byteCount ?? 0) } }
@@ -35,9 +35,9 @@ extension SQLSession {
         else { return }
         open.work.topics[table.topic] = TransactionWork.Rows(records: stored.records)
         open.work.numbers[table.id] = stored.numbers
-        open.ownTables[table.id] = stored.decoded
+        open.transactionTables[table.id] = stored.decoded
         temporaryStore.tables[table.id]?.decoded = nil
-        _ = temporaryStore.room?.set(temporaryStore.byteCount)
+        _ = temporaryStore.reservation?.set(temporaryStore.byteCount)
     }
 
     func change(temporary operations: [CatalogOperation], _ catalog: Catalog, in open: Transaction) {
@@ -47,7 +47,7 @@ extension SQLSession {
         for table in relations.all.compactMap(\.schema) where dropped.contains(table.id) {
             open.work.topics[table.topic] = nil
             open.work.numbers[table.id] = nil
-            open.ownTables[table.id] = nil
+            open.transactionTables[table.id] = nil
         }
         for new in operations.deployments {
             guard let table: TableSchema = new.relation.schema else { continue }
@@ -73,13 +73,15 @@ extension SQLSession {
             else { continue }
             var kept: TemporaryStore.Table = TemporaryStore.Table(
                 records: rows.records, numbers: ended.work.numbers.removeValue(forKey: table.id) ?? [:],
-                tidyCount: store.tables[table.id]?.tidyCount ?? rows.records.count, decoded: ended.ownTables[table.id])
+                tidyCount: store.tables[table.id]?.tidyCount ?? rows.records.count,
+                decoded: ended.transactionTables[table.id])
             if !rows.tables.isEmpty { kept.decoded?.forgetStatements() }
             if relation.onCommit != nil {
                 (kept.records, kept.decoded) = (TopicRecords(), nil)
             } else if !table.primaryKey.isEmpty, rows.records.count > 2 * kept.tidyCount + Delta.rowsMax {
                 kept.records = TopicRecords()
-                for batch in try (kept.decoded.take() ?? OwnTable(table, isNew: true)).rows(rows.records).resolved()
+                for batch in try (kept.decoded.take() ?? TransactionTable(table, isNew: true)).rows(rows.records)
+                    .resolved()
                     .rows
                 {
                     kept.records.append(
@@ -100,9 +102,9 @@ extension SQLSession {
 
     /// The memory that the transaction has held goes to the session.
     func keep(_ store: TemporaryStore, after ended: Transaction) {
-        _ = ended.room?.set(0)
+        _ = ended.reservation?.set(0)
         temporaryStore = store
-        temporaryStore.room = store.room ?? platform.coordinator.memory.share(.buffers)
-        _ = temporaryStore.room?.set(store.byteCount)
+        temporaryStore.reservation = store.reservation ?? backend.runtime.memory.share(.buffers)
+        _ = temporaryStore.reservation?.set(store.byteCount)
     }
 }

@@ -113,7 +113,7 @@ package struct InputRules: Sendable {
     }
 }
 
-extension Coordinator {
+extension NodeRuntime {
     /// Appends the records of a push. Those that break a `CHECK` become dead letters: see ``AppendReceipt/screened``.
     ///
     /// - Throws: `notWritable` if the push could break a unique or a foreign key, and the errors of an append.
@@ -124,7 +124,7 @@ extension Coordinator {
             records, catalog throws(CoordinationError) in
             let deletes: Bool = records.lengths.contains { $0.value < 0 }
             var screened: RecordSet?
-            for table in catalog.relations(with: .topic(topic)) where table.standby == nil {
+            for table in catalog.relations(with: .topic(topic)) where table.inactive == nil {
                 let rules = InputRules(of: table, catalog)
                 if let key: String = rules.bypassedKey(ifItDeletes: false) {
                     throw CoordinationError(

@@ -3,13 +3,13 @@ internal import SQL
 
 /// The values that one write has met in a key.
 final class KeyValues {
-    enum Mark { case absent, present, written }
+    enum KeyStatus { case absent, present, written }
 
     let key: TableKey
     private let parts: [CompiledExpression]
     private let table: KeyTable
     /// By the value's slot.
-    var marks: [Mark] = []
+    var marks: [KeyStatus] = []
     /// The values that are checked at the statement's end, each once.
     private(set) var noted: [Delta] = []
     private var notedBytes: Int = 0
@@ -33,7 +33,7 @@ final class KeyValues {
     func slots(of values: Delta) -> [Int32] {
         var slots: [Int32] = Array(repeating: 0, count: values.count)
         table.findOrInsert(table.encoder.encode(values.columns, count: values.count), &slots)
-        marks.append(contentsOf: repeatElement(Mark.absent, count: Int(table.slotEnd) - marks.count))
+        marks.append(contentsOf: repeatElement(KeyStatus.absent, count: Int(table.slotEnd) - marks.count))
         for column in values.columns where column.validity != nil {
             for row in slots.indices where column.isNull(row) { slots[row] = -1 }
         }

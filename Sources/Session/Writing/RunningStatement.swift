@@ -10,7 +10,7 @@ package final class RunningStatement {
     /// Its place among the transaction's statements that write, from 1.
     let number: Int32
     /// For a statement of several steps: the transaction's own rows when it began.
-    var before: [RelationID: OwnRows]?
+    var before: [RelationID: UncommittedRows]?
     /// The epoch that its steps read, if several read one relation.
     var pin: PinnedEpoch?
     /// The rows that its steps have returned, with their places.
@@ -24,7 +24,7 @@ package final class RunningStatement {
     var checks: [KeyCheck] = []
 
     init(in open: Transaction) {
-        open.writeCount = open.writeCount % (OwnTable.Mark.written - 1) + 1
+        open.writeCount = open.writeCount % (TransactionTable.KeyStatus.written - 1) + 1
         (self.open, number) = (open, open.writeCount)
     }
 

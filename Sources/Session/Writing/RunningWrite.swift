@@ -11,7 +11,7 @@ final class RunningWrite {
         let rows: Delta
         let written: [Int]
         let deletes: Bool
-        /// For each row, the key of its record: a ``FormerKey``, a ``RecordBasis``, or none. It may be empty.
+        /// For each row, the key of its record: a ``PreviousKey``, a ``RecordBasis``, or none. It may be empty.
         let keys: [RecordKey?]
     }
 
@@ -21,7 +21,7 @@ final class RunningWrite {
 
         fileprivate var bytes: [UInt8] {
             switch self {
-            case .former(let hash): FormerKey.key(hash)
+            case .former(let hash): PreviousKey.key(hash)
             case .basis(let offset): RecordBasis.key(offset)
             }
         }
@@ -32,7 +32,7 @@ final class RunningWrite {
         var records: RecordSet = RecordSet()
         /// If it is there, it takes the place of ``records``.
         var packed: PackedRecords?
-        var problem: Verdict.Problem?
+        var problem: AppendValidation.Problem?
         var earliestTime: Int64?
     }
 
@@ -55,7 +55,7 @@ final class RunningWrite {
     /// Its place among the transaction's writes, from 1.
     let number: Int32
     /// nil if it need not know which keys are there.
-    var keys: OwnTable?
+    var keys: TransactionTable?
     /// The unique and foreign keys whose values it may change, and the keys in which ON CONFLICT looks.
     let checked: [KeyValues]
     let arbiters: [KeyValues]
@@ -139,7 +139,7 @@ final class RunningWrite {
     func note(updated rows: Delta, offsets: Column) {
         let read: Delta = Delta(columns: table.primaryKey.map { rows.columns[$0] } + [offsets], count: rows.count)
         let all: [Int64] = read.offsets(at: read.columns.count - 1)
-        let committed: Delta = read.kept { all[$0] < OwnTable.firstOffset }
+        let committed: Delta = read.kept { all[$0] < TransactionTable.firstOffset }
         guard committed.count > 0 else { return }
         var own: TransactionWork.Rows = open.work.topics.removeValue(forKey: table.topic) ?? TransactionWork.Rows()
         own.updated.append(committed)
@@ -162,7 +162,7 @@ final class RunningWrite {
 
     /// Adds records to the transaction.
     func take(_ encoded: Encoded) throws(SessionError) {
-        if let problem: Verdict.Problem = encoded.problem { throw problem.error(ofTable: table.name) }
+        if let problem: AppendValidation.Problem = encoded.problem { throw problem.error(ofTable: table.name) }
         guard encoded.packed != nil || encoded.records.count > 0 else { return }
         var rows: TransactionWork.Rows = open.work.topics.removeValue(forKey: table.topic) ?? TransactionWork.Rows()
         if let packed: PackedRecords = encoded.packed {
@@ -173,7 +173,7 @@ final class RunningWrite {
         rows.tables.insert(table.id)
         if let time: Int64 = encoded.earliestTime { rows.earliestTime = min(rows.earliestTime ?? time, time) }
         if target.relation.isUncommittedVersion { rows.isOfNewVersion = true }
-        rows.needsTurn = rows.needsTurn || target.tables.contains { !$0.primaryKey.isEmpty }
+        rows.needsLock = rows.needsLock || target.tables.contains { !$0.primaryKey.isEmpty }
         open.work.topics[table.topic] = rows
     }
 
@@ -190,7 +190,7 @@ final class RunningWrite {
             })
         var encoded: Encoded = isLarge ? Encoded(packed: PackedRecords(records)) : Encoded(records: records)
         guard !isLarge || mayRefuse(table, records) else { return encoded }
-        let verdict: Verdict = Verdict(records, tables: [table], appendTime: WallClock.microseconds)
+        let verdict: AppendValidation = AppendValidation(records, tables: [table], appendTime: WallClock.microseconds)
         encoded.problem = verdict.firsts.first
         encoded.earliestTime = verdict.earliestTime
         return encoded

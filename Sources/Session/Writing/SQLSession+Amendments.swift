@@ -52,7 +52,9 @@ package struct PendingAmendment {
         guard let schema: TableSchema = version ?? table.schema, rows.count > 0 else { return }
         let records: RecordSet = RecordEncoder.records(
             rows, of: schema, written: Array(schema.columns.indices), deletes: false)
-        if let problem: Verdict.Problem = Verdict(records, tables: [schema], appendTime: WallClock.microseconds).firsts
+        if let problem: AppendValidation.Problem = AppendValidation(
+            records, tables: [schema], appendTime: WallClock.microseconds
+        ).firsts
             .first
         {
             throw SessionError(
@@ -104,13 +106,14 @@ extension SQLSession {
             try write.note(old: old, new: deletes ? nil : rows)
             // The transaction's own rows are not in the log yet, so they need no amendment.
             let places: [(partition: Int, offset: Int64)] = old.places(at: place)
-            let stored: [(partition: Int, offset: Int64)] = places.filter { $0.offset < OwnTable.firstOffset }
-            own += places.map(\.offset).filter { $0 >= OwnTable.firstOffset }
+            let stored: [(partition: Int, offset: Int64)] = places.filter { $0.offset < TransactionTable.firstOffset }
+            own += places.map(\.offset).filter { $0 >= TransactionTable.firstOffset }
             for (partition, offset) in stored { committed[partition, default: []].append(offset) }
             if !deletes {
                 if !stored.isEmpty { try pending.requireColumns(in: write.table) }
-                try pending.add(rows.kept { places[$0].offset < OwnTable.firstOffset }, replacing: stored)
-                write.add(rows.kept { places[$0].offset >= OwnTable.firstOffset }, written: rules.rewrite.written)
+                try pending.add(rows.kept { places[$0].offset < TransactionTable.firstOffset }, replacing: stored)
+                write.add(
+                    rows.kept { places[$0].offset >= TransactionTable.firstOffset }, written: rules.rewrite.written)
                 try await settle(write)
             }
             rows.columns += old.columns[rules.rewrite.carried]
@@ -133,17 +136,17 @@ extension SQLSession {
     func amend(truncating write: RunningWrite) async throws(SessionError) {
         let count: Int64 = Int64(write.open.work.topics[write.table.topic]?.records.count ?? 0)
         write.open.work.topics[write.table.topic]?.void = OffsetSet([
-            0: [OwnTable.firstOffset..<OwnTable.firstOffset + count]
+            0: [TransactionTable.firstOffset..<TransactionTable.firstOffset + count]
         ])
         guard !isPrivate(write.table.id, in: write.open) else { return }
         var pending: PendingAmendment = try await pending(.truncate, write)
         var query: RowQuery = RowQuery(relation: write.target.relation.name)
         query.limit = 1
-        let reader: SQLSession = platform.sessions.open(settings.with(after: seen))
+        let reader: SQLSession = backend.sessions.open(settings.with(after: seen))
         guard let frontier: Frontier = try await reader.execute(query).result.frontier else {
             throw SessionError(.execution, .internalError, "the end of table \"\(write.table.name)\" is not known")
         }
-        guard let topic: ControlState.Topic = await platform.coordinator.topic(of: write.table) else { return }
+        guard let topic: ControlState.Topic = await backend.runtime.topic(of: write.table) else { return }
         pending.void = OffsetSet(
             Dictionary(uniqueKeysWithValues: topic.partitions.map { ($0.partition, [0..<frontier[$0]]) }))
         write.open.work.add(pending)
@@ -152,9 +155,9 @@ extension SQLSession {
     private func pending(_ kind: Amendment.Kind, _ write: RunningWrite) async throws(SessionError) -> PendingAmendment {
         var table: Relation = write.target.relation
         if table.isUncommittedVersion {
-            table = await platform.catalog().0[write.open.work.firstVersion(of: table.id)] ?? table
+            table = await backend.catalog().0[write.open.work.firstVersion(of: table.id)] ?? table
         }
-        let origin = await platform.coordinator.topic(of: write.table)?.plan.origin
+        let origin = await backend.runtime.topic(of: write.table)?.plan.origin
         guard origin?.computed != nil || kind == .update && origin?.isStored == false else {
             return PendingAmendment(table: table, kind: kind, version: write.table)
         }

@@ -10,29 +10,30 @@ extension SQLSession {
     func commit(_ ended: Transaction) async throws(SessionError) -> StatementResult {
         var result: StatementResult = StatementResult(.session("COMMIT"))
         guard !ended.work.isEmpty else { return result }
-        let rights: Rights? = try await platform.caller.rights()
+        let rights: Rights? = try await backend.caller.rights()
         for (demands, catalog) in ended.needed {
-            try await platform.caller.require(demands, rights, in: catalog, for: "commit")
+            try await backend.caller.require(demands, rights, in: catalog, for: "commit")
         }
         for name in Array(advisoryLocks.keys) { try await confirmLock(name) }
-        ended.ownTables = [:]
+        ended.transactionTables = [:]
         var gate: String? = await enterGate(for: ended)
-        defer { if let gate { platform.coordinator.leaveGate(of: gate, at: nil) } }
-        if gate == nil { try await takeLastTurns(of: ended) }
-        let newest: Catalog = await platform.catalog().0
+        defer { if let gate { backend.runtime.leaveGate(of: gate, at: nil) } }
+        if gate == nil { try await takeLastLocks(of: ended) }
+        let newest: Catalog = await backend.catalog().0
         for id in ended.work.topics.values.flatMap(\.tables) where newest[id] == nil && ended.work.created[id] == nil {
             // A single statement does not fail because another has given the table a new version.
-            if ended.isImplicit, let topic: String = newest.heir(of: id)?.schema?.topic, ended.work.topics[topic] != nil
+            if ended.isImplicit, let topic: String = newest.successor(of: id)?.schema?.topic,
+                ended.work.topics[topic] != nil
             {
                 continue
             }
             throw Self.concurrent("\"\(id.label)\" was dropped or changed")
         }
         try checkRows(of: ended, newest)
-        var holder: TableTurn?
-        defer { (ended.work.operations.isEmpty ? holder : ended.turn)?.releasePushes() }
+        var holder: TableLock?
+        defer { (ended.work.operations.isEmpty ? holder : ended.lock)?.releasePushes() }
         if gate == nil { try await checkAgainstOtherInput(ended, newest, holder: &holder) }
-        let context: Action.Context = try await platform.context()
+        let context: Action.Context = try await backend.context()
         if !ended.work.grants.isEmpty {
             let own: Catalog = ended.work.catalog ?? newest
             try await context.check(ended.work.grants(asIn: own, own), own)
@@ -45,10 +46,10 @@ extension SQLSession {
             pending.isEmpty ? [] : try await amender.prepare(pending, acceptsLoss: settings.acceptsLoss, context)
         var (work, commit, notices): (TransactionWork, PendingCommit?, [String?]) = (ended.work, nil, [])
         if !work.operations.isEmpty || !amended.isEmpty && !work.topics.isEmpty {
-            for new in work.created.values { notices.append(try await platform.unusedStart(of: new.relation)) }
-            try await platform.checkPlaces(of: Array(work.created.values), work.catalog ?? newest)
+            for new in work.created.values { notices.append(try await backend.unusedStart(of: new.relation)) }
+            try await backend.checkPlaces(of: Array(work.created.values), work.catalog ?? newest)
             commit = try await journal(ended)
-            let troubles: [String?] = try await changeCatalog(&work, amended, commit, ended.turn, context)
+            let troubles: [String?] = try await changeCatalog(&work, amended, commit, ended.lock, context)
             notices += troubles
         } else if !amended.isEmpty {
             notices.append(try await amender.amend(amended, acceptsLoss: settings.acceptsLoss, context))
@@ -56,7 +57,7 @@ extension SQLSession {
         let lostGrants: SessionError? = await makeGrants(of: ended.work, done: work, context)
         if !work.topics.isEmpty {
             do throws(SessionError) {
-                result.frontier = try await append(work, commit, in: ended.turn)
+                result.frontier = try await append(work, commit, in: ended.lock)
             } catch var error {
                 guard commit != nil || !work.operations.isEmpty || !amended.isEmpty || !work.grants.isEmpty else {
                     throw error
@@ -69,28 +70,28 @@ extension SQLSession {
                 throw error
             }
         }
-        if let topic: String = gate.take() { platform.coordinator.leaveGate(of: topic, at: result.frontier) }
+        if let topic: String = gate.take() { backend.runtime.leaveGate(of: topic, at: result.frontier) }
         // Every node must know the new constraints before it lets the next push through.
         if !ended.work.addedRules.isEmpty {
-            _ = await platform.coordinator.spread(Frontier(), created: [], until: deadline)
+            _ = await backend.runtime.spread(Frontier(), created: [], until: deadline)
         }
-        (holder.take() ?? (work.operations.isEmpty ? nil : ended.turn))?.releasePushes()
+        (holder.take() ?? (work.operations.isEmpty ? nil : ended.lock))?.releasePushes()
         for new in work.created.values {
-            notices.append(await platform.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true))
-            notices.append(await platform.noticeOfKeyFormat(ofNew: new.relation))
+            notices.append(await backend.notice(ofNew: new.relation, beginsEmpty: new.beginsEmpty == true))
+            notices.append(await backend.noticeOfKeyFormat(ofNew: new.relation))
         }
-        await ended.turn?.release()
+        await ended.lock?.release()
         notices.append(await handOverNumbers(of: work))
-        if await !platform.coordinator.spread(
+        if await !backend.runtime.spread(
             result.frontier ?? Frontier(), created: Array(work.created.keys), until: deadline)
         {
             notices.append("The transaction is committed, but other sessions may not see it yet.")
         } else if !work.created.isEmpty, let drafts {
-            let more: [String] = await drafts.didCommit(creating: Set(work.created.keys), platform)
+            let more: [String] = await drafts.didCommit(creating: Set(work.created.keys), backend)
             notices += more.filter { !notices.contains($0) }
         }
         if let written: Frontier = result.frontier, !written.isEmpty {
-            let point: Frontier = await platform.coordinator.lasting(written, isOneAppend: true)
+            let point: Frontier = await backend.runtime.lasting(written, isOneAppend: true)
             seen = seen.merging(point)
             result.point = point
         }
@@ -106,46 +107,46 @@ extension SQLSession {
             hint: "Run the transaction again.")
     }
 
-    /// A transaction that only adds rows to one table without a key needs no turn, so many can commit at once. It passes
-    /// the topic's gate as a push does. Returns the topic whose gate it has entered, or nil if it needs turns.
+    /// A transaction that only adds rows to one table without a key needs no lock, so many can commit at once. It passes
+    /// the topic's gate as a push does. Returns the topic whose gate it has entered, or nil if it needs locks.
     private func enterGate(for ended: Transaction) async -> String? {
         let work: TransactionWork = ended.work
-        guard ended.turn == nil, ended.read.isEmpty, work.operations.isEmpty, work.amendments.isEmpty,
-            work.topics.count == 1, let (topic, rows) = work.topics.first, !rows.needsTurn
+        guard ended.lock == nil, ended.read.isEmpty, work.operations.isEmpty, work.amendments.isEmpty,
+            work.topics.count == 1, let (topic, rows) = work.topics.first, !rows.needsLock
         else { return nil }
-        await platform.coordinator.enterGate(of: topic)
-        guard rows.earliestTime != nil, !rows.tablesThatMayFindThemLate(await platform.catalog().0).isEmpty else {
+        await backend.runtime.enterGate(of: topic)
+        guard rows.earliestTime != nil, !rows.tablesThatMayFindThemLate(await backend.catalog().0).isEmpty else {
             return topic
         }
-        platform.coordinator.leaveGate(of: topic, at: nil)
+        backend.runtime.leaveGate(of: topic, at: nil)
         return nil
     }
 
-    /// Rows that were written without reading any need their turn only now. So do tables that SERIALIZABLE has read.
-    private func takeLastTurns(of ended: Transaction) async throws(SessionError) {
+    /// Rows that were written without reading any need their lock only now. So do tables that SERIALIZABLE has read.
+    private func takeLastLocks(of ended: Transaction) async throws(SessionError) {
         for topic in ended.work.topics.keys.sorted() {
-            _ = try await takeTurn(ofTopic: topic, named: topic, in: ended)
+            _ = try await takeLock(ofTopic: topic, named: topic, in: ended)
         }
         for amendment in ended.work.amendments where !amendment.replacements.isEmpty {
-            try await takeTurn(ofRulesOf: amendment.table, in: ended)
+            try await takeLock(ofRulesOf: amendment.table, in: ended)
         }
         guard !ended.work.topics.isEmpty else { return }
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         var (open, known): ([RelationID], Set<RelationID>) = (ended.read.sorted(), [])
         while let id: RelationID = open.popLast() {
             guard known.insert(id).inserted, let relation: Relation = catalog[id] else { continue }
             open += relation.dependencies
-            if let table: TableSchema = relation.schema { try await takeTurn(on: table, in: ended) }
+            if let table: TableSchema = relation.schema { try await takeLock(on: table, in: ended) }
         }
     }
 
     /// Writes the rows to the journal. nil if there are none.
     private func journal(_ ended: Transaction) async throws(SessionError) -> PendingCommit? {
         guard !ended.work.topics.isEmpty else { return nil }
-        let turn: TableTurn = ended.turn ?? platform.coordinator.makeTurn()
-        ended.turn = turn
+        let lock: TableLock = ended.lock ?? backend.runtime.makeLock()
+        ended.lock = lock
         do throws(CoordinationError) {
-            return try await platform.coordinator.journal(ended.work.topics.mapValues(\.records), in: turn)
+            return try await backend.runtime.journal(ended.work.topics.mapValues(\.records), in: lock)
         } catch {
             // Nothing is committed yet, whatever has become of these records.
             throw SessionError(error.code == .indefinite ? CoordinationError(.notReady, error.message) : error)
@@ -154,7 +155,7 @@ extension SQLSession {
 
     /// Makes one change of all definitions and amendments. `work` becomes the work as it was done. Returns what to tell the client.
     private func changeCatalog(
-        _ work: inout TransactionWork, _ amended: [AmendedTable], _ journaled: PendingCommit?, _ turn: TableTurn?,
+        _ work: inout TransactionWork, _ amended: [AmendedTable], _ journaled: PendingCommit?, _ lock: TableLock?,
         _ context: Action.Context
     ) async throws(SessionError) -> [String?] {
         let refreshed: Set<RelationID> = work.refreshed
@@ -163,14 +164,14 @@ extension SQLSession {
         var isTried: Bool = false
         while true {
             attempt += 1
-            let (newest, version): (Catalog, Int64) = await platform.catalog()
+            let (newest, version): (Catalog, Int64) = await backend.catalog()
             let (more, notices): ([CatalogOperation], [String]) = try await amending(amended, work, newest, context)
             let operations: [CatalogOperation] = work.operations.awaiting(refreshed) + more
             var commit: PendingCommit? = journaled
             commit?.created = operations.deployments.map(\.relation.id) + work.exposedTables
             guard !operations.isEmpty || commit != nil else { return [] }
             do throws(CoordinationError) {
-                if let commit, let turn { try await platform.coordinator.confirm(turn, for: commit) }
+                if let commit, let lock { try await backend.runtime.confirm(lock, for: commit) }
             } catch { throw SessionError(error) }
             do throws(SessionError) {
                 let all: [CatalogOperation] = operations + (commit.map { [.commit($0)] } ?? [])
@@ -178,20 +179,20 @@ extension SQLSession {
                 // Work that was bound for another version of the catalog is refused, and bound again.
                 guard work.catalog != nil, work.version == version, let drafts else {
                     let expected: Int64 = work.catalog == nil ? version : work.version
-                    return notices + (try await platform.change(all, access: access, after: expected))
+                    return notices + (try await backend.change(all, access: access, after: expected))
                 }
                 if !isTried {
-                    try await drafts.tryViews(of: work.operations.awaiting(refreshed), after: version, platform)
+                    try await drafts.tryViews(of: work.operations.awaiting(refreshed), after: version, backend)
                     isTried = true
                 }
                 let troubles: [String] = try await drafts.commit(
-                    all, access: access, after: version, in: self, platform
+                    all, access: access, after: version, in: self, backend
                 ) { () async throws(SessionError) in try await self.checkConsent(to: operations, newest) }
                 return notices + troubles
             } catch {
                 guard error.origin == .node(.conflict), attempt < Self.commitsMax else { throw error }
             }
-            do throws(CoordinationError) { try await platform.coordinator.readControlLog() } catch {
+            do throws(CoordinationError) { try await backend.runtime.readControlLog() } catch {
                 throw SessionError(error)
             }
             work = try await boundAgain(work)
@@ -225,18 +226,18 @@ extension SQLSession {
     }
 
     private var drafts: (any DraftFeature)? {
-        platform.sessions.features.list.lazy.compactMap { $0 as? any DraftFeature }.first
+        backend.sessions.features.list.lazy.compactMap { $0 as? any DraftFeature }.first
     }
 
     private var amender: any AmendingFeature {
-        get throws(SessionError) { try platform.sessions.features.first((any AmendingFeature).self) }
+        get throws(SessionError) { try backend.sessions.features.first((any AmendingFeature).self) }
     }
 
     /// The same work for the newest catalog. Its rows are kept if their tables come out the same.
     private func boundAgain(_ former: TransactionWork) async throws(SessionError) -> TransactionWork {
         let own: SessionSettings = settings
         defer { settings = own }
-        let (newest, version): (Catalog, Int64) = await platform.catalog()
+        let (newest, version): (Catalog, Int64) = await backend.catalog()
         var work: TransactionWork = TransactionWork()
         for (statement, then) in former.definitions {
             settings = then
@@ -269,16 +270,16 @@ extension SQLSession {
     }
 
     /// A cancel does not end the append, because nobody would know its outcome then.
-    private func append(_ work: TransactionWork, _ commit: PendingCommit?, in turn: TableTurn?)
+    private func append(_ work: TransactionWork, _ commit: PendingCommit?, in lock: TableLock?)
         async throws(SessionError) -> Frontier
     {
-        let (coordinator, writes): (Coordinator, [String: TopicRecords]) = (
-            platform.coordinator, work.topics.mapValues(\.records)
+        let (runtime, writes): (NodeRuntime, [String: TopicRecords]) = (
+            backend.runtime, work.topics.mapValues(\.records)
         )
         let appending: Task<Result<Frontier, CoordinationError>, Never> = Task { @concurrent in
             do throws(CoordinationError) {
-                if let commit { return .success(try await coordinator.complete(commit, writes)) }
-                return .success(try await coordinator.append(writes, in: turn))
+                if let commit { return .success(try await runtime.complete(commit, writes)) }
+                return .success(try await runtime.append(writes, in: lock))
             } catch { return .failure(error) }
         }
         do throws(CoordinationError) { return try await appending.value.get() } catch { throw SessionError(error) }
@@ -287,7 +288,7 @@ extension SQLSession {
     /// From now on, the cluster numbers the rows of the tables that were created or restarted. Returns a warning.
     private func handOverNumbers(of work: TransactionWork) async -> String? {
         guard !work.numbers.isEmpty else { return nil }
-        let catalog: Catalog = await platform.catalog().0
+        let catalog: Catalog = await backend.catalog().0
         for (id, numbers) in work.numbers {
             for column in catalog[id]?.columns ?? [] where numbers[column.name] != nil || work.created[id] == nil {
                 guard let identity: ColumnSchema.Identity = column.identity else { continue }
@@ -323,7 +324,7 @@ extension TransactionWork {
 
 extension Catalog {
     /// The version that recent releases have put in the place of one that is gone.
-    func heir(of gone: RelationID) -> Relation? {
+    func successor(of gone: RelationID) -> Relation? {
         let id: RelationID = releases.all.filter { $0.state == .switched }.reduce(gone) { id, release in
             release.members.first { $0.old?.id == id }?.new?.id ?? id
         }

@@ -12,7 +12,7 @@ extension SQLSession {
                 switch operation {
                 case .dropConstraint(_, let name), .index(_, let name, _): added = added.filter { $0.name != name }
                 case .drop(let ids): for gone in ids { added.subtract(catalog.rules(of: gone)) }
-                case .standBy(let gone, _): added.subtract(catalog.rules(of: gone))
+                case .setInactive(let gone, _): added.subtract(catalog.rules(of: gone))
                 default: break
                 }
             }
@@ -47,7 +47,7 @@ extension SQLSession {
         let successors: [RelationID] = rows.tables.map(catalog.serving(for:))
         for table in catalog.relations(with: .topic(topic))
         where (table.inheritance != nil || successors.contains(table.id)) && !rows.tables.contains(table.id)
-            && (table.standby == nil || coming.contains(table.id))
+            && (table.inactive == nil || coming.contains(table.id))
         {
             guard var schema: TableSchema = table.schema else { continue }
             if !table.isUncommittedVersion, let name: String = written.lazy.compactMap(schema.reusedName(of:)).first {
@@ -57,12 +57,13 @@ extension SQLSession {
                 throw error
             }
             // These rows will lie behind the records of former versions.
-            schema.lineage?.eras = []
-            var refused: Verdict.Problem?
+            schema.lineage?.schemaVersions = []
+            var refused: AppendValidation.Problem?
             do throws(CoordinationError) {
                 try rows.records.forEachPart { part in
                     refused =
-                        refused ?? Verdict(part, tables: [schema], appendTime: WallClock.microseconds).firsts.first
+                        refused
+                        ?? AppendValidation(part, tables: [schema], appendTime: WallClock.microseconds).firsts.first
                 }
             } catch { throw SessionError(error) }
             guard let refused else { continue }
@@ -73,11 +74,11 @@ extension SQLSession {
         }
     }
 
-    /// Input that takes no turn may have changed a row that the transaction has read, may break a constraint that it adds,
+    /// Input that takes no lock may have changed a row that the transaction has read, may break a constraint that it adds,
     /// or may make its rows late. So further input is held back, and these things are checked against all earlier input.
     /// `holder` is set to what holds the input back.
     func checkAgainstOtherInput(
-        _ ended: Transaction, _ catalog: Catalog, holder: inout TableTurn?
+        _ ended: Transaction, _ catalog: Catalog, holder: inout TableLock?
     ) async throws(SessionError) {
         let updated: [TableSchema] = ended.work.topics.compactMap { topic, rows in
             guard let read: Delta = rows.updated.first,
@@ -92,13 +93,13 @@ extension SQLSession {
         let constrained: [TableSchema] = ended.work.addedRules.flatMap(\.tables)
         guard !updated.isEmpty || !timed.isEmpty || !constrained.isEmpty else { return }
         // The workers catch up first, so that pushes are held back only for a moment.
-        for table in timed { try await awaitReading(of: table, upTo: ended.turn?.frontier(of: table.topic), in: ended) }
-        holder = ended.turn
+        for table in timed { try await awaitReading(of: table, upTo: ended.lock?.frontier(of: table.topic), in: ended) }
+        holder = ended.lock
         let ends: [String: Frontier] = try await holdInput(
             of: updated + timed + constrained, in: ended, onEveryNode: !constrained.isEmpty)
         for table in updated {
             guard let end: Frontier = ends[table.topic] else { continue }
-            seen = seen.merging(await platform.coordinator.lasting(end, isOneAppend: false))
+            seen = seen.merging(await backend.runtime.lasting(end, isOneAppend: false))
             try await giveWay(toPushesOf: table, in: ended)
         }
         for rule in ended.work.addedRules { try await validate(again: rule, upTo: ends, in: ended) }
@@ -108,24 +109,24 @@ extension SQLSession {
         }
     }
 
-    /// Holds back the pushes to these tables, and the commits that take no turn, until the transaction lets them go on or ends.
-    /// Returns the ends of the topics that have got records since the transaction has taken their turns.
+    /// Holds back the pushes to these tables, and the commits that take no lock, until the transaction lets them go on or ends.
+    /// Returns the ends of the topics that have got records since the transaction has taken their locks.
     ///
     /// - Parameter onEveryNode: whether it is an error that a node does not answer.
     func holdInput(
         of tables: [TableSchema], in open: Transaction, onEveryNode: Bool
     ) async throws(SessionError) -> [String: Frontier] {
-        guard let turn: TableTurn = open.turn, !tables.isEmpty else { return [:] }
-        let (pushed, isComplete) = await turn.holdPushes(to: Set(tables.map(\.topic)).sorted())
+        guard let lock: TableLock = open.lock, !tables.isEmpty else { return [:] }
+        let (pushed, isComplete) = await lock.holdPushes(to: Set(tables.map(\.topic)).sorted())
         if Task.isCancelled { throw .cancelled }
         guard isComplete || !onEveryNode else { throw Self.concurrent("a node has stopped answering") }
         var ends: [String: Frontier] = [:]
         for table in tables {
             var end: Frontier = pushed.part(of: [table.topic])
-            do throws(CoordinationError) { end = end.merging(try await platform.coordinator.end(of: table)) } catch {
+            do throws(CoordinationError) { end = end.merging(try await backend.runtime.end(of: table)) } catch {
                 throw SessionError(error)
             }
-            if turn.frontier(of: table.topic)?.covers(end) != true { ends[table.topic] = end }
+            if lock.frontier(of: table.topic)?.covers(end) != true { ends[table.topic] = end }
         }
         return ends
     }
@@ -134,9 +135,9 @@ extension SQLSession {
     package func holdWriters(of tables: [Relation]) async throws(SessionError) {
         guard let open: Transaction = transaction else { preconditionFailure("only a transaction holds locks") }
         let pushed: [TableSchema] = tables.compactMap(\.schema).filter(isPushed)
-        for table in pushed { try await takeTurn(on: table, in: open, readsRows: false) }
+        for table in pushed { try await takeLock(on: table, in: open, readsRows: false) }
         for end in try await holdInput(of: pushed, in: open, onEveryNode: true).values {
-            seen = seen.merging(await platform.coordinator.lasting(end, isOneAppend: false))
+            seen = seen.merging(await backend.runtime.lasting(end, isOneAppend: false))
         }
     }
 
@@ -150,7 +151,7 @@ extension SQLSession {
         let held: [TableSchema] = try await tablesWithOtherWriters(among: tables)
         let result: Result<Void, SessionError>
         do throws(CoordinationError) {
-            result = try await platform.coordinator.holdingInput(of: held) { () async throws(SessionError) in
+            result = try await backend.runtime.holdingInput(of: held) { () async throws(SessionError) in
                 try await body(held)
             }
         } catch { throw Task.isCancelled ? .cancelled : SessionError(error) }
@@ -159,12 +160,12 @@ extension SQLSession {
 
     private func tablesWithOtherWriters(among tables: [Relation]) async throws(SessionError) -> [TableSchema] {
         var found: [TableSchema] = []
-        for case let table? in tables.map(\.schema) where await platform.coordinator.hasOtherWriters(table) {
+        for case let table? in tables.map(\.schema) where await backend.runtime.hasOtherWriters(table) {
             found.append(table)
         }
         // Kafka may tell the driver a topic's end a little later, and a hold must cover all that was acknowledged.
         if found.contains(where: isPushed) {
-            _ = try await platform.read(
+            _ = try await backend.read(
                 [], for: nil, after: seen, needsClock: false, timeout: settings.waitLimit, watched: nil)
         }
         return found
@@ -175,14 +176,14 @@ extension SQLSession {
         guard let open: Transaction = transaction,
             open.work.topics.values.allSatisfy({ $0.updated.isEmpty && $0.earliestTime == nil })
         else { return }
-        _ = await open.turn?.holdPushes(to: [])
-        if open.work.topics.isEmpty { await open.turn?.release() }
+        _ = await open.lock?.holdPushes(to: [])
+        if open.work.topics.isEmpty { await open.lock?.release() }
     }
 
     /// Outside `BEGIN`, a statement leaves the pushed rows as they are, as if it had come first. A transaction fails.
     private func giveWay(toPushesOf table: TableSchema, in ended: Transaction) async throws(SessionError) {
         guard var rows: TransactionWork.Rows = ended.work.topics[table.topic] else { return }
-        let keys: OwnTable = OwnTable(table, isNew: false)
+        let keys: TransactionTable = TransactionTable(table, isNew: false)
         // By the slot of its key, the offset of each row that was read and is no longer there.
         var changed: [Int32: Int64] = [:]
         for read in rows.updated {

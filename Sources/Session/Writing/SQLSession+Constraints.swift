@@ -27,17 +27,17 @@ struct AddedRule {
     let name: String
     /// The tables whose rows its check reads.
     let tables: [TableSchema]
-    /// Whether the rows were checked after the transaction had taken the turns of these tables.
+    /// Whether the rows were checked after the transaction had taken the locks of these tables.
     let isValidated: Bool
 }
 
-/// Unique and foreign keys. Whoever changes either side of a foreign key has the turn of the table that refers.
+/// Unique and foreign keys. Whoever changes either side of a foreign key has the lock of the table that refers.
 extension SQLSession {
     /// Does the actions of foreign keys, which may cause more, and then checks all keys.
     func enforceKeys(after statement: RunningStatement, in open: Transaction) async throws(SessionError) {
         var removals: ArraySlice<RunningStatement.Removal> = statement.removals[...]
         while let (key, action, values) = removals.popFirst() {
-            try await takeTurn(toCheck: key.child.table, in: open)
+            try await takeLock(toCheck: key.child.table, in: open)
             let check: KeyCheck = KeyCheck(key.child, values, areRemoved: true, mayWait: action == nil)
             if action != "CASCADE", action != "SET NULL" { statement.checks.append(check) }
             guard let action, action != "RESTRICT",
@@ -128,25 +128,25 @@ extension SQLSession {
     }
 
     /// Only pushed tables are written by statements.
-    func takeTurn(toCheck table: Relation, in open: Transaction) async throws(SessionError) {
-        if let schema: TableSchema = table.schema, isPushed(schema) { try await takeTurn(on: schema, in: open) }
+    func takeLock(toCheck table: Relation, in open: Transaction) async throws(SessionError) {
+        if let schema: TableSchema = table.schema, isPushed(schema) { try await takeLock(on: schema, in: open) }
     }
 
     /// Later reads see all that is committed to the table now, although others may go on writing to it.
     private func readNewest(of table: Relation, in open: Transaction) async throws(SessionError) {
         guard let schema: TableSchema = table.schema, isPushed(schema), !isPrivate(table.id, in: open) else { return }
-        if let held: Frontier = open.turn?.frontier(of: schema.topic) {
+        if let held: Frontier = open.lock?.frontier(of: schema.topic) {
             return try await requireUnchanged(table: table.id, upTo: held)
         }
         let end: Frontier
-        do throws(CoordinationError) { end = try await platform.coordinator.end(of: schema) } catch {
+        do throws(CoordinationError) { end = try await backend.runtime.end(of: schema) } catch {
             throw SessionError(error)
         }
         try await see(table.id, upTo: end)
     }
 
     private func see(_ table: RelationID, upTo end: Frontier) async throws(SessionError) {
-        let lasting: Frontier = await platform.coordinator.lasting(end, isOneAppend: false)
+        let lasting: Frontier = await backend.runtime.lasting(end, isOneAppend: false)
         seen = seen.merging(lasting)
         try await requireUnchanged(table: table, upTo: end)
     }
@@ -164,8 +164,8 @@ extension SQLSession {
             let parent: Relation? = table.constraints?.first { $0.name == name }?.target.flatMap { catalog[$0] }
             let read: [Relation] = [parent, table].compactMap { $0 }.filter { !isPrivate($0.id, in: open) }
             for relation in read {
-                try await takeTurn(toCheck: relation, in: open)
-                try await takeTurn(ofRulesOf: relation, in: open)
+                try await takeLock(toCheck: relation, in: open)
+                try await takeLock(ofRulesOf: relation, in: open)
             }
             if !read.isEmpty {
                 open.work.addedRules.append(
@@ -179,8 +179,8 @@ extension SQLSession {
     /// A new version of a table may accept records that are dead letters now. A transaction cannot check those rows,
     /// because the version is built only after its COMMIT.
     private func refuseUncheckedLetters(in version: Relation) async throws(SessionError) {
-        guard let rule: TableRule = version.ownRules.first, let heir: Inheritance = version.inheritance,
-            let former: Relation = await platform.catalog().0[heir.from], let table: TableSchema = former.schema,
+        guard let rule: TableRule = version.ownRules.first, let successor: Inheritance = version.inheritance,
+            let former: Relation = await backend.catalog().0[successor.from], let table: TableSchema = former.schema,
             version.mayHaveOtherRows(than: former)
         else { return }
         var query = RowQuery(relation: table.topic + RelationID.deadSuffix)
@@ -188,10 +188,10 @@ extension SQLSession {
         query.condition = "message NOT LIKE '%check constraint \"%'"
         query.limit = 1
         let end: Frontier
-        do throws(CoordinationError) { end = try await platform.coordinator.end(of: table) } catch {
+        do throws(CoordinationError) { end = try await backend.runtime.end(of: table) } catch {
             throw SessionError(error)
         }
-        let reader: SQLSession = platform.sessions.open(SessionSettings().with(after: end))
+        let reader: SQLSession = backend.sessions.open(SessionSettings().with(after: end))
         guard try await reader.execute(query).rows.count > 0 else { return }
         throw SessionError(
             .statement, .activeSQLTransaction,
@@ -202,7 +202,7 @@ extension SQLSession {
     /// The constraints and indexes that the operations add to tables, also those that come with a table's new version.
     private func namesOfRules(addedBy operations: [CatalogOperation]) async -> [(table: RelationID, name: String)] {
         guard operations.deployments.isEmpty else {
-            let committed: Catalog = await platform.catalog().0
+            let committed: Catalog = await backend.catalog().0
             return operations.deployments.map(\.relation).flatMap { version -> [(table: RelationID, name: String)] in
                 guard let former: Relation = version.inheritance.flatMap({ committed[$0.from] }) else { return [] }
                 let added: Set<String> = Set(version.ownRules.map(\.name)).subtracting(former.ownRules.map(\.name))
@@ -218,11 +218,11 @@ extension SQLSession {
         }
     }
 
-    /// An UPDATE of a table without a key takes no turn of the table, because its amendment may take long. This turn keeps
+    /// An UPDATE of a table without a key takes no lock of the table, because its amendment may take long. This lock keeps
     /// it apart from a transaction that adds a constraint.
-    func takeTurn(ofRulesOf table: Relation, in open: Transaction) async throws(SessionError) {
+    func takeLock(ofRulesOf table: Relation, in open: Transaction) async throws(SessionError) {
         guard let schema: TableSchema = table.schema, schema.primaryKey.isEmpty else { return }
-        _ = try await takeTurn(ofTopic: "\(schema.topic)/rules", named: table.name, in: open)
+        _ = try await takeLock(ofTopic: "\(schema.topic)/rules", named: table.name, in: open)
     }
 
     /// Checks a new constraint at COMMIT if rows have come since it was checked. `ends` has the topics that have got some.
@@ -256,7 +256,7 @@ extension SQLSession {
     private func plan(own text: String, given: [Delta]) async throws(SessionError) -> WritePlan {
         let catalog: Catalog = await catalogForRows()
         let types: [DataType] = given.first?.columns.map(\.type) ?? []
-        let connectors: [ConnectorDescription] = platform.coordinator.connectors.descriptions
+        let connectors: [ConnectorDescription] = backend.runtime.connectors.descriptions
         return try await compile(bytes: text.utf8.count) { () throws(SQLError) in
             try SQLCompiler.bind(own: text, given: types, catalog, connectors)
         }

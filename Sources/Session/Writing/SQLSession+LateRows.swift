@@ -10,7 +10,7 @@ extension SQLSession {
     /// Waits until the workers have read the table up to `end`, so that their reports cover these records.
     func awaitReading(of table: TableSchema, upTo end: Frontier?, in ended: Transaction) async throws(SessionError) {
         guard let end, !isPrivate(table.id, in: ended) else { return }
-        _ = try await platform.read(
+        _ = try await backend.read(
             [], for: nil, after: end, needsClock: false, timeout: min(settings.waitLimit, deadline - .now), watched: nil
         )
     }
@@ -19,15 +19,15 @@ extension SQLSession {
     /// The workers must have read the topic to its end, and other input must be held back.
     func refuseLateRows(of table: TableSchema, in ended: Transaction) async throws(SessionError) {
         guard var records: TopicRecords = ended.work.topics[table.topic]?.records else { return }
-        var problem: Verdict.Problem?
+        var problem: AppendValidation.Problem?
         do throws(CoordinationError) {
             var partitions: [Origins] =
                 isPrivate(table.id, in: ended)
-                ? [] : try await platform.coordinator.origins(of: ended.work.firstVersion(of: table.id))
+                ? [] : try await backend.runtime.origins(of: ended.work.firstVersion(of: table.id))
             partitions = partitions.enumerated().map { $1.forNextRecord(of: table, in: $0) }
             // The driver may have to append the rows of a transaction that changes the catalog, and chooses for itself then.
             if ended.work.operations.isEmpty, ended.work.amendments.isEmpty, records.partition == nil {
-                records.partition = try await platform.coordinator.choosePartition(of: table.topic)
+                records.partition = try await backend.runtime.choosePartition(of: table.topic)
             }
             if let chosen: Int = records.partition, chosen < partitions.count { partitions = [partitions[chosen]] }
             for origins in partitions.isEmpty ? [Origins()] : partitions where problem == nil {
@@ -48,7 +48,7 @@ extension TransactionWork.Rows {
         guard let earliestTime else { return [] }
         let appendTime: Int64 = WallClock.microseconds + Self.safetyMargin
         let written: [TableSchema] = tables.sorted().compactMap {
-            (catalog[catalog.serving(for: $0)] ?? catalog.heir(of: $0))?.schema
+            (catalog[catalog.serving(for: $0)] ?? catalog.successor(of: $0))?.schema
         }
         return written.filter { table in
             table.lateTime != nil && earliestTime < table.timeThatIsNeverLate(at: appendTime)
@@ -60,11 +60,11 @@ extension TopicRecords {
     /// The first record that the table would refuse in a partition whose earlier records have left these `origins`.
     fileprivate func firstRefusal(
         by table: TableSchema, after origins: Origins
-    ) throws(CoordinationError) -> Verdict.Problem? {
+    ) throws(CoordinationError) -> AppendValidation.Problem? {
         let decoder = SourceDecoder(schema: table.present, partition: 0, origins: origins)
         decoder.needs = table.sourceColumns.map { _ in .nothing }
         var offset: Int64 = 0
-        var problem: Verdict.Problem?
+        var problem: AppendValidation.Problem?
         try forEachPart { part in
             // A record raises the highest event time at most to its append time, and the append is still to come.
             part.forEachBatch(from: offset, appendTime: WallClock.microseconds + 1_000_000) { raw in
@@ -74,7 +74,7 @@ extension TopicRecords {
                     case .text(let reason) = dead.columns[5].datum(at: 0)
                 else { return }
                 let record: String = WriteTarget.text([dead.columns[6]], 0)
-                problem = Verdict.Problem(record: 0, code: code, message: "\(reason): \(record)")
+                problem = AppendValidation.Problem(record: 0, code: code, message: "\(reason): \(record)")
             }
             offset += Int64(part.count)
         }

@@ -30,7 +30,7 @@ extension SQLSession {
 
     /// Waits a moment, because a statement finds the version with the new key only once queries get that.
     func awaitNewKey() async throws(SessionError) {
-        try await platform.coordinator.news(of: .catalog).wait(within: .milliseconds(100))
+        try await backend.runtime.watch(of: .catalog).wait(within: .milliseconds(100))
     }
 
     /// Whether a statement has failed only for a new key. It can be bound again, unless its transaction has written before.

@@ -54,7 +54,7 @@ extension SQLSession {
 
     package func draw(_ draw: NumberDraw) async throws(SessionError) -> Int64? {
         do throws(CoordinationError) {
-            return try await platform.coordinator.draw(draw, until: min(deadline, .now + settings.waitLimit))
+            return try await backend.runtime.draw(draw, until: min(deadline, .now + settings.waitLimit))
         } catch { throw SessionError(error) }
     }
 
@@ -83,7 +83,7 @@ extension SQLSession {
         borrow(temporary: table, for: open)
         if let own: [String: Int64] = open.work.numbers[table.id] {
             // This refuses a new table whose former records come back, since they have numbers.
-            if !target.relation.isSequence { _ = try await ownTable(table, in: open) }
+            if !target.relation.isSequence { _ = try await transactionTable(table, in: open) }
             let first: Int64 = own[name] ?? identity.start
             open.work.numbers[table.id]?[name] = Int64(clamping: Int128(first) + Int128(span))
             return first

@@ -31,7 +31,7 @@ extension SQLSession {
         } catch {
             open.work = before.work
             open.writeCount = before.writeCount
-            open.ownTables = [:]
+            open.transactionTables = [:]
             let isOfWaiting: Bool = [.deadlockDetected, .lockNotAvailable, .queryCanceled].contains(error.code)
             if isOfWaiting, results.isEmpty { throw error }
         }
@@ -43,7 +43,7 @@ extension SQLSession {
     private func generalPlan(of known: PreparedStatement, _ values: [Datum], _ open: Transaction)
         async throws(SessionError) -> WritePlan?
     {
-        guard var statement: ParsedStatement = known.statement, let kept: KeptPlan = known.plan, settings.asOf == nil,
+        guard var statement: ParsedStatement = known.statement, let kept: CachedPlan = known.plan, settings.asOf == nil,
             open.isolation == .readCommitted, open.work.catalog == nil, temporary.isEmpty
         else { return nil }
         let catalog: Catalog = await catalogForRows()
@@ -51,7 +51,7 @@ extension SQLSession {
         text = statement.text
         statement.kept = (kept, values)
         _ = try await bind(statement, catalog)
-        guard let entry: KeptPlan.Entry = kept.entry, entry.fixed.isEmpty, case .write(let plan)? = entry.bound else {
+        guard let entry: CachedPlan.Entry = kept.entry, entry.fixed.isEmpty, case .write(let plan)? = entry.bound else {
             return nil
         }
         open.hasBegunWork = true

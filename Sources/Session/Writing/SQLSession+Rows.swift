@@ -6,7 +6,7 @@ internal import SQL
 
 /// What becomes of each row of a write: its numbers, its constraints, and the row that has its key.
 extension SQLSession {
-    private typealias Mark = OwnTable.Mark
+    private typealias KeyStatus = TransactionTable.KeyStatus
 
     // MARK: INSERT
 
@@ -21,12 +21,12 @@ extension SQLSession {
             let updates: Bool = if case .update? = write.plan.conflict { true } else { false }
             let (new, old, present): ([Int32], [Int32], Delta?) = try await arbitrate(rows, updates: updates, write)
             let added: Delta = rows.gather(new)
-            if let keys: OwnTable = write.keys, added.count > 0 { try await claim(added, rules, keys, write) }
+            if let keys: TransactionTable = write.keys, added.count > 0 { try await claim(added, rules, keys, write) }
             try await add(new: added, rules, write)
             if let present { try await update(present, with: rows.gather(old), write) }
             return
         }
-        guard let keys: OwnTable = write.keys else { return try await add(new: rows, rules, write) }
+        guard let keys: TransactionTable = write.keys else { return try await add(new: rows, rules, write) }
         guard let conflict: WritePlan.Conflict = write.plan.conflict else {
             try await claim(rows, rules, keys, write)
             return try await add(new: rows, rules, write)
@@ -35,7 +35,7 @@ extension SQLSession {
         var (new, old): ([Int32], [Int32]) = ([], [])
         var met: Set<Int32> = []
         for (row, slot) in slots.enumerated() {
-            if keys.marks[Int(slot)] == Mark.absent {
+            if keys.marks[Int(slot)] == KeyStatus.absent {
                 keys.marks[Int(slot)] = write.number
                 new.append(Int32(row))
             } else if case .update = conflict {
@@ -104,31 +104,33 @@ extension SQLSession {
     }
 
     /// Notes that the rows have their keys now, unless another row has one of them.
-    private func claim(_ rows: Delta, _ rules: RowRules, _ keys: OwnTable, _ write: RunningWrite)
+    private func claim(_ rows: Delta, _ rules: RowRules, _ keys: TransactionTable, _ write: RunningWrite)
         async throws(SessionError)
     {
         for (row, slot) in try await slots(of: rows, keys, write).enumerated() {
-            guard keys.marks[Int(slot)] == Mark.absent else { throw rules.duplicate(rows, row) }
+            guard keys.marks[Int(slot)] == KeyStatus.absent else { throw rules.duplicate(rows, row) }
             keys.marks[Int(slot)] = write.number
         }
     }
 
     /// The slots of the rows' keys. None of their marks is unknown afterwards.
-    private func slots(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite) async throws(SessionError) -> [Int32] {
+    private func slots(of rows: Delta, _ keys: TransactionTable, _ write: RunningWrite) async throws(SessionError)
+        -> [Int32]
+    {
         let slots: [Int32] = keys.slots(of: rows)
         // A load into an empty table need not look for any key. A pinned epoch would not tell whether it is empty now.
         if keys.isEmptied == nil, rows.count == Delta.rowsMax || rows.byteCount >= 2 << 20, readsNewest {
             keys.isEmptied = try await !hasCommittedRows(write.target)
         }
         var unknown: [Int32] = []
-        for (row, slot) in slots.enumerated() where keys.marks[Int(slot)] == Mark.unknown {
-            keys.marks[Int(slot)] = Mark.absent
+        for (row, slot) in slots.enumerated() where keys.marks[Int(slot)] == KeyStatus.unknown {
+            keys.marks[Int(slot)] = KeyStatus.absent
             unknown.append(Int32(row))
         }
         guard keys.isEmptied != true, !unknown.isEmpty else { return slots }
         let wanted: Delta = Delta(columns: write.table.primaryKey.map { rows.columns[$0] }, count: rows.count)
         for found in try await storedRows(of: write, keys: wanted.gather(unknown).columns) {
-            for slot in keys.slots(of: found) { keys.marks[Int(slot)] = Mark.committed }
+            for slot in keys.slots(of: found) { keys.marks[Int(slot)] = KeyStatus.committed }
         }
         return slots
     }
@@ -139,25 +141,25 @@ extension SQLSession {
 
     /// The rows that have these keys now, with the table's ``TableSchema/sourceColumns``, and the places of their keys.
     func presentRows(withKeys key: [Column], _ write: RunningWrite) async throws(SessionError) -> ([Int32], Delta) {
-        guard let keys: OwnTable = write.keys else { preconditionFailure("\(write.table.name) has no key") }
+        guard let keys: TransactionTable = write.keys else { preconditionFailure("\(write.table.name) has no key") }
         let table: TableSchema = write.table
         let count: Int = key[0].count
         var wanted = Delta(columns: table.sourceColumns.map { Column(nulls: count, of: $0.type) }, count: count)
         for (column, values) in zip(table.primaryKey, key) { wanted.columns[column] = values }
         let complete: [Int32] = (0..<Int32(count)).filter { row in !key.contains { $0.isNull(Int(row)) } }
         let slots: [Int32] = try await slots(of: wanted.gather(complete), keys, write)
-        let places: [Int32] = zip(complete, slots).filter { keys.marks[Int($1)] != Mark.absent }.map(\.0)
+        let places: [Int32] = zip(complete, slots).filter { keys.marks[Int($1)] != KeyStatus.absent }.map(\.0)
         let rows: Delta = try await presentRows(of: wanted.gather(places), keys, write, width: wanted.columns.count)
         guard rows.count == places.count else { throw Self.deletedMeanwhile }
         return (places, rows)
     }
 
     /// For each of the rows, the one that has its key now, with so many of the table's ``TableSchema/sourceColumns``.
-    private func presentRows(of rows: Delta, _ keys: OwnTable, _ write: RunningWrite, width: Int)
+    private func presentRows(of rows: Delta, _ keys: TransactionTable, _ write: RunningWrite, width: Int)
         async throws(SessionError) -> Delta
     {
         let (table, slots): (TableSchema, [Int32]) = (write.table, keys.slots(of: rows))
-        let committed: Delta = rows.kept { keys.marks[Int(slots[$0])] == Mark.committed }
+        let committed: Delta = rows.kept { keys.marks[Int(slots[$0])] == KeyStatus.committed }
         var found: [Delta] =
             committed.count == 0
             ? [] : try await storedRows(of: write, keys: table.primaryKey.map { committed.columns[$0] })
@@ -189,7 +191,7 @@ extension SQLSession {
 
     /// The source's rows begin with the old ones. If it has one several times, the first counts.
     func change(_ source: Rows, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
-        guard let keys: OwnTable = write.keys else { return try await amend(source, rules, write) }
+        guard let keys: TransactionTable = write.keys else { return try await amend(source, rules, write) }
         let (table, deletes): (TableSchema, Bool) = (write.table, write.plan.verb == .delete)
         // With `newest_by`, only a deletion makes room for a row that is older.
         let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
@@ -199,8 +201,8 @@ extension SQLSession {
             let slots: [Int32] = keys.slots(of: batch)
             let old: Delta = batch.kept { row in
                 let mark: Int32 = keys.marks[Int(slots[row])]
-                guard mark != Mark.absent, mark != write.number else { return false }
-                keys.marks[Int(slots[row])] = deletes || removesFirst ? Mark.absent : write.number
+                guard mark != KeyStatus.absent, mark != write.number else { return false }
+                keys.marks[Int(slots[row])] = deletes || removesFirst ? KeyStatus.absent : write.number
                 return true
             }
             var rows: Delta =
@@ -213,12 +215,12 @@ extension SQLSession {
             if write.plan.conflict == nil { rows.columns.append(Self.places(rows.count, write)) }
             var offsets: [Int64] = rules.rewrite.readsOffset ? old.offsets(at: rules.rewrite.carried.upperBound) : []
             if !write.presentOffsets.isEmpty {
-                offsets = keys.slots(of: old).map { write.presentOffsets[$0] ?? OwnTable.firstOffset }
+                offsets = keys.slots(of: old).map { write.presentOffsets[$0] ?? TransactionTable.firstOffset }
             }
             if !offsets.isEmpty { write.note(updated: old, offsets: Column.bigints(offsets)) }
             guard removesFirst else {
                 let bases: [RunningWrite.RecordKey?] =
-                    takesBasis ? offsets.map { $0 < OwnTable.firstOffset ? .basis($0) : nil } : []
+                    takesBasis ? offsets.map { $0 < TransactionTable.firstOffset ? .basis($0) : nil } : []
                 try await add(
                     rows, deletes ? table.primaryKey : rules.rewrite.written, deletes: deletes, keys: bases, write)
                 continue
@@ -226,7 +228,7 @@ extension SQLSession {
             write.add(old, written: table.primaryKey, deletes: true)
             let formerKeys: [RunningWrite.RecordKey?] = (0..<(rules.rewrite.movesKey ? old.count : 0)).map { row in
                 let key: [UInt8] = table.key(of: old, row)
-                return key == table.key(of: rows, row) ? nil : .former(FormerKey.hash(key))
+                return key == table.key(of: rows, row) ? nil : .former(PreviousKey.hash(key))
             }
             moved.append((rows, formerKeys))
             write.returnedBytes += rows.byteCount
@@ -263,6 +265,6 @@ extension SQLSession {
             .statement, .insufficientPrivilege,
             "\(isNew ? "new" : "target") row violates row-level security policy for table \"\(write.target.relation.localName)\"",
             hint: "pg_policies shows which rows \"\(rights.user)\" may write.")
-        throw await platform.caller.refused(error, rights, write.plan.verb.rawValue.lowercased())
+        throw await backend.caller.refused(error, rights, write.plan.verb.rawValue.lowercased())
     }
 }

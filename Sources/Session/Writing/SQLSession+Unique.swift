@@ -1,7 +1,7 @@
 internal import Dataflow
 internal import SQL
 
-/// ON CONFLICT for unique keys. In its turn, a statement asks the table which rows have the values that it writes.
+/// ON CONFLICT for unique keys. Under its lock, a statement asks the table which rows have the values that it writes.
 extension SQLSession {
     /// Divides the rows of an INSERT … ON CONFLICT into new ones and, for DO UPDATE, old ones with the rows they meet.
     func arbitrate(_ rows: Delta, updates: Bool, _ write: RunningWrite) async throws(SessionError) -> (
@@ -25,7 +25,7 @@ extension SQLSession {
         }
         var (new, old): ([Int32], [Int32]) = ([], [])
         for row in 0..<rows.count {
-            var met: KeyValues.Mark = .absent
+            var met: KeyValues.KeyStatus = .absent
             for (arbiter, own) in zip(write.arbiters, slots) where own[row] >= 0 && met == .absent {
                 met = arbiter.marks[Int(own[row])]
             }

@@ -13,7 +13,7 @@ package struct CopyTarget: Sendable {
 
 /// Statements that add records to their transaction.
 extension SQLSession {
-    /// A statement of several steps takes its turns first, and keeps the rows that all its steps see.
+    /// A statement of several steps takes its locks first, and keeps the rows that all its steps see.
     func begin(statement plan: WritePlan, in open: Transaction) async throws(SessionError) -> RunningStatement {
         let statement: RunningStatement = RunningStatement(in: open)
         guard !plan.steps.isEmpty || plan.form == .alter else { return statement }
@@ -22,13 +22,13 @@ extension SQLSession {
             let target: WriteTarget = part.targets[0]
             if !target.relation.isTemporary { try refuseIfReadOnly(part.verb.rawValue, in: open) }
             if target.schema.primaryKey.isEmpty, part.verb != .insert, !isPrivate(target.schema.id, in: open) {
-                try await platform.coordinator.catchUp(beforeAmending: target.schema)
+                try await backend.runtime.catchUp(beforeAmending: target.schema)
             }
             if statement.isMerge && isPushed(target.schema) || !target.schema.primaryKey.isEmpty {
-                try await takeTurn(on: target.schema, in: open)
+                try await takeLock(on: target.schema, in: open)
             }
         }
-        var before: [RelationID: OwnRows] = [:]
+        var before: [RelationID: UncommittedRows] = [:]
         for query in plan.queries { before.merge(try await prepare(toRead: query.relations, for: query.plan)) { $1 } }
         statement.before = before
         let catalog: Catalog = await catalogForRows()
@@ -38,7 +38,7 @@ extension SQLSession {
         guard readsNewest, Set(read).count < read.count else { return statement }
         try await awaitWrites(under: read)
         do throws(CoordinationError) {
-            statement.pin = try await platform.coordinator.pin(
+            statement.pin = try await backend.runtime.pin(
                 for: read, after: settings.after.merging(seen), needsClock: false,
                 timeout: min(settings.waitLimit, deadline - .now))
         } catch { throw SessionError(error) }
@@ -128,11 +128,11 @@ extension SQLSession {
         }
         let write = try RunningWrite(plan, target, of: statement)
         if !write.checked.isEmpty || !write.arbiters.isEmpty, isPushed(target.schema) {
-            try await takeTurn(on: target.schema, in: open, readsRows: !target.uniques.isEmpty)
+            try await takeLock(on: target.schema, in: open, readsRows: !target.uniques.isEmpty)
         }
         guard !target.schema.primaryKey.isEmpty else {
             if [.update, .delete, .truncate].contains(plan.verb), !isPrivate(target.schema.id, in: open) {
-                try await platform.coordinator.catchUp(beforeAmending: target.schema)
+                try await backend.runtime.catchUp(beforeAmending: target.schema)
             }
             return write
         }
@@ -142,9 +142,9 @@ extension SQLSession {
             plan.rewrite?.query?.relations.contains {
                 $0 == target.schema.id || $0 == target.relation.inheritance?.from
             } == true
-        try await takeTurn(on: target.schema, in: open, readsRows: readsTable || !onlyAdds && plan.verb != .truncate)
-        try requireSameKey(as: target.schema, await platform.catalog().0)
-        write.keys = try await ownTable(target.schema, in: open)
+        try await takeLock(on: target.schema, in: open, readsRows: readsTable || !onlyAdds && plan.verb != .truncate)
+        try requireSameKey(as: target.schema, await backend.catalog().0)
+        write.keys = try await transactionTable(target.schema, in: open)
         try write.keys?.index(open.work.topics[target.schema.topic]?.records ?? TopicRecords())
         return write
     }
@@ -181,7 +181,7 @@ extension SQLSession {
     package func rows(of source: WritePlan.Query, given: [Delta]? = nil, in statement: RunningStatement? = nil)
         async throws(SessionError) -> Rows
     {
-        var own: [RelationID: OwnRows] = statement?.before?.filter { source.relations.contains($0.key) } ?? [:]
+        var own: [RelationID: UncommittedRows] = statement?.before?.filter { source.relations.contains($0.key) } ?? [:]
         if statement?.before == nil { own = try await prepare(toRead: source.relations, for: source.plan) }
         var relations: [RelationID] = source.relations
         var all: [RelationID: [Delta]] = statement?.given ?? [:]
@@ -191,7 +191,7 @@ extension SQLSession {
         }
         let keyless: TableSchema = TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
         for (id, rows) in all where relations.contains(id) {
-            own[id] = OwnRows(keyless, changes: rows, replacesAll: true)
+            own[id] = UncommittedRows(keyless, changes: rows, replacesAll: true)
         }
         let answer: StatementResult = try await query(
             source.plan, relations, isExplained: false, own: own, pin: statement?.pin,
@@ -218,7 +218,7 @@ extension SQLSession {
         let catalog: Catalog = await catalogForRows()
         let tables: [Relation] = plan.targets.map(\.relation) + plan.operations.deployments.map(\.relation)
         for target in plan.targets where !target.references.isEmpty {
-            try await takeTurn(on: target.schema, in: open, readsRows: false)
+            try await takeLock(on: target.schema, in: open, readsRows: false)
         }
         for sequence in tables.filter({ plan.restartsNumbers && !$0.isTemporary }).flatMap(catalog.ownedSequences)
         where Set(catalog.tables(using: sequence.id).map(\.id)).isSubset(of: tables.map(\.id)) {
@@ -233,7 +233,7 @@ extension SQLSession {
                 try await amend(truncating: write)
             } else if target.tables.allSatisfy({ $0.rules >= ReadingRules.origins }) {
                 var records: RecordSet = RecordSet()
-                records.append(key: RecordMark.key([.truncate]), value: nil)
+                records.append(key: RecordMarker.key([.truncate]), value: nil)
                 try write.take(RunningWrite.Encoded(records: records))
             } else {
                 // Its reading rules know no mark for that, so each row is deleted.

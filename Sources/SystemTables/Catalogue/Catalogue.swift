@@ -171,7 +171,7 @@ struct Catalogue: Sendable {
             return (policy.access[role: name]?.grants ?? []).filter { Right.ofRows.contains($0.right) }.compactMap {
                 grant in
                 var present: Grant = grant
-                present.object = grant.object.map { context.heirs[RelationID($0)]?.rawValue ?? $0 }
+                present.object = grant.object.map { context.successors[RelationID($0)]?.rawValue ?? $0 }
                 if context.settings.isDump, isDumpedWithoutSecurity(RelationID(grant.object ?? "")) { return nil }
                 return isOwn || context.allows(.own(RelationID(present.object ?? ""))) ? (name, present) : nil
             }
@@ -207,11 +207,11 @@ extension SystemContext {
             catalogue = Catalogue(self.apart, rights.policy)
         } else {
             do throws(CoordinationError) {
-                catalogue = Catalogue(self.apart, try await coordinator.policy())
+                catalogue = Catalogue(self.apart, try await runtime.policy())
             } catch { throw SessionError(error) }
         }
         if withSizes, catalogue.sizes.isEmpty {
-            let status: PipelineStatus = await coordinator.status()
+            let status: PipelineStatus = await runtime.status()
             catalogue.sizes = status.tables ?? [:]
             for (name, view) in status.views {
                 catalogue.sizes[name] = ViewShard.Size(rows: view.rows, bytes: view.bytes)

@@ -122,7 +122,7 @@ final class CatalogueObjects: Sendable {
         }
         self.catalog = catalog
         enums = Dictionary(catalog.relations(with: .type).map { (Int($0.enumType?.oid ?? 0), $0) }) {
-            $0.standby == nil ? $0 : $1
+            $0.inactive == nil ? $0 : $1
         }
         schemas = maker.schemas.values.sorted { $0.oid < $1.oid }
         (classes, rules, byID, byName) = (maker.classes, maker.rules, maker.byID, maker.byName)

@@ -10,7 +10,7 @@ extension SystemFunction {
     static let casts: [SystemFunction] = [
         SystemFunction(signature: signature("\(SystemSignature.catalogVersion)() int8")) {
             (context: SystemContext) async throws(SessionError) -> Body in
-            let version: Int64 = await context.coordinator.catalog().1
+            let version: Int64 = await context.runtime.catalog().1
             return { (_: [Datum]) throws(RowFailure) -> any Cell in version + 4 }
         },
         reading("\(SystemSignature.toOID)(any, text) oid") { (seen, given) throws(RowFailure) in

@@ -2,7 +2,7 @@
 ///
 /// Its creator fills it. While a ``Column`` holds it, it never changes.
 // SAFETY: only its creator writes the memory and the properties, before the buffer is shared. So threads may read it at
-// once. `KeptBuffers` hands it to the next creator only when nobody else has a reference.
+// once. `BufferPool` hands it to the next creator only when nobody else has a reference.
 package final class ColumnBuffer: Reusable, @unchecked Sendable {
     package let base: UnsafeMutableRawPointer
     /// How many bytes may be used.
@@ -20,7 +20,7 @@ package final class ColumnBuffer: Reusable, @unchecked Sendable {
     /// Has `capacity` bytes that are not initialised.
     @inline(never)
     package convenience init(capacity: Int) {
-        let kept: ColumnBuffer? = capacity <= KeptBuffers.bytesMax ? LargeBuffers.withSmall { $0.take(capacity) } : nil
+        let kept: ColumnBuffer? = capacity <= BufferPool.bytesMax ? LargeBuffers.withSmall { $0.take(capacity) } : nil
         self.init(reusing: kept ?? ColumnBuffer(allocating: capacity))
     }
 

@@ -9,7 +9,7 @@ package final class ColumnBuilder {
     private var bytes: ColumnBuffer?
     private var byteCount = 0
     /// The rows that are NULL.
-    private var nulls = KeptList<Int32>()
+    private var nulls = PooledList<Int32>()
     /// Copies of the blocks of wide numbers.
     private var wides: [ColumnBuffer] = []
 
@@ -161,7 +161,7 @@ package final class ColumnBuilder {
         count = 0
         capacity = 0
         byteCount = 0
-        nulls = KeptList()
+        nulls = PooledList()
         reserve(16)
         if type.storage == .bytes {
             bytes = ColumnBuffer(capacity: 256)

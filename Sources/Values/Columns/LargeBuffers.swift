@@ -20,9 +20,9 @@ package final class LargeBuffers {
     private var entries: [Entry] = []
 
     /// Where small buffers come from while it counts.
-    let small: KeptBuffers?
+    let small: BufferPool?
 
-    package init(small: KeptBuffers? = nil) { self.small = small }
+    package init(small: BufferPool? = nil) { self.small = small }
 
     /// The one that counts on this thread.
     static var current: LargeBuffers? {
@@ -31,7 +31,7 @@ package final class LargeBuffers {
 
     /// Gives this thread's small buffers to `body`, without counting a reference. nil if it has none.
     @inline(__always)
-    static func withSmall<Value>(_ body: (KeptBuffers) -> Value) -> Value? {
+    static func withSmall<Value>(_ body: (BufferPool) -> Value) -> Value? {
         guard let current: UnsafeMutableRawPointer = pthread_getspecific(key) else { return nil }
         // SAFETY: `counting` keeps it alive for as long as it is set.
         return Unmanaged<LargeBuffers>.fromOpaque(current)._withUnsafeGuaranteedRef { $0.small.map(body) }

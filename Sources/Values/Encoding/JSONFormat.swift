@@ -102,7 +102,7 @@ package enum JSONFormat {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// Passes what stands between the quotes of a JSON string to `put`, in pieces.
+    /// Passes what stands between the quotes of a JSON string to `put`, in chunks.
     ///
     /// - Parameter asPostgres: whether a backspace and a form feed get their short escapes.
     @inline(__always)

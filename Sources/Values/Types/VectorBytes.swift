@@ -35,7 +35,7 @@ package struct VectorBytes {
     package func squaredDistance(_ other: VectorBytes) -> Double { sum(other) { ($0 - $1) * ($0 - $1) } }
     package func taxicabDistance(_ other: VectorBytes) -> Double { sum(other) { pointwiseMax($0 - $1, $1 - $0) } }
 
-    /// The order of additions is fixed, so all processors give the same bits.
+    /// The order of additions is fixed, so all CPUs give the same bits.
     @inline(__always)
     private func sum(_ other: VectorBytes, _ term: (SIMD4<Float>, SIMD4<Float>) -> SIMD4<Float>) -> Double {
         @inline(__always) func part(_ offset: Int) -> SIMD4<Float> {

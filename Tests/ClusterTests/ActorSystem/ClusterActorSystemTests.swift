@@ -185,7 +185,7 @@ struct ClusterActorSystemTests {
         try await Self.with { client, server, remote, _, connection in
             let error = await #expect(throws: CallError.self) { try await remote.unlistedMethod() }
             #expect(error?.status == .unknownMethod)
-            // By hand: a mangled name, a name of the table on an actor of another type, no such actor, no such life.
+            // By hand: a mangled name, a name of the table on an actor of another type, no such actor, no such incarnation.
             let node = TransportFixture.node("server", 5)
             let cases: [(ClusterActorID, String, CallStatus)] = [
                 (
@@ -258,7 +258,7 @@ struct ClusterActorSystemTests {
             #expect(reasons == [.replaced(by: Incarnation(6))])
             let error = await #expect(throws: CallError.self) { try await remote.greet("dead", times: 1, tags: [:]) }
             #expect(error?.status == .stale)
-            // A watch that comes late hears it too; a later life is another actor.
+            // A watch that comes late hears it too; a later incarnation is another actor.
             for await reason in client.terminations(of: remote.id) { reasons.append(reason) }
             #expect(reasons.count == 2)
             client.removed(TransportFixture.node("other", 1))

@@ -140,7 +140,7 @@ import Testing
         #expect(membership[a.name]?.status == .alive)
     }
 
-    @Test func aPingForAnEarlierLifeIsNotAnswered() {
+    @Test func aPingForAnEarlierIncarnationIsNotAnswered() {
         var (membership, rng) = machine([a, b, c])
         let ping = { (target: NodeID) in
             Membership.Event.received(

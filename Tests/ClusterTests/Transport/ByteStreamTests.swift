@@ -128,8 +128,8 @@ struct ByteStreamTests {
                 #expect(stalled.send(frame) == .full)
 
                 // Thirty times as much passes on another stream of the same connection meanwhile.
-                let turns = Waiting<Int>()
-                let flowing = connection.openStream("/quick", receiver: Self.receiver(Waiting(), writable: turns))
+                let rounds = Waiting<Int>()
+                let flowing = connection.openStream("/quick", receiver: Self.receiver(Waiting(), writable: rounds))
                 var sent = 0
                 var waits = 0
                 while sent < 6_000 {
@@ -137,7 +137,7 @@ struct ByteStreamTests {
                         sent += 1
                     } else {
                         waits += 1
-                        _ = await turns.wait(for: waits)
+                        _ = await rounds.wait(for: waits)
                     }
                 }
                 _ = await quick.frames.wait(for: sent)

@@ -1,15 +1,15 @@
 import Cluster
 import Testing
 
-/// Frames from pieces of any size; nothing damaged passes, nothing traps.
+/// Frames from chunks of any size; nothing damaged passes, nothing traps.
 struct FrameAssemblerTests {
     private static func encode(_ frames: [[UInt8]]) -> [UInt8] {
         frames.enumerated().flatMap { FrameFormat.head(of: $0.element, number: UInt64($0.offset)) + $0.element }
     }
 
-    /// Feeds `bytes` in pieces; the frames, and the bytes given back while they came.
+    /// Feeds `bytes` in chunks; the frames, and the bytes given back while they came.
     private static func feed(
-        _ bytes: [UInt8], pieces: (inout SplitMix) -> Int, seed: UInt64, max: Int = 1 << 20, window: Int = 1000
+        _ bytes: [UInt8], chunks: (inout SplitMix) -> Int, seed: UInt64, max: Int = 1 << 20, window: Int = 1000
     ) throws(CallError) -> (frames: [ReceivedFrame], released: Int, isWithinFrame: Bool, heldMost: Int) {
         var assembler = FrameAssembler(frameBytesMax: max, windowBytes: window)
         var generator = SplitMix(seed: seed)
@@ -18,11 +18,11 @@ struct FrameAssemblerTests {
         var heldMost = 0
         var start = 0
         while start < bytes.count {
-            let piece = Array(bytes[start..<min(start + pieces(&generator), bytes.count)])
-            start += piece.count
-            let result: Result<Int, CallError> = piece.withUnsafeBytes { piece in
+            let chunk = Array(bytes[start..<min(start + chunks(&generator), bytes.count)])
+            start += chunk.count
+            let result: Result<Int, CallError> = chunk.withUnsafeBytes { chunk in
                 do throws(CallError) {
-                    return .success(try assembler.append(piece, to: &frames))
+                    return .success(try assembler.append(chunk, to: &frames))
                 } catch {
                     return .failure(error)
                 }
@@ -43,7 +43,7 @@ struct FrameAssemblerTests {
         }
         let bytes = Self.encode(frames)
         for most in [1, 3, 100, 10_000] {
-            let got = try Self.feed(bytes, pieces: { Int.random(in: 1...most, using: &$0) }, seed: seed)
+            let got = try Self.feed(bytes, chunks: { Int.random(in: 1...most, using: &$0) }, seed: seed)
             #expect(got.frames.map(\.bytes) == frames)
             #expect(!got.isWithinFrame)
             #expect(got.released + got.frames.reduce(0) { $0 + $1.credit } == bytes.count)
@@ -62,7 +62,7 @@ struct FrameAssemblerTests {
                 var damaged = bytes
                 damaged[index] ^= 1 << bit
                 do throws(CallError) {
-                    let got = try Self.feed(damaged, pieces: { _ in 17 }, seed: 1)
+                    let got = try Self.feed(damaged, chunks: { _ in 17 }, seed: 1)
                     // A length that became larger waits for bytes that do not come.
                     #expect(got.isWithinFrame && got.frames.count < frames.count, "byte \(index) bit \(bit)")
                 } catch {
@@ -71,7 +71,7 @@ struct FrameAssemblerTests {
             }
         }
         for count in 0..<bytes.count {
-            let got = try Self.feed(Array(bytes.prefix(count)), pieces: { _ in 9 }, seed: 1)
+            let got = try Self.feed(Array(bytes.prefix(count)), chunks: { _ in 9 }, seed: 1)
             #expect(got.frames.count < frames.count)
         }
     }
@@ -80,9 +80,9 @@ struct FrameAssemblerTests {
     func order() throws {
         let one = FrameFormat.head(of: [1], number: 0) + [1]
         let two = FrameFormat.head(of: [1], number: 1) + [1]
-        #expect(try Self.feed(one + two, pieces: { _ in 5 }, seed: 1).frames.count == 2)
+        #expect(try Self.feed(one + two, chunks: { _ in 5 }, seed: 1).frames.count == 2)
         for bytes in [one + one, two, two + one] {
-            let error = #expect(throws: CallError.self) { try Self.feed(bytes, pieces: { _ in 5 }, seed: 1) }
+            let error = #expect(throws: CallError.self) { try Self.feed(bytes, chunks: { _ in 5 }, seed: 1) }
             #expect(error?.status == .corrupt)
         }
     }
@@ -91,7 +91,7 @@ struct FrameAssemblerTests {
     func limit() throws {
         let bytes = Array(FrameFormat.head(of: [UInt8](repeating: 0, count: 101), number: 0))
         let error = #expect(throws: CallError.self) {
-            try Self.feed(bytes, pieces: { _ in 12 }, seed: 1, max: 100)
+            try Self.feed(bytes, chunks: { _ in 12 }, seed: 1, max: 100)
         }
         #expect(error?.status == .tooLarge)
     }

@@ -1,7 +1,7 @@
 import Cluster
 import Testing
 
-/// Two sessions joined by memory: what one outputs the other reads, in pieces of a chosen size.
+/// Two sessions joined by memory: what one outputs the other reads, in chunks of a chosen size.
 private struct Wire: ~Copyable {
     var client: HTTP2Session
     var server: HTTP2Session
@@ -20,34 +20,34 @@ private struct Wire: ~Copyable {
     }
 
     /// Moves bytes both ways until nothing moves.
-    mutating func pump(pieces: Int = 4096, now: Int64 = 0) throws {
+    mutating func pump(chunks: Int = 4096, now: Int64 = 0) throws {
         var isMoving = true
         while isMoving {
             isMoving = false
             while let bytes = try client.withOutput({ Array($0) }) {
                 isMoving = true
-                try deliver(bytes, pieces: pieces, now: now, toServer: true)
+                try deliver(bytes, chunks: chunks, now: now, toServer: true)
             }
             while let bytes = try server.withOutput({ Array($0) }) {
                 isMoving = true
-                try deliver(bytes, pieces: pieces, now: now, toServer: false)
+                try deliver(bytes, chunks: chunks, now: now, toServer: false)
             }
             note(server.takeEvents(), atServer: true)
             note(client.takeEvents(), atServer: false)
         }
     }
 
-    private mutating func deliver(_ bytes: [UInt8], pieces: Int, now: Int64, toServer: Bool) throws {
+    private mutating func deliver(_ bytes: [UInt8], chunks: Int, now: Int64, toServer: Bool) throws {
         var start = 0
         while start < bytes.count {
-            let piece = Array(bytes[start..<min(start + pieces, bytes.count)])
-            start += piece.count
-            try piece.withUnsafeBytes { piece in
+            let chunk = Array(bytes[start..<min(start + chunks, bytes.count)])
+            start += chunk.count
+            try chunk.withUnsafeBytes { chunk in
                 var events: [HTTP2Event] = []
                 if toServer {
-                    try server.receive(piece, now: now, into: &events)
+                    try server.receive(chunk, now: now, into: &events)
                 } else {
-                    try client.receive(piece, now: now, into: &events)
+                    try client.receive(chunk, now: now, into: &events)
                 }
                 note(events, atServer: toServer)
             }
@@ -93,19 +93,19 @@ private let answerHead = [HTTP2Header(":status", "200")]
 @Suite
 struct HTTP2SessionTests {
     @Test("a request and its answer, in pieces of any size", arguments: [1, 7, 4096])
-    func call(pieces: Int) throws {
+    func call(chunks: Int) throws {
         var wire = Wire()
         let stream = try wire.client.submitRequest(head("/a"), endOfStream: false)
         wire.client.enqueue(Array("question".utf8), on: stream)
         wire.client.end(stream)
-        try wire.pump(pieces: pieces)
+        try wire.pump(chunks: chunks)
         #expect(wire.serverLog == ["headers 1 /a", "end 1"])
         #expect(wire.serverBodies[1] == Array("question".utf8))
         wire.server.submitResponse(answerHead, on: 1, endOfStream: false)
         wire.server.enqueue(Array("ans".utf8), on: 1)
         wire.server.enqueue(Array("wer".utf8), on: 1)
         wire.server.end(1)
-        try wire.pump(pieces: pieces)
+        try wire.pump(chunks: chunks)
         #expect(wire.clientBodies[1] == Array("answer".utf8))
         #expect(wire.clientLog == ["headers 1 200", "end 1", "closed 1 0"])
         #expect(wire.serverLog.last == "closed 1 0")

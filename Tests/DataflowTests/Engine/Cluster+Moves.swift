@@ -53,7 +53,7 @@ extension Cluster {
                 file.blocks.append(Self.copy($0))
             }
         }
-        let before = outlets.map { (views: $0.views, errors: $0.errors) }
+        let before = rowOutputs.map { (views: $0.views, errors: $0.errors) }
         moves?.running = snapshots
         let undos = (moves?.undos.suffix(1) ?? []) + [workers.map { StateUndo($0.stateTables, of: $0) }]
         moves?.undos = Array(undos)
@@ -108,15 +108,15 @@ extension Cluster {
         var left = zip(workers, moves.undos.last ?? []).filter { _ in rng.chance(70) }[...]
         moves.undos = []
         workers = (0..<count).map { Worker(index: $0, workerCount: count) }
-        outlets = workers.map { _ in Outlets() }
+        rowOutputs = workers.map { _ in RowOutputs() }
         // What had come out by then.
         for (views, errors) in before {
-            outlets[0].views.merge(views) { $0 + $1 }
-            outlets[0].errors += errors
+            rowOutputs[0].views.merge(views) { $0 + $1 }
+            rowOutputs[0].errors += errors
         }
         do {
             for (index, worker) in workers.enumerated() {
-                try worker.install(nodes, spread: moves.spread, outlets: outlets[index])
+                try worker.install(nodes, spread: moves.spread, rowOutputs: rowOutputs[index])
                 let heritage = left.popFirst().map { (names: worker.inherit($0, $1), undo: $1) }
                 moves.inherited += heritage?.names.count ?? 0
                 try worker.restore(clock: moves.clock) { tables in

@@ -6,7 +6,7 @@ import Dataflow
 final class Cluster {
     var workers: [Worker]
     var rng: EngineRandom
-    var outlets: [Outlets]
+    var rowOutputs: [RowOutputs]
     private(set) var nodes: [GraphNode] = []
     var moves: Moves?
     /// The percentage of batches that get weights though all are 1.
@@ -23,30 +23,30 @@ final class Cluster {
     private(set) var barriers: Set<Int> = []
 
     /// What one worker put out.
-    final class Outlets: OutletProvider {
+    final class RowOutputs: OutputProvider {
         var views: [String: [Delta]] = [:]
         var errors: [Delta] = []
 
-        final class Collector: Outlet {
+        final class Collector: RowOutput {
             private let take: (Delta) -> Void
             init(_ take: @escaping (Delta) -> Void) { self.take = take }
             func consume(_ delta: Delta) { take(delta) }
         }
 
-        func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
+        func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput {
             Collector { [unowned self] in views[view.id.rawValue, default: []].append($0) }
         }
-        func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet {
+        func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput {
             Collector { [unowned self] in views[sink.id.rawValue, default: []].append($0) }
         }
-        func errorOutlet(owner: RelationID) -> any Outlet { Collector { [unowned self] in errors.append($0) } }
+        func errorOutput(owner: RelationID) -> any RowOutput { Collector { [unowned self] in errors.append($0) } }
     }
 
     init(workers: Int, seed: UInt64, moves: Bool = false) {
         if moves { self.moves = Moves() }
         rng = EngineRandom(seed: seed)
         self.workers = (0..<workers).map { Worker(index: $0, workerCount: workers) }
-        outlets = (0..<workers).map { _ in Outlets() }
+        rowOutputs = (0..<workers).map { _ in RowOutputs() }
     }
 
     func install(_ nodes: [GraphNode], orderedBy: [OperatorID: [Int]] = [:]) throws {
@@ -55,7 +55,7 @@ final class Cluster {
         for node in nodes {
             if case .source = node.kind { sourceTypes[node.id] = node.types }
         }
-        for (worker, outlets) in zip(workers, outlets) { try worker.install(nodes, outlets: outlets) }
+        for (worker, rowOutputs) in zip(workers, rowOutputs) { try worker.install(nodes, rowOutputs: rowOutputs) }
     }
 
     /// Runs one epoch over weighted rows per source; `seed` feeds rows of an output into new consumers first, on each worker.
@@ -94,7 +94,7 @@ final class Cluster {
                 }
             }
         }
-        marks = outlets.map { $0.views.mapValues(\.count) }
+        marks = rowOutputs.map { $0.views.mapValues(\.count) }
         let changed = Set(pending.joined().map(\.0))
         for worker in workers {
             worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed, hasStages: hasStages)
@@ -131,23 +131,24 @@ final class Cluster {
     }
 
     /// What a view has got on one worker so far.
-    func deltas(_ view: String, worker: Int) -> [Delta] { outlets[worker].views[view] ?? [] }
+    func deltas(_ view: String, worker: Int) -> [Delta] { rowOutputs[worker].views[view] ?? [] }
 
     /// All rows that a view or sink has got so far.
     func rows(_ view: String) -> Bag {
         var bag = Bag()
-        for outlets in outlets { bag.add(outlets.views[view] ?? []) }
+        for rowOutputs in rowOutputs { bag.add(rowOutputs.views[view] ?? []) }
         return bag
     }
 
     /// The batches that a view has got in the last epoch.
     func lastBatches(_ view: String) -> [Delta] {
-        zip(outlets, marks).flatMap { outlets, marks in (outlets.views[view] ?? []).dropFirst(marks[view] ?? 0) }
+        zip(rowOutputs, marks).flatMap { rowOutputs, marks in (rowOutputs.views[view] ?? []).dropFirst(marks[view] ?? 0)
+        }
     }
 
     var errors: Bag {
         var bag = Bag()
-        for outlets in outlets { bag.add(outlets.errors) }
+        for rowOutputs in rowOutputs { bag.add(rowOutputs.errors) }
         return bag
     }
 

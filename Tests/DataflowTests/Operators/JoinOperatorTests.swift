@@ -138,13 +138,13 @@ import Testing
 }
 
 @Suite struct WideOutputTests {
-    @Test func copiesOfALongValueComeInPieces() throws {
+    @Test func copiesOfALongValueComeInChunks() throws {
         let cluster = Cluster(workers: 1, seed: 1)
         let spec = OperatorKind.Join(leftKeys: [0], rightKeys: [0])
         try cluster.install(JoinOperatorTests.graph(spec, [.bigint, .bigint], [.bigint, .text]))
         cluster.run([JoinOperatorTests.left: (0..<200).map { ([.bigint(1), .bigint($0)], 1) }])
         cluster.run([JoinOperatorTests.right: [([.bigint(1), .text(String(repeating: "x", count: 100_000))], 1)]])
-        let batches = cluster.outlets[0].views["v"] ?? []
+        let batches = cluster.rowOutputs[0].views["v"] ?? []
         #expect(batches.reduce(0) { $0 + $1.count } == 200 && batches.allSatisfy { $0.byteCount < 3_000_000 })
     }
 }

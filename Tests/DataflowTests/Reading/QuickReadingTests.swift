@@ -107,12 +107,12 @@ import Testing
     /// Fields come back as they were, whatever delimits and quotes them.
     @Test func fieldsKeepTheirTexts() throws {
         var rng = EngineRandom(seed: 1)
-        let pieces = ["a", "ä", ",", ";", "|", "\"", "'", "\n", " ", String(repeating: "long", count: 15)]
+        let chunks = ["a", "ä", ",", ";", "|", "\"", "'", "\n", " ", String(repeating: "long", count: 15)]
         for _ in 0..<300 {
             let (delimiter, quote) = (rng.pick([",", ";", "|"]), rng.pick(["\"", "'"]))
             let columns = (0..<2 + rng.below(5)).map { ColumnSchema(name: "c\($0)", type: .text) }
             let rows = (0..<5).map { _ in
-                columns.map { _ in "x" + (0..<rng.below(4)).map { _ in rng.pick(pieces) }.joined() }
+                columns.map { _ in "x" + (0..<rng.below(4)).map { _ in rng.pick(chunks) }.joined() }
             }
             let text = rows.map { row in
                 row.map { field in

@@ -103,14 +103,14 @@ struct RandomRecords {
         return number(whole: rng.pick([2, 10, 22]), fraction: rng.pick([0, 3, 22])) + exponent
     }
 
-    private mutating func text(_ pieces: Int) -> String {
+    private mutating func text(_ chunks: Int) -> String {
         let usual = [
             "a", "Zz", " ", "ä", "€", "😀", "\\\"", "\\n", "\\/", "\\u00e9", "\\u20AC", "\\ud83d\\ude00", ",", "}",
         ]
         let rare = [
             "\\u0000", "\\ud83d", "\\ude00", "\\x", "\\u12", "\u{7F}", "\u{1}", "https://example.org/a/long/way",
         ]
-        return "\"" + (0..<rng.below(pieces + 1)).map { _ in rng.pick(rng.chance(odd) ? rare : usual) }.joined() + "\""
+        return "\"" + (0..<rng.below(chunks + 1)).map { _ in rng.pick(rng.chance(odd) ? rare : usual) }.joined() + "\""
     }
 
     private mutating func date() -> String {

@@ -79,15 +79,15 @@ struct TextTable {
         let reader = schema.logForm.reader(input)
         var (builder, lengths): (RecordBuilder, [Int32]) = (RecordBuilder(input), [])
         var (position, toSkip) = (0, layout.skipped)
-        while let piece = reader.next(in: text, from: position, isLast: true) {
-            position = piece.end
-            guard !piece.record.isEmpty else { continue }
+        while let chunk = reader.next(in: text, from: position, isLast: true) {
+            position = chunk.end
+            guard !chunk.record.isEmpty else { continue }
             guard toSkip == 0 else {
                 toSkip -= 1
                 continue
             }
             let before = builder.bytes.count
-            let outcome = reader.read(piece.record, key: nil, into: &builder)
+            let outcome = reader.read(chunk.record, key: nil, into: &builder)
             let length = Int32(builder.bytes.count - before)
             lengths += outcome == .value ? [-1, length] : [length, -1]
         }

@@ -57,7 +57,7 @@ import Testing
         ) {}
         var (found, expected) = (Bag(), Bag())
         found.add(table.rows(asOf: 1))
-        if !isInherited { expected.add(cluster.outlets[0].views["v", default: []]) }
+        if !isInherited { expected.add(cluster.rowOutputs[0].views["v", default: []]) }
         #expect(found == expected && table.rowCount == (isInherited ? 0 : 100))
     }
 
@@ -73,7 +73,7 @@ import Testing
         ) {}
         var (found, expected) = (Bag(), Bag())
         found.add(table.rows(asOf: 1))
-        expected.add(cluster.outlets[0].views["v", default: []])
+        expected.add(cluster.rowOutputs[0].views["v", default: []])
         #expect(found == expected && table.rowCount == 200)
     }
 

@@ -192,8 +192,8 @@ import Testing
         }
         let owners = (0..<VNode.count).map { Int32($0 % 2) }
         let former = Worker(index: 0, workerCount: 1)
-        let heirs = (0..<2).map { Worker(index: $0, workerCount: 2, owners: owners) }
-        for worker in heirs + [former] { try worker.install(nodes, outlets: Cluster.Outlets()) }
+        let successors = (0..<2).map { Worker(index: $0, workerCount: 2, owners: owners) }
+        for worker in successors + [former] { try worker.install(nodes, rowOutputs: Cluster.RowOutputs()) }
         let files = ["old", "new"].map { text in
             let rows = (0..<200).map { [Datum.bigint($0), .text("\(text) \($0)")] }
             former.beginEpoch(watermarks: [:])
@@ -202,13 +202,13 @@ import Testing
             return Self.write(former.stateTables)
         }
         var (found, expected) = (Bag(), Bag())
-        for heir in heirs {
-            let loader = StateLoader(heir.stateTables, worker: heir.index, workerCount: 2, owners: owners)
+        for successor in successors {
+            let loader = StateLoader(successor.stateTables, worker: successor.index, workerCount: 2, owners: owners)
             loader.begin(former: 0, owners: owners.map { _ in 0 })
             for block in files[1] { try loader.take(block) }
             loader.beginFile()
             for block in files[0] { try loader.take(block) }
-            found.add(Self.write(heir.stateTables).filter { $0.kind == .rows }.map(\.rows))
+            found.add(Self.write(successor.stateTables).filter { $0.kind == .rows }.map(\.rows))
         }
         expected.add(files[1].map(\.rows))
         #expect(found == expected && Self.count(files[1], .rows) == 200)
@@ -304,14 +304,14 @@ import Testing
 
     /// By keys, the way back would need a copy of all rows, and be given up.
     @Test(arguments: [false, true]) func aGrowingJoinGoesBackUnlessItHasLostRows(_ losesRows: Bool) throws {
-        let (cluster, heir) = (try Self.join(.inner), try Self.join(.inner))
+        let (cluster, successor) = (try Self.join(.inner), try Self.join(.inner))
         Self.run(cluster, 0..<40_000)
         let undo = StateUndo(cluster.workers[0].stateTables, of: cluster.workers[0])
         Self.run(cluster, 40_000..<40_100)
         if losesRows { Self.run(cluster, 0..<1, weight: -1) }
         undo.end()
-        #expect(heir.workers[0].inherit(cluster.workers[0], undo).isEmpty == losesRows)
-        #expect(Self.count(Self.write(heir.workers[0].stateTables), .added) == (losesRows ? 0 : 40_000))
+        #expect(successor.workers[0].inherit(cluster.workers[0], undo).isEmpty == losesRows)
+        #expect(Self.count(Self.write(successor.workers[0].stateTables), .added) == (losesRows ? 0 : 40_000))
     }
 
     /// The bug: one row of a key expires while a snapshot is written, and the snapshot lacks the key's other rows.

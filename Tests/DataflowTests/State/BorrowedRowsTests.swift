@@ -8,14 +8,14 @@ import Testing
         let narrow: [DataType] = [.bigint] + metadata
         let wide: [DataType] = [.bigint] + narrow
         let worker = Worker(index: 0, workerCount: 1)
-        let outlets = Cluster.Outlets()
+        let rowOutputs = Cluster.RowOutputs()
         try worker.install(
             [
                 WorkerTests.node(1, .source(table: "former"), [], narrow, "former"),
                 WorkerTests.node(2, .upsert(key: [0]), [1], narrow, "former"),
                 WorkerTests.node(3, .source(table: "next"), [], wide, "next"),
                 WorkerTests.node(4, .upsert(key: [0]), [3], wide, "next"),
-            ], outlets: outlets)
+            ], rowOutputs: rowOutputs)
         let lender: TableRows = try #require(worker.rows(ofUpsert: OperatorID(2)))
         let own: TableRows = try #require(worker.rows(ofUpsert: OperatorID(4)))
         for rows in [lender, own] { rows.epochOfChange = { 1 } }
@@ -37,7 +37,7 @@ import Testing
         values.insert(.literal(.bigint(3), type: .bigint), at: 1)
         let borrowed = BorrowedRows(own, from: lender, as: try #require(ColumnOrigins(values)))
         func sizes(in rows: any ShardRows, _ slots: Range<Int32>) -> [Datum] {
-            rows.rows(asOf: 1, slots: slots, needed: nil, sieve: RowSieve()).flatMap { part in
+            rows.rows(asOf: 1, slots: slots, needed: nil, prefilter: RowPrefilter()).flatMap { part in
                 (0..<part.count).map { part.columns[1].datum(at: $0) }
             }
         }

@@ -13,6 +13,6 @@ import Testing
         (#"{"_deleted":true} x"#, false), (#"{"_deleted":true,"id":tru}"#, false), (#"{"id":1}"#, false), ("", false),
     ])
     func isSet(_ line: String, _ expected: Bool) {
-        #expect(Array(line.utf8).withUnsafeBytes { TombstoneMark.isSet(in: $0) } == expected, "\(line)")
+        #expect(Array(line.utf8).withUnsafeBytes { TombstoneMarker.isSet(in: $0) } == expected, "\(line)")
     }
 }

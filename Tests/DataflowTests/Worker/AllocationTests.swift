@@ -13,7 +13,7 @@ import Testing
     /// People with an id, a team, a score, a name, tags and settings.
     private static let types: [DataType] = [.bigint, .bigint, .bigint, .text, .array(of: .text), .jsonb]
 
-    private final class View: Outlet, OutletProvider {
+    private final class View: RowOutput, OutputProvider {
         var table: ViewTable?
         var epoch: Int64 = 0
         var changes = 0
@@ -23,13 +23,13 @@ import Testing
             table?.apply(delta, epoch: epoch)
         }
 
-        func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet {
+        func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput {
             table = ViewTable(types: types, key: view.key)
             return self
         }
 
-        func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { BlackholeOutlet() }
-        func errorOutlet(owner: RelationID) -> any Outlet { BlackholeOutlet() }
+        func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput { BlackholeOutput() }
+        func errorOutput(owner: RelationID) -> any RowOutput { BlackholeOutput() }
     }
 
     /// Node 3 has the table's rows, and node 4 the same by team.
@@ -167,7 +167,7 @@ import Testing
     func aChangedRowAllocatesNothing(_ shape: Shape, afterSnapshot: Bool) throws {
         let workers = (0..<2).map { Worker(index: $0, workerCount: 2) }
         let views = [View(), View()]
-        for (worker, view) in zip(workers, views) { try worker.install(Self.graph(shape), outlets: view) }
+        for (worker, view) in zip(workers, views) { try worker.install(Self.graph(shape), rowOutputs: view) }
         var blocks: [Int] = []
         for epoch: Int64 in 1...600 {
             for view in views {

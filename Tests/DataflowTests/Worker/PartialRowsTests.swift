@@ -57,8 +57,8 @@ import Testing
             let records = (0..<30).map { _ in random.record(schema) }
             let whole = SourceDecoder(schema: schema, partition: 0).decode(records).rows
             let results = try [false, true].map { isPartial in
-                let (worker, outlets) = (Worker(index: 0, workerCount: 1), Cluster.Outlets())
-                try worker.install(nodes, outlets: outlets)
+                let (worker, rowOutputs) = (Worker(index: 0, workerCount: 1), Cluster.RowOutputs())
+                try worker.install(nodes, rowOutputs: rowOutputs)
                 let decoder = SourceDecoder(schema: schema, partition: 0)
                 worker.beginEpoch(watermarks: [:])
                 if isPartial {
@@ -70,8 +70,8 @@ import Testing
                     worker.push(whole, source: OperatorID(1))
                 }
                 worker.finishSources()
-                let failed = outlets.errors.flatMap(\.rawRows).map { "\($0)" }.sorted()
-                return (rows: (outlets.views["v"] ?? []).flatMap(\.rawRows), errors: failed)
+                let failed = rowOutputs.errors.flatMap(\.rawRows).map { "\($0)" }.sorted()
+                return (rows: (rowOutputs.views["v"] ?? []).flatMap(\.rawRows), errors: failed)
             }
             #expect(results[0] == results[1], "seed \(seed)")
             rows += results[0].rows.count

@@ -116,7 +116,7 @@ import Testing
             worker.finishSources()
             worker.receive(.barrier(0, next: ExchangeMessage.lastStage))
         }
-        let all: [Delta] = cluster.outlets[0].views["v"] ?? []
+        let all: [Delta] = cluster.rowOutputs[0].views["v"] ?? []
         return all.dropFirst(weights.count).map { (0..<$0.count).map($0.weight) }
     }
 

@@ -66,7 +66,7 @@ import Testing
     func stateOfNoRowsIsSmall(_ index: Int) throws {
         let (name, kind, output) = Self.cases[index]
         let worker = Worker(index: 0, workerCount: 1)
-        let outlets = Cluster.Outlets()
+        let rowOutputs = Cluster.RowOutputs()
         var inputs = [OperatorID(1)]
         if case .join = kind { inputs.append(OperatorID(1)) }
         try worker.install(
@@ -76,7 +76,7 @@ import Testing
                 GraphNode(
                     id: OperatorID(3), kind: .view(.init(id: "v", key: [])), inputs: [OperatorID(2)], types: output,
                     owner: "v"),
-            ], outlets: outlets)
+            ], rowOutputs: rowOutputs)
         func state() -> Int { worker.statistics().reduce(0) { $0 + $1.stateBytes } }
         func run(_ batches: [Delta], clock: Int64) {
             worker.beginEpoch(watermarks: [:], clock: clock)
@@ -86,7 +86,7 @@ import Testing
         }
         func rows() -> Bag {
             var bag = Bag()
-            bag.add(outlets.views["v"] ?? [])
+            bag.add(rowOutputs.views["v"] ?? [])
             return bag
         }
         run([], clock: 1)

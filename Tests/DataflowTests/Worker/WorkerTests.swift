@@ -211,7 +211,7 @@ import Testing
         for _ in 1...3 {
             main.run([Self.source.id: changes.epoch(40)])
             #expect(main.rows("v") == changes.current)
-            // The outlets came along.
+            // The outputs came along.
             #expect(aside.rows("sums") == AggregateReference.rows(sum, changes.current))
         }
         #expect(aside.workers.allSatisfy { $0.statistics().map(\.id.rawValue) == [1] })

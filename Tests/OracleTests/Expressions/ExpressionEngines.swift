@@ -254,14 +254,14 @@ enum ExpressionDifferences {
 }
 
 /// What a query of an id and a value gives for each row, where ``QueryRunner`` stops at the first error.
-private final class RowOutcomes: OutletProvider {
+private final class RowOutcomes: OutputProvider {
     private(set) var values: [Int: String] = [:]
     private(set) var errors: [Int: (code: String, message: String)] = [:]
     private(set) var errorCount = 0
     /// The id of the row that is being processed; of a batch, nil.
     private var current: Int?
 
-    private final class Rows: Outlet {
+    private final class Rows: RowOutput {
         unowned let owner: RowOutcomes
 
         init(_ owner: RowOutcomes) { self.owner = owner }
@@ -276,7 +276,7 @@ private final class RowOutcomes: OutletProvider {
         }
     }
 
-    private final class Errors: Outlet {
+    private final class Errors: RowOutput {
         unowned let owner: RowOutcomes
 
         init(_ owner: RowOutcomes) { self.owner = owner }
@@ -290,11 +290,11 @@ private final class RowOutcomes: OutletProvider {
         }
     }
 
-    func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { Rows(self) }
+    func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput { Rows(self) }
 
-    func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { Rows(self) }
+    func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput { Rows(self) }
 
-    func errorOutlet(owner: RelationID) -> any Outlet { Errors(self) }
+    func errorOutput(owner: RelationID) -> any RowOutput { Errors(self) }
 
     /// Each row as a batch of its own.
     static func rows(_ delta: Delta) -> [Delta] {
@@ -303,17 +303,18 @@ private final class RowOutcomes: OutletProvider {
         }
     }
 
-    /// Outlets must live as long as the worker, which this keeps.
+    /// Outputs must live as long as the worker, which this keeps.
     static func run(_ plan: QueryPlan, _ batches: [Delta]) throws -> RowOutcomes {
         let outcomes = RowOutcomes()
         let types = plan.graph.nodes.first { $0.id == plan.output }?.types ?? []
         var graph = plan.graph.nodes
-        let outlet = OperatorID((graph.map(\.id.rawValue).max() ?? 0) + 1)
+        let rowOutput = OperatorID((graph.map(\.id.rawValue).max() ?? 0) + 1)
         graph.append(
-            GraphNode(id: outlet, kind: .view(.init(id: "", key: [])), inputs: [plan.output], types: types, owner: "")
+            GraphNode(
+                id: rowOutput, kind: .view(.init(id: "", key: [])), inputs: [plan.output], types: types, owner: "")
         )
         let worker = Worker(index: 0, workerCount: 1)
-        try worker.install(graph, outlets: outcomes)
+        try worker.install(graph, rowOutputs: outcomes)
         worker.beginEpoch(watermarks: [:])
         for delta in batches {
             if delta.count == 1, case .bigint(let id) = delta.columns[0].datum(at: 0) { outcomes.current = Int(id) }

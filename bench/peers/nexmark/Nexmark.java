@@ -30,7 +30,7 @@ import org.apache.flink.table.factories.DynamicTableSourceFactory;
 import org.apache.flink.table.functions.LookupFunction;
 import org.apache.flink.types.RowKind;
 
-/** Flink's connector "nexmark": the tables person, auction, bid and side, and a sink with the checksum of BlackholeOutlet.swift. */
+/** Flink's connector "nexmark": the tables person, auction, bid and side, and a sink with the checksum of BlackholeOutput.swift. */
 public class Nexmark implements DynamicTableSourceFactory, DynamicTableSinkFactory {
     static { System.loadLibrary("hash"); }
 

@@ -10,7 +10,7 @@ package enum SourceQuestion: Hashable, Sendable, Codable {
 
 package enum SourceAnswer: Hashable, Sendable, Codable {
     case frontier(Frontier)
-    case mark(SourceMark)
+    case mark(SourceOffsets)
     case obstacle(SourceObstacle)
 }
 

@@ -2,7 +2,7 @@ package import Dataflow
 
 /// A connector whose sources tell how far they have read, so that a query can wait for a write to the other side.
 ///
-/// A task calls ``SourceProgress/open(topics:finder:)`` at its start, and then tells each ``SourceMark`` that it reaches.
+/// A task calls ``SourceProgress/open(topics:finder:)`` at its start, and then tells each ``SourceOffsets`` that it reaches.
 package protocol PositionedConnector: ConnectorKind {
     /// This does no I/O.
     func positioning(of table: TableSchema) -> Positioning
@@ -10,13 +10,13 @@ package protocol PositionedConnector: ConnectorKind {
 
 /// Which positions a table's source understands.
 package struct Positioning: Sendable {
-    package let form: OutsidePosition.Form
+    package let form: ExternalPosition.Form
     /// The positions of two sources are comparable if both have the same address here.
     package let server: String
     /// A polled table does not follow the server's log. Any position makes a reader wait for the next poll.
     package let isPolled: Bool
 
-    package init(_ form: OutsidePosition.Form, server: String, isPolled: Bool = false) {
+    package init(_ form: ExternalPosition.Form, server: String, isPolled: Bool = false) {
         self.form = form
         self.server = server
         self.isPolled = isPolled
@@ -29,7 +29,7 @@ package protocol PositionedTopic: ExpiringTopic {
 }
 
 /// How far a task has read: the log has every change before these offsets.
-package struct SourceMark: Hashable, Sendable, Codable {
+package struct SourceOffsets: Hashable, Sendable, Codable {
     /// The next offset of each split. A database has one split, and a topic in Kafka has one for each partition.
     package var offsets: [UInt64]
     /// For MySQL and MariaDB: the last transaction of each origin. nil if the server's log has no GTIDs.
@@ -63,7 +63,7 @@ extension EndFinder {
 
 /// Where the other side's log ends. Every commit that was confirmed before the question lies before it.
 package struct SourceEnd: Sendable {
-    /// As in ``SourceMark/offsets``.
+    /// As in ``SourceOffsets/offsets``.
     package var offsets: [UInt64]
     /// The transactions before the end.
     package var gtids: GTIDSet?
@@ -74,7 +74,7 @@ package struct SourceEnd: Sendable {
 
     package init(offsets: [UInt64]) { self.offsets = offsets }
 
-    func has(_ position: OutsidePosition) -> Bool {
+    func has(_ position: ExternalPosition) -> Bool {
         if case .gtids(let wanted) = position { return gtids?.contains(wanted) == true }
         return position.place.map { offsets.indices.contains($0.split) && $0.offset <= offsets[$0.split] } == true
     }
@@ -82,11 +82,11 @@ package struct SourceEnd: Sendable {
 
 /// The writes that a reader waits for at one source.
 package struct SourceGoal: Hashable, Sendable, Codable {
-    package var positions: [OutsidePosition]
+    package var positions: [ExternalPosition]
     /// Whether the reader also waits for all that the other side has committed by now.
     package var includesEnd: Bool
 
-    package init(positions: [OutsidePosition], includesEnd: Bool) {
+    package init(positions: [ExternalPosition], includesEnd: Bool) {
         self.positions = positions
         self.includesEnd = includesEnd
     }

@@ -8,13 +8,13 @@ final class SharedQuestion<Answer: Sendable>: Sendable {
         var begun: Int = 0
         var isAsking: Bool = false
         var last: (number: Int, result: Result<Answer, ConnectorError>)?
-        var waiters: [Doorbell] = []
+        var waiters: [AsyncSignal] = []
     }
 
     private enum Role {
         case taker(Result<Answer, ConnectorError>)
-        case asker(number: Int)
-        case waiter(Doorbell)
+        case caller(number: Int)
+        case waiter(AsyncSignal)
     }
 
     private let state = Mutex(State())
@@ -25,8 +25,8 @@ final class SharedQuestion<Answer: Sendable>: Sendable {
         while !Task.isCancelled {
             switch role(wanting: first) {
             case .taker(let result): return try result.get()
-            case .waiter(let bell): await bell.wait()
-            case .asker(let number):
+            case .waiter(let signal): await signal.wait()
+            case .caller(let number):
                 let result: Result<Answer, ConnectorError>
                 do throws(ConnectorError) { result = .success(try await ask()) } catch { result = .failure(error) }
                 let waiters = state.withLock { state in
@@ -34,7 +34,7 @@ final class SharedQuestion<Answer: Sendable>: Sendable {
                     if !Task.isCancelled { state.last = (number, result) }
                     return exchange(&state.waiters, with: [])
                 }
-                for waiter in waiters { waiter.ring() }
+                for waiter in waiters { waiter.notify() }
             }
         }
         throw .cancelled
@@ -44,13 +44,13 @@ final class SharedQuestion<Answer: Sendable>: Sendable {
         state.withLock { state in
             if let last = state.last, last.number >= first { return .taker(last.result) }
             guard !state.isAsking else {
-                let bell = Doorbell()
-                state.waiters.append(bell)
-                return .waiter(bell)
+                let signal = AsyncSignal()
+                state.waiters.append(signal)
+                return .waiter(signal)
             }
             state.isAsking = true
             state.begun += 1
-            return .asker(number: state.begun)
+            return .caller(number: state.begun)
         }
     }
 }

@@ -3,16 +3,16 @@ internal import Synchronization
 
 /// Knows which records of the log belong to which position of the other side, for one task of a source.
 ///
-/// The task tells each ``SourceMark`` once the log has the records before it. Nothing of this is stored: a new try of
+/// The task tells each ``SourceOffsets`` once the log has the records before it. Nothing of this is stored: a new try of
 /// the task begins with the position that it has stored anyway, and with the ends of its tables.
 package final class SourceProgress: Sendable {
     /// What a task has reached, and the tables that it does not keep current at that point.
     package struct Report: Equatable, Sendable {
-        var mark: SourceMark
+        var mark: SourceOffsets
         /// By topic.
         var obstacles: [String: SourceObstacle.Kind]
 
-        package init(_ mark: SourceMark, obstacles: [String: SourceObstacle.Kind] = [:]) {
+        package init(_ mark: SourceOffsets, obstacles: [String: SourceObstacle.Kind] = [:]) {
             self.mark = mark
             self.obstacles = obstacles
         }
@@ -47,7 +47,7 @@ package final class SourceProgress: Sendable {
     private struct State {
         var run: Run?
         var runCount: Int = 0
-        var waiters: [ObjectIdentifier: Doorbell] = [:]
+        var waiters: [ObjectIdentifier: AsyncSignal] = [:]
     }
 
     private let state = Mutex(State())
@@ -55,9 +55,9 @@ package final class SourceProgress: Sendable {
     /// An epoch that is further behind than so many appends has no known position.
     private static let stepsMax = 512
     /// As a rule, a position arrives within this time, and the other side need not be troubled.
-    private static let patience = Duration.milliseconds(3)
+    private static let timeout = Duration.milliseconds(3)
     /// How long an epoch's position waits for the append that is under way.
-    private static let appendPatience = Duration.milliseconds(250)
+    private static let appendTimeout = Duration.milliseconds(250)
 
     package init() {}
 
@@ -77,7 +77,7 @@ package final class SourceProgress: Sendable {
     /// Ends the try, if it has called ``open(topics:finder:)``.
     func close() async {
         let (run, waiters) = state.withLock { ($0.run.take(), $0.waiters) }
-        for waiter in waiters.values { waiter.ring() }
+        for waiter in waiters.values { waiter.notify() }
         await run?.questions?.close()
     }
 
@@ -98,7 +98,7 @@ package final class SourceProgress: Sendable {
 
     /// Call it when the log has all records before the mark.
     package func reach(_ report: Report) {
-        let waiters = state.withLock { state -> [ObjectIdentifier: Doorbell] in
+        let waiters = state.withLock { state -> [ObjectIdentifier: AsyncSignal] in
             guard var run = state.run.take() else { return [:] }
             if run.steps.last?.report.obstacles != report.obstacles {
                 run.floors = [:]
@@ -111,7 +111,7 @@ package final class SourceProgress: Sendable {
             state.run = run
             return state.waiters
         }
-        for waiter in waiters.values { waiter.ring() }
+        for waiter in waiters.values { waiter.notify() }
     }
 
     // MARK: Readers
@@ -125,14 +125,14 @@ package final class SourceProgress: Sendable {
         let id = try state.withLock { state throws(SourceObstacle) in try Self.current(state.run, for: topics).id }
         var appended: Frontier?
         if let target = goal.knownTarget {
-            appended = try await wait(for: target, of: topics, in: id, atMost: Self.patience)
+            appended = try await wait(for: target, of: topics, in: id, atMost: Self.timeout)
         }
         if appended == nil {
             let questions = try questions(of: id)
             let (target, needsFlush) = try await questions.target(of: goal)
             if needsFlush {
                 appended = try await wait(
-                    for: target, of: topics, in: id, atMost: goal.knownTarget == nil ? Self.patience : .zero)
+                    for: target, of: topics, in: id, atMost: goal.knownTarget == nil ? Self.timeout : .zero)
                 if appended == nil { try await questions.flush() }
             }
             if appended == nil { appended = try await wait(for: target, of: topics, in: id, atMost: nil) }
@@ -143,14 +143,14 @@ package final class SourceProgress: Sendable {
 
     /// The newest mark whose records of these topics all lie below `frontier`.
     func mark(coveredBy frontier: Frontier, of topics: [String], in log: any EventLog) async throws(SourceObstacle)
-        -> SourceMark
+        -> SourceOffsets
     {
         let floor = try await floor(of: topics, in: log)
         guard frontier.covers(floor) else { throw SourceObstacle(.behind) }
         // An epoch may be committed before the task has heard that the epoch's last append has succeeded.
         let seen = state.withLock { $0.run?.steps.last?.appended } ?? Frontier()
         if !seen.merging(floor).covers(frontier.part(of: topics)) {
-            _ = try await wait(atMost: Self.appendPatience) { run in
+            _ = try await wait(atMost: Self.appendTimeout) { run in
                 run?.isAppending == true && run?.steps.last?.appended == seen ? nil : true
             }
         }
@@ -197,14 +197,14 @@ package final class SourceProgress: Sendable {
     private func wait<Value: Sendable>(atMost limit: Duration?, _ look: (Run?) throws(SourceObstacle) -> Value?)
         async throws(SourceObstacle) -> Value?
     {
-        let bell = Doorbell()
+        let signal = AsyncSignal()
         let deadline = limit.map { ContinuousClock.now + $0 }
-        state.withLock { $0.waiters[ObjectIdentifier(bell)] = bell }
-        defer { state.withLock { $0.waiters[ObjectIdentifier(bell)] = nil } }
+        state.withLock { $0.waiters[ObjectIdentifier(signal)] = signal }
+        defer { state.withLock { $0.waiters[ObjectIdentifier(signal)] = nil } }
         while true {
             if let value = try look(state.withLock { $0.run }) { return value }
             guard !Task.isCancelled, deadline.map({ .now < $0 }) != false else { return nil }
-            if let deadline { await bell.wait(atMost: deadline - .now) } else { await bell.wait() }
+            if let deadline { await signal.wait(atMost: deadline - .now) } else { await signal.wait() }
         }
     }
 

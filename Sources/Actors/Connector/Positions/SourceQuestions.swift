@@ -33,7 +33,7 @@ package final class SourceQuestions: Sendable {
             }
             atCancellation = SourceObstacle(end.lag == nil ? .replicaBehind : .unknownPosition)
             if let lag = end.lag, .now >= began + lag { throw atCancellation }
-            await Doorbell().wait(atMost: Self.interval)
+            await AsyncSignal().wait(atMost: Self.interval)
         }
     }
 
@@ -58,7 +58,7 @@ extension SourceObstacle {
                 do throws(SourceObstacle) { return .success(try await body()) } catch { return .failure(error) }
             }
             group.addTask {
-                await Doorbell().wait(atMost: deadline - .now)
+                await AsyncSignal().wait(atMost: deadline - .now)
                 return nil
             }
             for await result in group {

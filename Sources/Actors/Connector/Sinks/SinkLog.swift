@@ -4,11 +4,11 @@ package import Log
 /// The log's record of a sink: the last batch that was written. Only its newest writer can add to it.
 ///
 /// The topic `_dataprism.sink.<name>.<id>` ends with the last ``SinkRecord``. Before it are the rows that a batch has left
-/// to the next one, in pieces, with the key `<place> <piece>`. The rows that the sink has skipped are in a second topic,
+/// to the next one, in chunks, with the key `<place> <chunk>`. The rows that the sink has skipped are in a second topic,
 /// whose name ends with `.dead`, with their place as the key. An append may be repeated, so equal keys count once.
 ///
 /// The second topic is also the memory for ``SkippedRows``. A hash follows each place. A batch
-/// that undoes skipped changes adds their hashes, in pieces, with the key `withheld <epoch> <piece>`.
+/// that undoes skipped changes adds their hashes, in chunks, with the key `withheld <epoch> <chunk>`.
 package actor SinkLog {
     private let log: any EventLog
     private let writer: any LogWriter
@@ -38,9 +38,9 @@ package actor SinkLog {
     /// The dead letters within so many offsets of the newest count. Older ones go a little later, because of readers.
     static let (lettersMax, lettersSlack): (Int64, Int64) = (100_000, 10_000)
     /// Any log takes a record of this size.
-    private static let pieceBytes: Int = 256 << 10
+    private static let chunkBytes: Int = 256 << 10
     static let withheldPrefix: String = "withheld "
-    private static let hashesPerPiece: Int = 10_000
+    private static let hashesPerChunk: Int = 10_000
 
     package static let topicPrefix: String = QuickRecord.sinkPrefix
 
@@ -96,13 +96,13 @@ package actor SinkLog {
         return bounds.end > count
     }
 
-    private static func add(_ key: String, _ piece: [UInt8], at offset: Int64, to left: inout [Epoch: LeftRows]) {
+    private static func add(_ key: String, _ chunk: [UInt8], at offset: Int64, to left: inout [Epoch: LeftRows]) {
         guard let epoch = Int64(key.prefix { $0 != "." }).map({ Epoch($0) }) else { return }
         let place: Substring = key.prefix { $0 != " " }
         var rows: LeftRows = left.removeValue(forKey: epoch) ?? LeftRows(firstOffset: offset)
         if key.hasSuffix(" 0") { rows.encoded[place] = [] }
-        rows.encoded[place]? += piece
-        rows.byteCount += piece.count
+        rows.encoded[place]? += chunk
+        rows.byteCount += chunk.count
         left[epoch] = rows
     }
 
@@ -123,12 +123,12 @@ package actor SinkLog {
 
     /// Also keeps the rows at a place for the next batch.
     func append(_ record: SinkRecord, leaving rows: [Delta], at place: String) async throws(LogError) {
-        var (bytes, pieces): ([UInt8], RecordSet) = ([], RecordSet())
+        var (bytes, chunks): ([UInt8], RecordSet) = ([], RecordSet())
         for delta in rows { DeltaCodec.encode(delta, to: &bytes) }
-        for start in stride(from: 0, to: bytes.count, by: Self.pieceBytes) {
-            pieces.append(key: Array("\(place) \(start)".utf8), value: Array(bytes[start...].prefix(Self.pieceBytes)))
+        for start in stride(from: 0, to: bytes.count, by: Self.chunkBytes) {
+            chunks.append(key: Array("\(place) \(start)".utf8), value: Array(bytes[start...].prefix(Self.chunkBytes)))
         }
-        try await append(record, after: pieces, with: [])
+        try await append(record, after: chunks, with: [])
     }
 
     /// Also adds a row of ``TableSchema/rowErrorColumns`` to the dead letters.
@@ -155,12 +155,12 @@ package actor SinkLog {
     func append(_ record: SinkRecord, withholding hashes: [UInt64], sending letters: [String] = [])
         async throws(LogError)
     {
-        var pieces: RecordSet = SinkLetter.records(.sent, record.to.epoch.rawValue, for: letters)
-        for start in stride(from: 0, to: hashes.count, by: Self.hashesPerPiece) {
-            let text: String = hashes[start...].prefix(Self.hashesPerPiece).map { "\($0)" }.joined(separator: " ")
-            pieces.append(key: Array("\(Self.withheldPrefix)\(record.to.epoch) \(start)".utf8), value: Array(text.utf8))
+        var chunks: RecordSet = SinkLetter.records(.sent, record.to.epoch.rawValue, for: letters)
+        for start in stride(from: 0, to: hashes.count, by: Self.hashesPerChunk) {
+            let text: String = hashes[start...].prefix(Self.hashesPerChunk).map { "\($0)" }.joined(separator: " ")
+            chunks.append(key: Array("\(Self.withheldPrefix)\(record.to.epoch) \(start)".utf8), value: Array(text.utf8))
         }
-        let other = PartitionAppend(partition: deadLetters, records: pieces, neededFrom: 0)
+        let other = PartitionAppend(partition: deadLetters, records: chunks, neededFrom: 0)
         let offsets: [Int64] = try await append(record, after: RecordSet(), with: [other])
         withheld = (record.to.epoch, offsets[1], hashes)
         skipped?.remove(hashes + letters.compactMap { SinkLetter.hash(in: $0) })
@@ -168,18 +168,18 @@ package actor SinkLog {
 
     /// Returns the first offset in each partition.
     @discardableResult
-    private func append(_ record: SinkRecord, after pieces: RecordSet, with others: [PartitionAppend])
+    private func append(_ record: SinkRecord, after chunks: RecordSet, with others: [PartitionAppend])
         async throws(LogError) -> [Int64]
     {
-        var records: RecordSet = pieces
+        var records: RecordSet = chunks
         records.append(key: isQuick ? QuickRecord.quickKey : nil, value: record.encoded)
         let epochs: [Epoch] = record.epochsWithRows
         let needed: Int64 = epochs.compactMap { left[$0]?.firstOffset }.min() ?? .max
         let own = PartitionAppend(partition: partition, records: records, neededFrom: needed)
         let offsets: [Int64] = try await writer.append([own] + others, idempotency: nil).firstOffsets
         left = left.filter { epochs.contains($0.key) }
-        for case (let key?, let piece?) in pieces.records {
-            Self.add(String(decoding: key, as: UTF8.self), piece, at: offsets[0], to: &left)
+        for case (let key?, let chunk?) in chunks.records {
+            Self.add(String(decoding: key, as: UTF8.self), chunk, at: offsets[0], to: &left)
         }
         return offsets
     }

@@ -36,13 +36,13 @@ package struct SinkProgress: Sendable {
         /// Find out whether the refused row has changed since the end of its batch. Outcome: `examined`.
         case examine(SinkRecord)
         /// Append to the sink's log that the batch goes on without the refused row, which is at this place.
-        case pass(SinkRecord, place: String, Fate)
+        case pass(SinkRecord, place: String, Disposition)
         /// It has failed for good.
         case end
     }
 
     /// What becomes of a refused row.
-    package enum Fate: Sendable, Equatable {
+    package enum Disposition: Sendable, Equatable {
         case deadLetter
         /// There it meets its correction.
         case nextBatch
@@ -169,10 +169,10 @@ package struct SinkProgress: Sendable {
         case (.examine(let batch), .failed(let error)) where !error.isFinal: return wait(at: batch, error.message)
         case (_, .failed(let error)): return fail(error)
         case (_, .interrupted): return step = again
-        case (.pass(let batch, _, let fate), .done):
+        case (.pass(let batch, _, let disposition), .done):
             (recorded, hasLeftRows, step) = (batch, batch.leavesRows, .open(batch))
             pendingCount = pendingCount.map { $0 - 1 }
-            if fate == .deadLetter { report.skipped = (report.skipped ?? 0) + 1 }
+            if disposition == .deadLetter { report.skipped = (report.skipped ?? 0) + 1 }
             return goOn()
         case (.publish(var batch), .done) where batch.part?.rows != nil:
             batch.part = batch.part?.next(times: 2)
@@ -297,13 +297,13 @@ package struct SinkProgress: Sendable {
 
     private var refusalText: String { "the row \(refused?.refusal?.name ?? "") is refused: \(refused?.message ?? "")" }
 
-    private mutating func pass(_ batch: SinkRecord, _ fate: Fate) {
+    private mutating func pass(_ batch: SinkRecord, _ disposition: Disposition) {
         var rest = batch
         // Refused rows often follow each other.
         rest.part = batch.part?.next(times: 1)
-        if fate == .nextBatch { rest.leavesRows = true }
-        report.lastError = refusalText + (fate == .nextBatch ? ". It has changed since" : ". It was skipped")
-        step = .pass(rest, place: batch.place, fate)
+        if disposition == .nextBatch { rest.leavesRows = true }
+        report.lastError = refusalText + (disposition == .nextBatch ? ". It has changed since" : ". It was skipped")
+        step = .pass(rest, place: batch.place, disposition)
     }
 
     /// - Parameter problem: why a correction cannot help now. nil if it can.

@@ -160,7 +160,7 @@ package actor SinkTask {
         case .look: return .looked(newest: try await feed.newest().epoch)
         case .release(let point): _ = try await feed.changes(after: point.epoch, upTo: point)
         case .wait(let epoch): await feed.wait(after: epoch)
-        case .pause(let duration): await Doorbell().wait(atMost: duration)
+        case .pause(let duration): await AsyncSignal().wait(atMost: duration)
         case .take(let epoch, let end, let nets): return try await take(after: epoch, upTo: end, nets: nets)
         case .prepare(let record):
             // The first rows may come long after the sink was opened.

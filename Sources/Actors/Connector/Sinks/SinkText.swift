@@ -344,7 +344,7 @@ package struct SinkRows: Sendable {
 }
 
 /// The text of the batch that is on its way, so that a target makes it once for all tries and parts.
-package final class KeptText {
+package final class CachedText {
     package let text: SinkText
     private var last: (slice: Int, rows: SinkRows)?
     private let hasPart: Bool
@@ -352,7 +352,7 @@ package final class KeptText {
     package init(_ text: SinkText, of batch: SinkBatch) { (self.text, hasPart) = (text, batch.record.part != nil) }
 
     /// nil if the batch has been netted since (``SinkRecord/part``).
-    package func ifValid(for batch: SinkBatch) -> KeptText? { hasPart == (batch.record.part != nil) ? self : nil }
+    package func ifValid(for batch: SinkBatch) -> CachedText? { hasPart == (batch.record.part != nil) ? self : nil }
 
     package func rows(ofSlice slice: Int) -> SinkRows {
         if let last, last.slice == slice { return last.rows }

@@ -16,11 +16,11 @@ package struct CheckResult: Sendable {
 extension ConnectorRegistry {
     /// How many records a check shows, and how many are looked at to find columns.
     private static let (shownMax, samplesMax): (Int, Int) = (3, 200)
-    private static let patience: Duration = .seconds(25)
+    private static let timeout: Duration = .seconds(25)
 
     private func look(
         at subject: Probe.Subject, _ connector: String, _ given: [String: String], samplesMax: Int = 0,
-        forKeeping: Bool = false, positions: [String: [UInt8]]? = nil
+        forRetention: Bool = false, positions: [String: [UInt8]]? = nil
     ) async throws(ConnectorError) -> Findings {
         guard let kind: any ConnectorKind = kind(named: connector), let known = description(of: connector) else {
             throw ConnectorError("the connector \"\(connector)\" is not known")
@@ -44,19 +44,20 @@ extension ConnectorRegistry {
             group.addTask {
                 do throws(ConnectorError) {
                     return .success(
-                        try await OwnThread().run { () async throws(ConnectorError) in
-                            guard forKeeping else { return try await kind.probe(probe) }
+                        try await DedicatedThread().run { () async throws(ConnectorError) in
+                            guard forRetention else { return try await kind.probe(probe) }
                             var findings: Findings = Findings()
-                            findings.keeping = try await (kind as? any KeepingConnector)?.keeping(probe)
+                            findings.upstreamRetention = try await (kind as? any RetentionReportingConnector)?
+                                .upstreamRetention(probe)
                             return findings
                         })
                 } catch { return .failure(error) }
             }
             group.addTask {
-                do throws(ConnectorError) { try await ConnectorError.sleep(for: Self.patience) } catch {
+                do throws(ConnectorError) { try await ConnectorError.sleep(for: Self.timeout) } catch {
                     return .failure(error)
                 }
-                return .failure(ConnectorError("the other side has not answered within \(Self.patience)"))
+                return .failure(ConnectorError("the other side has not answered within \(Self.timeout)"))
             }
             defer { group.cancelAll() }
             return await group.next()
@@ -65,12 +66,13 @@ extension ConnectorRegistry {
     }
 
     /// What the other side keeps while a table's source is not read.
-    package func keeping(of table: TableSchema) async -> Keeping {
+    package func upstreamRetention(of table: TableSchema) async -> UpstreamRetention {
         do throws(ConnectorError) {
-            return try await look(at: .source(table), table.connector, table.options, forKeeping: true).keeping
-                ?? Keeping("the other side", "The connector cannot tell for how long it keeps records.")
+            return try await look(at: .source(table), table.connector, table.options, forRetention: true)
+                .upstreamRetention
+                ?? UpstreamRetention("the other side", "The connector cannot tell for how long it keeps records.")
         } catch {
-            return Keeping("the other side", "It cannot be asked for its limits: \(error.message).")
+            return UpstreamRetention("the other side", "It cannot be asked for its limits: \(error.message).")
         }
     }
 
@@ -114,11 +116,11 @@ extension ConnectorRegistry {
     }
 
     /// Why a sink would stop at the columns of its target. Only tables have some.
-    package func misfits(of sink: SinkDefinition) async throws(ConnectorError) -> [String] {
+    package func schemaMismatches(of sink: SinkDefinition) async throws(ConnectorError) -> [String] {
         let hasTables: Bool =
             description(of: sink.connector)?.connection.contains { $0.name == "follow_columns" } == true
         guard hasTables || sink.connector == "iceberg" else { return [] }
-        return try await look(at: .sink(sink), sink.connector, sink.options, positions: [:]).misfits
+        return try await look(at: .sink(sink), sink.connector, sink.options, positions: [:]).schemaMismatches
     }
 
     /// Why a source could not go on at its option `start`. nil if it could.

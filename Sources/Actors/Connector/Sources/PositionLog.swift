@@ -13,12 +13,12 @@ package actor PositionLog {
 
     nonisolated let partition: TopicPartition
     private let log: any EventLog
-    private var fold: Fold = Fold()
+    private var fold: Accumulated = Accumulated()
     /// The offset of the next record to read. nil before the first read.
     private var next: Int64?
     private var isReading: Bool = false
 
-    private struct Fold {
+    private struct Accumulated {
         var own: [String: [UInt8]] = [:]
         var positions: [String: [UInt8]] = [:]
         /// What was read since the last summary, and the size of that.
@@ -117,7 +117,7 @@ package actor PositionLog {
             start = records.compactMap(Self.summedOffset).max() ?? 0
             // The summary that replaces the deleted records cannot be read yet.
             guard start >= bounds.earliest else { return }
-            fold = Fold()
+            fold = Accumulated()
             let prefix: [UInt8] = Array("S\(start) ".utf8)
             for record in records where record.key.starts(with: prefix) {
                 fold.set(record.key.dropFirst(prefix.count), record.value)

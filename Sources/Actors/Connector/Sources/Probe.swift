@@ -50,9 +50,9 @@ package struct Findings: Sendable {
     package var given: [ColumnSchema] = []
     /// For a comparison: how a source's other side has changed, and why a sink would stop.
     package var changes: [SchemaChange] = []
-    package var misfits: [String] = []
-    /// Only from a ``KeepingConnector``.
-    var keeping: Keeping?
+    package var schemaMismatches: [String] = []
+    /// Only from a ``RetentionReportingConnector``.
+    var upstreamRetention: UpstreamRetention?
 
     package init() {}
 }

@@ -42,23 +42,23 @@ final class SourceMeter: Sendable {
     }
 
     private let state: Mutex<Figures> = Mutex(Figures())
-    /// Rings when a try works after one that has failed.
-    let recovered: Doorbell = Doorbell()
+    /// Notified when a try works after one that has failed.
+    let recovered: AsyncSignal = AsyncSignal()
     let progress = SourceProgress()
     /// How many of a table's newest notes are kept.
     private static let notesMax: Int = 20
 
-    /// Rings when the phase of a table may have changed. nil if nobody writes the phases to the log.
-    let phasesChanged: Doorbell?
-    private let phasesConfirmed = Doorbell()
+    /// Notified when the phase of a table may have changed. nil if nobody writes the phases to the log.
+    let phasesChanged: AsyncSignal?
+    private let phasesConfirmed = AsyncSignal()
 
-    init(phasesChanged: Doorbell? = nil) { self.phasesChanged = phasesChanged }
+    init(phasesChanged: AsyncSignal? = nil) { self.phasesChanged = phasesChanged }
 
     var figures: Figures { state.withLock { $0 } }
 
     func begin() {
         state.withLock { $0.hasBegun = true }
-        phasesChanged?.ring()
+        phasesChanged?.notify()
     }
 
     func fail() {
@@ -68,11 +68,11 @@ final class SourceMeter: Sendable {
             figures.hasCaughtUp = false
             figures.declared = figures.declared.map { _ in [:] }
         }
-        phasesChanged?.ring()
+        phasesChanged?.notify()
     }
 
     func noteCaughtUp() {
-        if !state.withLock({ exchange(&$0.hasCaughtUp, with: true) }) { phasesChanged?.ring() }
+        if !state.withLock({ exchange(&$0.hasCaughtUp, with: true) }) { phasesChanged?.notify() }
     }
 
     /// Returns when the log has these phases.
@@ -83,7 +83,7 @@ final class SourceMeter: Sendable {
             return figures.declarations
         }
         guard let phasesChanged else { return }
-        phasesChanged.ring()
+        phasesChanged.notify()
         while state.withLock({ $0.confirmed < number }) {
             guard !Task.isCancelled else { throw .cancelled }
             await phasesConfirmed.wait()
@@ -92,11 +92,11 @@ final class SourceMeter: Sendable {
 
     func endDeclarations() {
         state.withLock { $0.declared = nil }
-        phasesChanged?.ring()
+        phasesChanged?.notify()
     }
 
     func confirm(declaration: Int) {
-        if state.withLock({ exchange(&$0.confirmed, with: declaration) }) != declaration { phasesConfirmed.ring() }
+        if state.withLock({ exchange(&$0.confirmed, with: declaration) }) != declaration { phasesConfirmed.notify() }
     }
 
     func count(_ counts: [String: Count]) { advance { $0.counts.merge(counts, uniquingKeysWith: +) } }
@@ -109,13 +109,13 @@ final class SourceMeter: Sendable {
             return figures.hasBegun && figures.failingSince.take() != nil
         }
         guard hasRecovered else { return }
-        recovered.ring()
-        phasesChanged?.ring()
+        recovered.notify()
+        phasesChanged?.notify()
     }
 
     func show(_ shown: (text: String, isFailure: Bool)?, of topic: String) {
         let before: (text: String, isFailure: Bool)? = state.withLock { exchange(&$0.shown[topic], with: shown) }
-        if before?.isFailure ?? false != shown?.isFailure ?? false { phasesChanged?.ring() }
+        if before?.isFailure ?? false != shown?.isFailure ?? false { phasesChanged?.notify() }
     }
 
     func note(_ text: String, of topic: String? = nil) {

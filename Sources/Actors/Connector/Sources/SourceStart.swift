@@ -71,7 +71,7 @@ package struct SourceStart: Sendable {
             reported: { meter.report($0) }, show: { meter.show($0.map { ($0, false) }, of: topic) }, pace: host.pace,
             progress: meter.progress, caughtUp: meter.noteCaughtUp)
         meter.begin()
-        try await OwnThread().run { () async throws(ConnectorError) in try await source.run(writer) }
+        try await DedicatedThread().run { () async throws(ConnectorError) in try await source.run(writer) }
     }
 
     /// Such a source keeps what it had before there were tasks, until somebody divides or resets it.

@@ -23,10 +23,10 @@ package final class SourceTask: Sendable {
     private let orderedTopics: Set<String>
     private let state: Mutex<State> = Mutex(State())
     private let placements: Mutex<[String: KeyPlacement]> = Mutex([:])
-    /// Rings when something was submitted.
-    private let bell: Doorbell = Doorbell()
-    /// Rings when that must not wait for more.
-    private let urgency = Doorbell()
+    /// Notified when something was submitted.
+    private let signal: AsyncSignal = AsyncSignal()
+    /// Notified when that must not wait for more.
+    private let urgency = AsyncSignal()
 
     /// Records on their way to the log.
     private struct Pending {
@@ -113,7 +113,7 @@ package final class SourceTask: Sendable {
     package func announce(
         _ origins: [Origin], in table: FedTable, partitions: [Int]? = nil
     ) async throws(ConnectorError) {
-        guard OriginMarks(table.schema).announces else { return }
+        guard OriginMarkers(table.schema).announces else { return }
         let name: String = Self.announcement(table.schema.topic)
         while true {
             _ = try await positions()
@@ -124,10 +124,10 @@ package final class SourceTask: Sendable {
         let places: [Int] = partitions ?? origins.map { $0.partition(among: table.partitionCount) }
         var batch: TaskBatch = TaskBatch()
         for (origin, place) in zip(origins, places) {
-            batch.mark(RecordMark.begin, origin, in: table, partition: place)
+            batch.mark(RecordMarker.begin, origin, in: table, partition: place)
         }
         for unused in Set(0..<table.partitionCount).subtracting(places) {
-            batch.mark(RecordMark.end, .unnamed, in: table, partition: unused)
+            batch.mark(RecordMarker.end, .unnamed, in: table, partition: unused)
         }
         batch.set(PositionLog.ownPrefix + name, to: [])
         try await append(batch)
@@ -193,7 +193,7 @@ package final class SourceTask: Sendable {
             state.pending.synced.append { meter.noteCaughtUp() }
             state.pending.size += 1
         }
-        bell.ring()
+        signal.notify()
     }
 
     /// For a source whose tables have different phases, which its lag cannot tell. It returns when the log has all batches
@@ -273,8 +273,8 @@ package final class SourceTask: Sendable {
                 }
                 continuation.resume(returning: failure)
             }
-            bell.ring()
-            urgency.ring()
+            signal.notify()
+            urgency.notify()
         }
         if let failure { throw failure }
     }
@@ -303,8 +303,8 @@ package final class SourceTask: Sendable {
             return nil
         }
         if let failure { throw failure }
-        bell.ring()
-        if !state.withLock({ $0.pending.mayWait }) { urgency.ring() }
+        signal.notify()
+        if !state.withLock({ $0.pending.mayWait }) { urgency.notify() }
     }
 
     private func place(_ part: TaskBatch.Part, in table: FedTable) -> [PartitionAppend] {
@@ -321,7 +321,7 @@ package final class SourceTask: Sendable {
         if let packed: PackedRecords = part.packed {
             return [PartitionAppend(partition: TopicPartition(part.topic, partition), packed: packed)]
         }
-        var (records, marks): (RecordSet, OriginMarks) = (part.records, OriginMarks(schema))
+        var (records, marks): (RecordSet, OriginMarkers) = (part.records, OriginMarkers(schema))
         if let origin: Origin = part.origin {
             // In Kafka, the records of two tasks may mix. Each then names its origin.
             records =
@@ -338,7 +338,7 @@ package final class SourceTask: Sendable {
             group.addTask { await self.write() }
             group.addTask {
                 do throws(ConnectorError) {
-                    try await OwnThread().run(body)
+                    try await DedicatedThread().run(body)
                     try await self.flush()
                     return nil
                 } catch {
@@ -356,7 +356,7 @@ package final class SourceTask: Sendable {
     private func write() async -> ConnectorError {
         var unread: Int = 0
         while true {
-            await bell.wait()
+            await signal.wait()
             guard Task.isCancelled || state.withLock({ $0.pending.size > 0 || !$0.pending.mayWait }) else { continue }
             if let bytes: Int = state.withLock({ $0.pending.mayWait && !$0.gathersItself ? $0.pending.size : nil }) {
                 await waitForEpoch(with: bytes) { rest in
@@ -402,7 +402,7 @@ package final class SourceTask: Sendable {
     package func gather(_ bytes: Int, readMore: () async throws(ConnectorError) -> Int) async throws(ConnectorError) {
         try await waitForEpoch(with: bytes) { rest async throws(ConnectorError) in
             // It waits for no socket. The time is short, so that a backlog cannot fill the source's buffer.
-            _ = try OwnThread.wait(for: -1, atMost: min(rest, .milliseconds(25)))
+            _ = try DedicatedThread.wait(for: -1, atMost: min(rest, .milliseconds(25)))
             return try await readMore()
         }
         state.withLock { state in

@@ -12,15 +12,15 @@ package import Dataflow
 /// - the status: `report` the lag, and `note` or `show` what users should know.
 /// - `RESET` and `DROP`: implement `reset` and `drop`. No task runs meanwhile, and they are called again after a
 ///   crash.
-/// - `CREATE CONNECTION`: list its options in the description's `connection`. Connect only to what `Reach` gives.
+/// - `CREATE CONNECTION`: list its options in the description's `connection`. Connect only to what `OutboundAccess` gives.
 /// - checks, and sources without columns: implement `probe`.
-/// - `plan stop`: make it a `KeepingConnector`, which says for how long the other side keeps records.
+/// - `plan stop`: make it a `RetentionReportingConnector`, which says for how long the other side keeps records.
 /// - tests: write a `Side` for `testbed/conformance.py`.
 package protocol SplitSource: Sendable {
     /// Runs one task, until its splits have ended, an error occurs or it is cancelled. After an error, it is called
     /// again.
     ///
-    /// It has a thread of its own (``OwnThread``), so it may block in a C library. It must notice `Task.isCancelled`
+    /// It has a thread of its own (``DedicatedThread``), so it may block in a C library. It must notice `Task.isCancelled`
     /// within a moment: tasks are cancelled and run anew when they move, and when a table joins or leaves their group.
     func run(_ task: SourceTask) async throws(ConnectorError)
 

@@ -61,9 +61,9 @@ package struct TaskBatch: Sendable {
     /// Says that an origin begins, is idle or has ended: `.begin`, `.idle` or `.end`. An origin that has begun holds
     /// back the watermark until one of the other two comes. See also ``SourceTask/announce(_:in:)``.
     package mutating func mark(
-        _ mark: (Origin) -> RecordMark, _ origin: Origin, in table: FedTable, partition: Int? = nil
+        _ mark: (Origin) -> RecordMarker, _ origin: Origin, in table: FedTable, partition: Int? = nil
     ) {
-        guard OriginMarks(table.schema).announces else { return }
+        guard OriginMarkers(table.schema).announces else { return }
         let place: Int = partition ?? origin.partition(among: table.partitionCount)
         add(marks: RecordSet(marks: [mark(origin)]), to: table.schema.topic, partition: place)
     }

@@ -4,7 +4,7 @@ internal import Dataflow
 
 /// Reads queues of a broker with AMQP 0-9-1, such as RabbitMQ, and publishes changes to an exchange.
 struct AMQPConnector: BusConnector {
-    let reach: Reach
+    let outbound: OutboundAccess
 
     static let routeOption: String = "routing_key"
     static let levelMark = UInt8(ascii: ".")
@@ -55,7 +55,7 @@ struct AMQPConnector: BusConnector {
     }
 
     func access(_ options: OptionValues) throws(OptionError) -> BrokerAccess {
-        try BrokerAccess(options, reach, port: 5672, tlsPort: 5671)
+        try BrokerAccess(options, outbound, port: 5672, tlsPort: 5671)
     }
 
     func bus(_ table: TableSchema, _ access: BrokerAccess) -> any Bus {

@@ -70,7 +70,7 @@ final class AMQPConsumer: BusConsumer {
         if .now - asked > .seconds(1) { try ask() }
         var frame: amqp_frame_t = amqp_frame_t()
         while messages.count < batchMax || messages.samples != nil, !messages.isFull,
-            try link.read(&frame, within: messages.count == 0 ? BrokerDeadline.moment : 0)
+            try link.read(&frame, within: messages.count == 0 ? BrokerDeadline.pollMilliseconds : 0)
         {
             defer { link.release() }
             guard frame.frame_type == AMQP_FRAME_METHOD else { continue }
@@ -96,7 +96,7 @@ final class AMQPConsumer: BusConsumer {
     private func rest(_ type: Int32) throws(ConnectorError) -> amqp_frame_t {
         var frame: amqp_frame_t = amqp_frame_t()
         var deadline: BrokerDeadline?
-        while try !link.read(&frame, within: BrokerDeadline.moment) || frame.channel != AMQPLink.channel {
+        while try !link.read(&frame, within: BrokerDeadline.pollMilliseconds) || frame.channel != AMQPLink.channel {
             deadline = deadline ?? BrokerDeadline()
             try deadline?.check("the rest of an AMQP message has not come")
         }

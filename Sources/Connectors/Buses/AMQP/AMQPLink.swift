@@ -22,7 +22,7 @@ final class AMQPLink {
     init(_ access: BrokerAccess) throws(ConnectorError) {
         guard let state: amqp_connection_state_t = amqp_new_connection() else { throw ConnectorError("out of memory") }
         (self.state, address) = (state, access.address)
-        var limit: timeval = timeval(tv_sec: Int(BrokerAccess.patience.components.seconds), tv_usec: 0)
+        var limit: timeval = timeval(tv_sec: Int(BrokerAccess.timeout.components.seconds), tv_usec: 0)
         let socket: OpaquePointer? = access.usesTLS ? try secureSocket(access) : amqp_tcp_socket_new(state)
         guard let socket else { throw failure("cannot make a socket") }
         let status: Int32 = amqp_socket_open_noblock(socket, access.target, Int32(access.port), &limit)
@@ -82,7 +82,7 @@ final class AMQPLink {
             return entries.withUnsafeMutableBufferPointer {
                 var properties: amqp_table_t = amqp_table_t(num_entries: Int32($0.count), entries: $0.baseAddress)
                 return amqp_log_in(
-                    state, access.options.text("vhost") ?? "/", Int32(BrokerAccess.patience.components.seconds),
+                    state, access.options.text("vhost") ?? "/", Int32(BrokerAccess.timeout.components.seconds),
                     &properties, access.user ?? "guest", password)
             }
         }

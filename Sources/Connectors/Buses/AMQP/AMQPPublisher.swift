@@ -57,7 +57,7 @@ final class AMQPPublisher: BusPublisher {
             if link.blocked != nil { deadline.renew() }
             try deadline.check("the AMQP broker has not confirmed the messages")
             do throws(ConnectorError) {
-                guard try link.read(&frame, within: BrokerDeadline.moment) else { continue }
+                guard try link.read(&frame, within: BrokerDeadline.pollMilliseconds) else { continue }
             } catch {
                 blamesMessage = link.closeCode == AMQPLink.failedCondition
                 throw error

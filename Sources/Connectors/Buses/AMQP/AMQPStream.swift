@@ -50,7 +50,7 @@ struct AMQPStream {
 
     /// A stream that is shorter than the offset sends nothing.
     func checkSilence() throws(ConnectorError) {
-        if last != nil, !isChecked, .now - began > BrokerAccess.patience { throw replaced(isFinal: false) }
+        if last != nil, !isChecked, .now - began > BrokerAccess.timeout { throw replaced(isFinal: false) }
     }
 
     /// Whether a message is new.

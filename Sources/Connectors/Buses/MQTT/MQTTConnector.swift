@@ -4,7 +4,7 @@ internal import Dataflow
 
 /// Subscribes to topics of an MQTT broker, and publishes changes there.
 struct MQTTConnector: BusConnector {
-    let reach: Reach
+    let outbound: OutboundAccess
 
     static let routeOption: String = "topic"
     static let levelMark = UInt8(ascii: "/")
@@ -69,7 +69,7 @@ struct MQTTConnector: BusConnector {
     }
 
     func access(_ options: OptionValues) throws(OptionError) -> BrokerAccess {
-        try BrokerAccess(options, reach, port: 1883, tlsPort: 8883)
+        try BrokerAccess(options, outbound, port: 1883, tlsPort: 8883)
     }
 
     func bus(_ table: TableSchema, _ access: BrokerAccess) -> any Bus {

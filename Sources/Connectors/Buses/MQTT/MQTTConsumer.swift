@@ -45,7 +45,7 @@ final class MQTTConsumer: BusConsumer {
     }
 
     func receive() throws(ConnectorError) {
-        let hasRead: Bool = try link.read(within: messages.count == 0 ? BrokerDeadline.moment : 0)
+        let hasRead: Bool = try link.read(within: messages.count == 0 ? BrokerDeadline.pollMilliseconds : 0)
         if !hasRead, messages.count == 0 { hasRetained = true }
         while messages.count < batchMax, !messages.isFull, try link.read(within: 0) {}
     }

@@ -26,7 +26,7 @@ final class MQTTPublisher: BusPublisher {
 
     /// Says so if the broker retains a message in a topic that this template can give.
     static func retainedMessages(under route: RowTemplate, _ access: BrokerAccess) throws(ConnectorError) -> String? {
-        let marked: [UInt8] = route.pieces.flatMap {
+        let marked: [UInt8] = route.chunks.flatMap {
             if case .text(let text) = $0 { text } else { [UInt8(ascii: "+")] }
         }
         let levels = String(decoding: marked, as: UTF8.self).split(
@@ -34,7 +34,7 @@ final class MQTTPublisher: BusPublisher {
         )
         .map { $0.contains("+") ? "+" : $0 }.joined(separator: "/")
         // A template that is only a column gives the whole topic.
-        let filter: String = route.pieces.count == 1 && !route.columns.isEmpty ? "#" : levels
+        let filter: String = route.chunks.count == 1 && !route.columns.isEmpty ? "#" : levels
         let link = try MQTTLink(access, id: MQTTBus.passingID)
         var isFound: Bool = false
         link.onMessage = { message, _ in isFound = isFound || message.retain && message.payloadlen > 0 }
@@ -96,7 +96,7 @@ final class MQTTPublisher: BusPublisher {
         while open > rest {
             try link.flush()
             try deadline.check("the MQTT broker has not confirmed the messages")
-            if try link.read(within: BrokerDeadline.moment) { deadline.renew() }
+            if try link.read(within: BrokerDeadline.pollMilliseconds) { deadline.renew() }
             guard let refused else { continue }
             blamesMessage = [
                 MQTT_RC_NOT_AUTHORIZED, MQTT_RC_TOPIC_NAME_INVALID, MQTT_RC_PAYLOAD_FORMAT_INVALID,

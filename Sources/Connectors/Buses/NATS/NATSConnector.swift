@@ -4,7 +4,7 @@ internal import Reading
 
 /// Reads a stream of NATS JetStream, and publishes changes to one.
 struct NATSConnector: BusConnector {
-    let reach: Reach
+    let outbound: OutboundAccess
 
     static let routeOption: String = "subject"
     static let levelMark = UInt8(ascii: ".")
@@ -84,7 +84,7 @@ struct NATSConnector: BusConnector {
     }
 
     func access(_ options: OptionValues) throws(OptionError) -> BrokerAccess {
-        try BrokerAccess(options, reach, port: 4222, tlsPort: 4222)
+        try BrokerAccess(options, outbound, port: 4222, tlsPort: 4222)
     }
 
     func bus(_ table: TableSchema, _ access: BrokerAccess) -> any Bus { NATSBus(access) }

@@ -32,10 +32,10 @@ final class NATSConsumer: BusConsumer {
     private(set) var backlog: Int64?
 
     /// The last message that was delivered. A stream that was restored and has grown again has another in its place.
-    private var landmark: (sequence: Int64, time: Int64)?
+    private var sentinel: (sequence: Int64, time: Int64)?
 
     var position: [UInt8] {
-        Array("\(sequence) \(landmark.map { "\($0.sequence) \($0.time) " } ?? "")\(stream.created)".utf8)
+        Array("\(sequence) \(sentinel.map { "\($0.sequence) \($0.time) " } ?? "")\(stream.created)".utf8)
     }
 
     init(_ link: NATSLink, _ bus: NATSBus, _ split: BusSplit, into messages: BusMessages) throws(ConnectorError) {
@@ -54,7 +54,7 @@ final class NATSConsumer: BusConsumer {
             info = try remove()
         } else if words.count == 4, let place: Int64 = Int64(words[1]), let time: Int64 = Int64(words[2]) {
             if try stream.time(of: place, link) ?? time == time {
-                landmark = (place, time)
+                sentinel = (place, time)
             } else {
                 try gap("was put back to an earlier state, and has another message \(place) than the one that was read")
                 known = info.flatMap { JSONPath.integer("ack_floor.stream_seq", in: $0) } ?? 0
@@ -140,7 +140,7 @@ final class NATSConsumer: BusConsumer {
         var count: Int = 0
         while count < bus.prefetch, !messages.isFull, wanted > 0,
             let message: OpaquePointer = try link.next(
-                within: count + messages.count == 0 ? BrokerDeadline.moment : 0,
+                within: count + messages.count == 0 ? BrokerDeadline.pollMilliseconds : 0,
                 unheard: "the consumer \"\(name)\" is gone")
         {
             defer { natsMsg_Destroy(message) }
@@ -186,7 +186,7 @@ final class NATSConsumer: BusConsumer {
             stream = try NATSStream(stream.name, link)
             try checkBeginning(before: numbers.sequence)
         }
-        (sequence, landmark) = (numbers.sequence, (numbers.sequence, numbers.nanoseconds / 1000))
+        (sequence, sentinel) = (numbers.sequence, (numbers.sequence, numbers.nanoseconds / 1000))
         if messages.wantsHeaders { addHeaders(message) }
         messages.add(
             BusMessage(

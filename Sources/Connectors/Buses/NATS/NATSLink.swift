@@ -23,7 +23,7 @@ final class NATSLink {
         var options: OpaquePointer?
         try check(natsOptions_Create(&options))
         defer { natsOptions_Destroy(options) }
-        let milliseconds: Int64 = BrokerAccess.patience.components.seconds * 1000
+        let milliseconds: Int64 = BrokerAccess.timeout.components.seconds * 1000
         let host: String = access.target.contains(":") ? "[\(access.target)]" : access.target
         try check(natsOptions_SetURL(options, "nats://\(host):\(access.port)"))
         natsOptions_SetName(options, "dataprism")

@@ -76,7 +76,8 @@ final class NATSPublisher: BusPublisher {
             let answer: OpaquePointer?
             do {
                 answer = try link.next(
-                    within: BrokerDeadline.moment, unheard: "no stream takes the subject \"\(pattern)\": create one")
+                    within: BrokerDeadline.pollMilliseconds,
+                    unheard: "no stream takes the subject \"\(pattern)\": create one")
             } catch {
                 throw error.isMissing ? strayRow() ?? error : error
             }

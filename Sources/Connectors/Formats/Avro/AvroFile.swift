@@ -117,7 +117,7 @@ final class AvroFile: Unpacker {
     }
 }
 
-/// Writes such a file, with a block for each piece of rows.
+/// Writes such a file, with a block for each chunk of rows.
 final class AvroPacker: RowPacker {
     private var header: [UInt8] = AvroFile.mark
 

@@ -4,7 +4,7 @@ internal import Reading
 
 /// Avro: container files, and messages with or without a schema registry.
 struct AvroFormat: SchemaFormat, SchemaWriting, PackedFormat {
-    let reach: Reach
+    let outbound: OutboundAccess
     let language: SchemaText.Language = .avro
     let description: FormatDescription = FormatDescription(
         name: "avro", title: "Avro", help: "[Avro](formats.md#avro): files, and messages with or without a registry.",

@@ -5,7 +5,7 @@ internal import Reading
 /// Debezium's changes in Avro. Each becomes the JSON that Debezium would have sent with its schema, so both forms mean
 /// the same.
 struct DebeziumAvroFormat: SchemaFormat, SchemaWriting {
-    let reach: Reach
+    let outbound: OutboundAccess
     let needsMark: Bool = false
     let language: SchemaText.Language = .avro
     let description: FormatDescription = FormatDescription(

@@ -47,7 +47,8 @@ private final class DebeziumReader: RecordReader {
         isKeyedByMessage = input.isKeyedByMessage
         truncates = input.table.rules >= ReadingRules.origins
         hasMarkColumn =
-            input.table.rules >= ReadingRules.origins && input.table.columns.contains { $0.name == TombstoneMark.name }
+            input.table.rules >= ReadingRules.origins
+            && input.table.columns.contains { $0.name == TombstoneMarker.name }
         let decodes: Bool = input.table.rules >= ReadingRules.messages
         // Records are converted before they are appended, so an older table's replay does not depend on this. Only a
         // virtual table converts its records again.
@@ -55,7 +56,7 @@ private final class DebeziumReader: RecordReader {
         keys = decodes ? DebeziumRows(input) : nil
     }
 
-    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk? {
         cutter.next(in: text, from: start, isLast: isLast)
     }
 
@@ -148,7 +149,7 @@ private final class DebeziumReader: RecordReader {
         let outcome: RecordBuilder.Outcome = rows.text.withUnsafeBytes { builder.addObject($0, isRow: isRow) }
         // A row may also have become a deletion or a refusal.
         if !rows.kept.isEmpty, outcome == .value, builder.bytes[start] != 0 {
-            builder.bytes.insert(contentsOf: KeptColumns.prefix(rows.kept), at: start)
+            builder.bytes.insert(contentsOf: UnchangedColumns.prefix(rows.kept), at: start)
         }
         return outcome
     }

@@ -4,7 +4,7 @@ internal import Reading
 
 /// Protobuf: messages with or without a schema registry, and files in which each follows its length.
 struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
-    let reach: Reach
+    let outbound: OutboundAccess
     let language: SchemaText.Language = .protobuf
     let description: FormatDescription = FormatDescription(
         name: "protobuf", title: "Protobuf", help: "[Protobuf](formats.md#protobuf), with or without a registry.",
@@ -58,7 +58,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
             }
             // A registry's schema must not choose what the node reads.
             guard try ownSchema(options)?.text == schema.text else { return nil }
-            return try reach.secrets.publicText(own[...slash] + name)
+            return try outbound.secrets.publicText(own[...slash] + name)
         }
     }
 

@@ -45,7 +45,7 @@ struct ProtobufLayout: RowLayout {
                 let target = known.first(where: { $0.name == name })
                     ?? known.first(where: { $0.name.lowercased() == name })
             else {
-                let why: String = name.hasSuffix(TombstoneMark.name) ? ", a bool that marks removed rows" : ""
+                let why: String = name.hasSuffix(TombstoneMarker.name) ? ", a bool that marks removed rows" : ""
                 throw ConnectorError("the Protobuf message has no field \"\(name)\"\(why): add it", isFinal: true)
             }
             guard target.isRepeated == field.isList, let encoding: Encoding = Self.encoding(field.kind, target.type)

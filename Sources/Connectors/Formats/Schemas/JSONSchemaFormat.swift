@@ -4,7 +4,7 @@ internal import Reading
 
 /// JSON behind the prefix of a schema registry. Reading needs no schema, but finding the columns does.
 struct JSONSchemaFormat: SchemaWriting, DescribedFormat {
-    let reach: Reach
+    let outbound: OutboundAccess
     let description: FormatDescription = FormatDescription(
         name: "json_schema", help: "JSON with a [schema in a registry](formats.md#the-schema-registry).",
         options: SchemaRegistry.options,
@@ -20,7 +20,7 @@ struct JSONSchemaFormat: SchemaWriting, DescribedFormat {
     func reader(_ input: FormatInput) -> any RecordReader { JSONRecordFormat().reader(input) }
 
     func columns(of table: TableSchema, in findings: Findings) async throws(ConnectorError) -> FoundColumns? {
-        let schema: SchemaText? = try await SchemaRegistry(table.options, reach)?.newest(of: table.valueSubject)
+        let schema: SchemaText? = try await SchemaRegistry(table.options, outbound)?.newest(of: table.valueSubject)
         guard let schema, schema.language == .json else { return nil }
         return JSONB.reading(Array(schema.text.utf8)) { root in
             guard let properties: JSONB = root["properties"], properties.kind == .object else {

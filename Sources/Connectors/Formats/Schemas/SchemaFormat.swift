@@ -5,7 +5,7 @@ internal import Reading
 
 /// A format whose messages can be read only with their schema: the table's own, or the one that each names in a registry.
 protocol SchemaFormat: DescribedFormat {
-    var reach: Reach { get }
+    var outbound: OutboundAccess { get }
     var language: SchemaText.Language { get }
 
     /// - Parameter isRegistered: whether its messages come from behind the registry's prefix.
@@ -34,7 +34,8 @@ extension SchemaFormat {
     /// The schema that the option `schema` has or names.
     func ownSchema(_ options: [String: String]) throws(ConnectorError) -> SchemaText? {
         guard let text: String = options["schema"] else { return nil }
-        return SchemaText(language: language, text: text.hasPrefix("file:") ? try reach.secrets.publicText(text) : text)
+        return SchemaText(
+            language: language, text: text.hasPrefix("file:") ? try outbound.secrets.publicText(text) : text)
     }
 
     static func check(_ table: TableSchema) throws(OptionProblem) {
@@ -47,7 +48,7 @@ extension SchemaFormat {
     }
 
     func columns(of table: TableSchema, in findings: Findings) async throws(ConnectorError) -> FoundColumns? {
-        let registry: SchemaRegistry? = SchemaRegistry(table.options, reach)
+        let registry: SchemaRegistry? = SchemaRegistry(table.options, outbound)
         func columns(_ schema: SchemaText?) throws(ConnectorError) -> [ColumnSchema] {
             guard let schema, schema.language == language else { return [] }
             let decoder: any MessageDecoder = try decoder(schema, isRegistered: true, for: table)
@@ -75,7 +76,7 @@ extension SchemaFormat {
     /// had as they are. The log has all fields of all messages, so nothing needs to wait.
     func changes(of table: TableSchema) async throws(ConnectorError) -> [SchemaChange] {
         let history: [SchemaVersion] =
-            try await SchemaRegistry(table.options, reach)?.history(
+            try await SchemaRegistry(table.options, outbound)?.history(
                 of: table.valueSubject, atMost: FieldNames.versionsMax) ?? []
         let names: FieldNames? = FieldNames.apply(to: table) ? FieldNames(history, self, for: table) : nil
         var versions: [[ColumnSchema]] = []
@@ -179,7 +180,7 @@ final class SchemaReader: FetchingReader {
 
     init(_ format: any SchemaFormat, _ input: FormatInput, rows: any RecordReader) {
         (self.format, table, self.rows) = (format, input.table, rows)
-        registry = SchemaRegistry(table.options, format.reach)
+        registry = SchemaRegistry(table.options, format.outbound)
         keyPlace = input.given.firstIndex { $0.name == input.table.options["key_column"] }
         readsKeys =
             registry != nil

@@ -28,7 +28,7 @@ struct SchemaRegistry: Sendable {
     private let url: String
     private let user: String?
     private let password: String?
-    private let reach: Reach
+    private let outbound: OutboundAccess
 
     static let options: [ConnectorOption] = [
         ConnectorOption("schema_registry", .address, "The URL of a [schema registry](formats.md#the-schema-registry)."),
@@ -42,10 +42,12 @@ struct SchemaRegistry: Sendable {
     private static let knownBytesMax: Int = 16 << 20
 
     /// nil if the options name none.
-    init?(_ options: [String: String], _ reach: Reach) {
+    init?(_ options: [String: String], _ outbound: OutboundAccess) {
         guard let url: String = options["schema_registry"] else { return nil }
         self.url = url.hasSuffix("/") ? String(url.dropLast()) : url
-        (user, password, self.reach) = (options["schema_registry_user"], options["schema_registry_password"], reach)
+        (user, password, self.outbound) = (
+            options["schema_registry_user"], options["schema_registry_password"], outbound
+        )
     }
 
     static func check(_ options: [String: String]) throws(OptionProblem) {
@@ -168,11 +170,11 @@ struct SchemaRegistry: Sendable {
     private func ask(_ path: String, posting body: [String: String]? = nil) async throws(ConnectorError) -> Answer? {
         var request: HTTPClientRequest = HTTPClientRequest(url: "\(url)/\(path)")
         if let user {
-            request.setBasicAuth(username: user, password: try password.map(reach.secrets.value) ?? "")
+            request.setBasicAuth(username: user, password: try password.map(outbound.secrets.value) ?? "")
         }
         var problem: String = "it has no address"
         var status: UInt?
-        for client in try await reach.clients(for: url) {
+        for client in try await outbound.clients(for: url) {
             do {
                 if let body {
                     request.method = .POST
@@ -207,7 +209,7 @@ struct SchemaRegistry: Sendable {
     }
 }
 
-extension Reach {
+extension OutboundAccess {
     /// One client for each address that the URL's host has and that may be used.
     func clients(for url: String) async throws(ConnectorError) -> [HTTPClient] {
         guard let parts: URL = URL(string: url), let named: String = parts.host else {

@@ -45,8 +45,8 @@ struct SinkField: Sendable {
 
     /// The field that marks a removed row, after all others.
     static func mark(beside columns: [ColumnSchema]) -> SinkField {
-        let isTaken: Bool = columns.contains { $0.name == TombstoneMark.name }
-        return SinkField(ColumnSchema(name: isTaken ? TombstoneMark.otherName : TombstoneMark.name, type: .boolean))
+        let isTaken: Bool = columns.contains { $0.name == TombstoneMarker.name }
+        return SinkField(ColumnSchema(name: isTaken ? TombstoneMarker.otherName : TombstoneMarker.name, type: .boolean))
     }
 
     /// The names with only letters, digits and underscores, all different.
@@ -87,7 +87,7 @@ struct SinkField: Sendable {
 
 /// A format whose sinks write by a schema, which a registry may have to know first.
 protocol SchemaWriting: PreparedFormat {
-    var reach: Reach { get }
+    var outbound: OutboundAccess { get }
     /// Whether a removed row needs a field that says so.
     var needsMark: Bool { get }
 
@@ -184,7 +184,7 @@ struct SchemaSink: SinkTarget {
             layout: try format.layout(
                 of: sink.messageValue.map { SinkField(sink.columns[$0]) } + mark, named: name, options: sink.options))
         var key: Written?
-        if let registry: SchemaRegistry = SchemaRegistry(sink.options, format.reach) {
+        if let registry: SchemaRegistry = SchemaRegistry(sink.options, format.outbound) {
             let subject: String = sink.options["schema_subject"] ?? (sink.options["topic"] ?? sink.name) + "-value"
             value.prefix = SchemaRegistry.prefix(try await registry.register(value.layout.schema, as: subject))
             value.prefix += value.layout.afterID

@@ -12,7 +12,7 @@ final class RecursionOperator: Operator {
     /// With more rounds in one epoch, its view must soon go on beside the others.
     private static let roundsBudget: Int = 10_000
 
-    private final class Callback: Outlet {
+    private final class Callback: RowOutput {
         private let body: (Delta) -> Void
 
         init(_ body: @escaping (Delta) -> Void) { self.body = body }
@@ -20,13 +20,13 @@ final class RecursionOperator: Operator {
         func consume(_ delta: Delta) { body(delta) }
     }
 
-    private struct Outlets: OutletProvider {
+    private struct RowOutputs: OutputProvider {
         let rows: Callback
         let errors: Callback
 
-        func outlet(view: OperatorKind.View, types: [DataType]) -> any Outlet { rows }
-        func outlet(sink: OperatorKind.Sink, types: [DataType]) -> any Outlet { rows }
-        func errorOutlet(owner: RelationID) -> any Outlet { errors }
+        func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput { rows }
+        func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput { rows }
+        func errorOutput(owner: RelationID) -> any RowOutput { errors }
     }
 
     init(_ spec: OperatorKind.Recursion, types: [DataType]) throws(GraphError) {
@@ -38,7 +38,7 @@ final class RecursionOperator: Operator {
             inputs: [OperatorID(spec.step.count - 1)], types: types + [.bigint], owner: "")
         try step.install(
             spec.step + [end],
-            outlets: Outlets(
+            rowOutputs: RowOutputs(
                 rows: Callback(rows.derive), errors: Callback { [unowned self] in errors?.consume($0) }))
         step.pause = { [unowned self] in if stop?.endsWork() == true { step.end() } }
         step.refuse = { [unowned self] in refuse($0) }

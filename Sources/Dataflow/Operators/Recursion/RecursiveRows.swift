@@ -23,7 +23,9 @@ final class LevelledRows: RecursiveRows {
     func derive(_ rows: Delta) {
         let plain = Delta(columns: rows.columns.dropLast(), weights: rows.weights, count: rows.count)
         rows.columns[types.count].withValues(as: Int64.self) { own in
-            var rest: ArraySlice<Int32> = RowSieve.all(0..<Int32(rows.count)).sorted { own[Int($0)] < own[Int($1)] }[
+            var rest: ArraySlice<Int32> = RowPrefilter.all(0..<Int32(rows.count)).sorted {
+                own[Int($0)] < own[Int($1)]
+            }[
                 ...]
             while let level: Int64 = rest.first.map({ own[Int($0)] }) {
                 let part: Delta = rest.prefix { own[Int($0)] == level }.withUnsafeBufferPointer {

@@ -84,7 +84,7 @@ struct Frame {
     // MARK: The rows of a frame
 
     /// The edges of the last frame that was found. The end may be before the start.
-    struct Place {
+    struct Position {
         fileprivate var start: Int
         fileprivate var end: Int
 
@@ -97,7 +97,7 @@ struct Frame {
 
     /// The positions in a row's frame, with those that it excludes.
     @inline(__always)
-    func rows(of position: Int, in partition: WindowPartition, after place: inout Place) -> Range<Int> {
+    func rows(of position: Int, in partition: WindowPartition, after place: inout Position) -> Range<Int> {
         place.start = find(start, of: position, partition, near: place.start)
         place.end = find(end, of: position, partition, near: place.end)
         return place.start..<max(place.start, place.end)

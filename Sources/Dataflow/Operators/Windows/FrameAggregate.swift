@@ -82,7 +82,7 @@ final class FrameAggregate: WindowCall {
     }
 
     override func ask(_ positions: Range<Int>) {
-        var place = Frame.Place(positions.lowerBound)
+        var place = Frame.Position(positions.lowerBound)
         var excluded: [Range<Int>] = []
         let stepsMax: Int =
             aggregate.function.isOrdered ? Self.stepsMax / (1 + partition.store.longestText / 32) : Self.stepsMax
@@ -226,7 +226,7 @@ final class FrameAggregate: WindowCall {
 
     /// Counts results that grow with their frames. If it returns false, the operator's work is over.
     private func admits(more bytes: Int) -> Bool {
-        isRefused = !Pieces.admits(finishedBytes + bytes, of: "a window function") || LongWork.isOver
+        isRefused = !OutputChunker.admits(finishedBytes + bytes, of: "a window function") || LongWork.isOver
         return !isRefused
     }
 

@@ -57,7 +57,7 @@ final class FrameExtreme: ValueCall {
     }
 
     override func ask(_ positions: Range<Int>) {
-        var place = Frame.Place(positions.lowerBound)
+        var place = Frame.Position(positions.lowerBound)
         suffixes.removeAll(keepingCapacity: true)
         for position in positions {
             let own: Range<Int> = frame.rows(of: position, in: partition, after: &place)

@@ -74,7 +74,7 @@ final class NonNullCall: ValueCall {
     }
 
     override func ask(_ positions: Range<Int>) {
-        var place = Frame.Place(positions.lowerBound)
+        var place = Frame.Position(positions.lowerBound)
         for position in positions {
             let own: Range<Int>? = hasFrame ? frame.rows(of: position, in: partition, after: &place) : nil
             picks.append(

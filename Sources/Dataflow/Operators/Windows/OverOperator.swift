@@ -24,7 +24,7 @@ final class OverOperator: Operator {
     private var changes: [WindowPartition.Change] = []
     private var pace = ExpiryPace()
 
-    /// So many keys are brought into the processor's cache at once.
+    /// So many keys are brought into the CPU's cache at once.
     private static var keysAhead: Int { 64 }
 
     init(_ spec: OperatorKind.Over, types: [DataType]) throws(GraphError) {

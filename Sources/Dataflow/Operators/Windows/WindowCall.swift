@@ -175,7 +175,7 @@ class ValueCall: WindowCall {
     override func results(for rows: [Int32], _ failures: inout [RowError]) -> Column {
         let picks: [Int32] = exchange(&self.picks, with: [])
         let found: [Int32] = picks.filter { $0 >= 0 }
-        guard Pieces.admits(partition.store.textBytes(column: column, of: found), of: "a window function") else {
+        guard OutputChunker.admits(partition.store.textBytes(column: column, of: found), of: "a window function") else {
             return Column(nulls: rows.count, of: partition.store.types[column])
         }
         var parts: [Column] = [found.withUnsafeBufferPointer { partition.store.gather(column: column, $0) }]
@@ -267,7 +267,7 @@ private final class PickCall: ValueCall {
     }
 
     override func ask(_ positions: Range<Int>) {
-        var place = Frame.Place(positions.lowerBound)
+        var place = Frame.Position(positions.lowerBound)
         for position in positions {
             let rows: Range<Int> = frame.rows(of: position, in: partition, after: &place)
             picks.append(

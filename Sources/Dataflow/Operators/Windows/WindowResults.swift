@@ -17,7 +17,7 @@ final class WindowResults {
         calls = try spec.calls.map { call throws(GraphError) in try WindowCall.make(call, of: spec, partition) }
     }
 
-    var isFull: Bool { asked.count >= Delta.rowsMax || askedBytes >= Pieces.bytesMax }
+    var isFull: Bool { asked.count >= Delta.rowsMax || askedBytes >= OutputChunker.bytesMax }
 
     /// Changes the partition, which has the rows of this key. Rows that go must stay in the store until
     /// ``finish(emit:report:)``.
@@ -124,10 +124,10 @@ final class WindowResults {
 
     private func forEachBatch(of places: [Int32], _ results: [Column], _ body: (ArraySlice<Int32>, Delta) -> Void) {
         let made = Delta(columns: results, count: asked.count)
-        Pieces.forEach(of: places.count, longest: made.longestText + partition.store.longestText) {
+        OutputChunker.forEach(of: places.count, longest: made.longestText + partition.store.longestText) {
             made.textBytes(at: Int(places[$0])) + partition.store.textBytes(of: asked[Int(places[$0])])
-        } _: { piece in
-            let batch: ArraySlice<Int32> = places[piece]
+        } _: { chunk in
+            let batch: ArraySlice<Int32> = places[chunk]
             var columns: [Column] = batch.map { asked[Int($0)] }.withUnsafeBufferPointer { partition.store.gather($0) }
             batch.withUnsafeBufferPointer { places in columns += results.map { $0.gather(places) } }
             body(batch, Delta(columns: columns, count: batch.count))

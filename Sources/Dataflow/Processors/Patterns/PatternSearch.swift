@@ -229,7 +229,7 @@ final class PatternSearch {
     }
 
     /// nil if there is no such row.
-    func row(at place: RowPattern.Place) -> Int? {
+    func row(at place: RowPattern.Position) -> Int? {
         var index: Int = place.isFirst ? place.offset : matched.count - 1 - place.offset
         if let variable: Int = place.variable {
             var left: Int = place.offset

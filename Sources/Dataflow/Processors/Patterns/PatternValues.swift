@@ -2,7 +2,7 @@
 final class PatternValues {
     private final class Part {
         /// nil unless it reads one row.
-        var place: RowPattern.Place?
+        var place: RowPattern.Position?
         var state: AggregateState?
         let read: RowPattern.Read
         var rows: [Int32] = []
@@ -33,7 +33,7 @@ final class PatternValues {
 
     func note(_ search: PatternSearch, _ rows: PatternRows) {
         for part in parts {
-            if let place: RowPattern.Place = part.place {
+            if let place: RowPattern.Position = part.place {
                 part.rows.append(Int32(search.row(at: place) ?? rows.times.count))
                 continue
             }
@@ -54,7 +54,7 @@ final class PatternValues {
         if count & 0xFF == 0 { checkSize(rows) }
     }
 
-    /// The matches of one call cannot be given in pieces.
+    /// The matches of one call cannot be given in chunks.
     private func checkSize(_ rows: PatternRows) {
         let bytes: Int = parts.reduce(32 * count) { sum, part in
             guard case .value(let column, _) = part.read else { return sum + 8 * count + (part.state?.byteCount ?? 0) }
@@ -68,7 +68,7 @@ final class PatternValues {
 
     /// Notes each row as the last of a match. Returns false, and does nothing, if more of the match is read.
     func noteAll(_ rows: PatternRows) -> Bool {
-        let places: [RowPattern.Place] = parts.compactMap(\.place).filter {
+        let places: [RowPattern.Position] = parts.compactMap(\.place).filter {
             $0.variable == nil && !$0.isFirst && $0.offset == 0
         }
         guard places.count == parts.count else { return false }
@@ -108,7 +108,7 @@ final class PatternValues {
                 return Column.bigints(exchange(&part.numbers, with: []))
             }
             update(part, rows)
-            let slots: [Int32] = RowSieve.all(0..<Int32(count))
+            let slots: [Int32] = RowPrefilter.all(0..<Int32(count))
             defer { slots.forEach(state.clear) }
             return slots.withUnsafeBufferPointer { state.results($0, &errors) }
         }

@@ -38,7 +38,7 @@ struct Eraser: Sendable {
             let amendment = Amendment(.erase, void: records, user: head.begun.user)
             _ = try await context.amend(
                 [try await context.numbered(amendment, of: table)], acceptsLoss: erasure.acceptsLoss)
-        case .makeWay(let operations): try await context.drafts.drop(operations, after: version, context.platform)
+        case .makeWay(let operations): try await context.drafts.drop(operations, after: version, context.backend)
         case .amend(let kind, let records):
             guard let table else { return }
             try await services.checkErasable(table, rebuilds: false)
@@ -123,7 +123,7 @@ struct Eraser: Sendable {
         }
         guard !query.ranges.isEmpty else { return OffsetSet() }
         var sets: [Int: RecordSet] = [:]
-        let all: Rows = try await sessions.open(.patient).execute(query).rows
+        let all: Rows = try await sessions.open(.withoutTimeouts).execute(query).rows
         while let rows: Delta = try await all.pull() {
             guard rows.count > 0 else { continue }
             let places: [(partition: Int, offset: Int64)] = rows.places(at: table.columns.count)
@@ -149,7 +149,7 @@ struct Eraser: Sendable {
         // A busy sink always has a backlog. It has written the deletions with this batch, and forgets them with the next.
         var reached: [String: Epoch] = [:]
         for limit in [Self.waitLimit, interval] {
-            await services.statusNews().wait(atMost: limit) {
+            await services.statusWatch().wait(atMost: limit) {
                 let status: PipelineStatus = await services.status(isBrief: false)
                 let written: [String: Epoch] = await services.writtenEpochs().filter { $0.value >= epoch }
                 reached.merge(written) { first, _ in first }

@@ -37,13 +37,13 @@ extension Sessions {
         var (reasons, topics): ([String], Set<String>) = ([], [])
         let (began, functions): (Int64, [Relation]) = (WallClock.microseconds, catalog.recordedFunctions(over: topic))
         guard !functions.isEmpty else { return [] }
-        let isQuiet: Bool = await services.news(of: .status).wait(atMost: .seconds(15)) {
+        let isQuiet: Bool = await services.watch(of: .status).wait(atMost: .seconds(15)) {
             await services.measures().calls?.contains { calls in
                 calls.clearedUpTo < began && functions.contains { $0.id == calls.function }
             } != true
         }
         if !isQuiet { reasons.append("a call of a recorded function is still under way") }
-        for table in functions.filter({ $0.standby == nil }) + functions {
+        for table in functions.filter({ $0.inactive == nil }) + functions {
             guard let own: TableSchema = table.schema, topics.insert(own.topic).inserted else { continue }
             var erasing: Int? = catalog.releases.erasures.first { $0.work?.topic == own.topic }?.head.number
             if erasing != nil { reasons.append("answers of \"\(table.name)\" were being erased already") }

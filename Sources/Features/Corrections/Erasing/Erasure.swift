@@ -26,7 +26,7 @@ struct Erasure: Sendable {
     }
 
     private func presentRows() async throws -> (rows: [Delta], frontier: Frontier?) {
-        let result: StatementResult = try await context.sessions.open(.patient).query(
+        let result: StatementResult = try await context.sessions.open(.withoutTimeouts).query(
             search.plan, [table.id], isExplained: false
         ).result
         return (try await result.rows?.collected() ?? [], result.frontier)
@@ -43,7 +43,9 @@ struct Erasure: Sendable {
         guard !children.isEmpty else { return }
         for child in children { try await services.catchUp(with: child) }
         let rows: [Delta] = try await presentRows().rows
-        guard let key: ForeignKey = try await context.sessions.open(.patient).foreignKey(referringTo: rows, of: table)
+        guard
+            let key: ForeignKey = try await context.sessions.open(.withoutTimeouts).foreignKey(
+                referringTo: rows, of: table)
         else { return }
         // The message quotes no value, because it may be logged.
         throw SessionError(
@@ -56,7 +58,7 @@ struct Erasure: Sendable {
         let (found, rows): (RecordSearch.Found, [Delta]) = try await find()
         let catalog: Catalog = await services.catalog().0
         let lost: [Release] = catalog.releases(over: schema.topic).filter { catalog.obstacle(toRebuilding: $0) != nil }
-        let old: [Relation] = lost.flatMap(\.ids).compactMap { catalog[$0] }.filter { $0.standby != nil }
+        let old: [Relation] = lost.flatMap(\.ids).compactMap { catalog[$0] }.filter { $0.inactive != nil }
         let unread: [String: OffsetSet] = try await findUnread()
         return try await counts("would erase", found, rows, unread) + emptiedArchives("would empty", unread)
             + lines("would erase", of: findQuotes(found, rows))
@@ -100,31 +102,31 @@ struct Erasure: Sendable {
 
     /// An open transaction that has read the rows could write them again. So it ends first, and later ones wait.
     /// The same holds for one that could refer to the rows.
-    private func lock() async throws -> TableTurn {
-        let turn: TableTurn = services.makeTurn()
+    private func lock() async throws -> TableLock {
+        let tableLock: TableLock = services.makeLock()
         for locked in (schema.primaryKey.isEmpty ? [] : [schema]) + (await referringTables())
-        where turn.frontier(of: locked.topic) == nil {
-            try await take(locked, in: turn)
+        where tableLock.frontier(of: locked.topic) == nil {
+            try await take(locked, in: tableLock)
         }
-        return turn
+        return tableLock
     }
 
-    private func take(_ locked: TableSchema, in turn: TableTurn) async throws {
-        var patience: Duration = .seconds(1)
+    private func take(_ locked: TableSchema, in tableLock: TableLock) async throws {
+        var timeout: Duration = .seconds(1)
         while true {
-            switch try await turn.take(locked.topic, waits: true, until: .now + patience) {
+            switch try await tableLock.take(locked.topic, waits: true, until: .now + timeout) {
             case .taken: return
             case .deadlock: throw SessionError(.statement, .deadlockDetected, "deadlock detected; nothing was erased")
             case .busy: if Task.isCancelled { throw SessionError.cancelled }
             }
-            patience = .seconds(10)
+            timeout = .seconds(10)
             context.connection?.ask(.notice("ERASE waits for a transaction that changes \"\(locked.name)\""))
         }
     }
 
     func run() async throws -> [[Datum]] {
-        let turn: TableTurn = try await lock()
-        defer { withExtendedLifetime(turn) {} }
+        let tableLock: TableLock = try await lock()
+        defer { withExtendedLifetime(tableLock) {} }
         let (found, rows): (RecordSearch.Found, [Delta]) = try await find()
         let unread: [String: OffsetSet] = try await findUnread()
         var answer: [[Datum]] = try await counts("erased", found, rows, unread) + emptiedArchives("emptied", unread)
@@ -172,10 +174,10 @@ struct Erasure: Sendable {
 
     /// Until it is finished, or the driver says what holds it up. Returns that reason.
     static func wait(for number: Int, _ services: CorrectionServices) async throws(SessionError) -> String? {
-        let news: News = services.news(of: .catalog)
+        let watch: EventWatch = services.watch(of: .catalog)
         while let record: ErasureRecord = await services.catalog().0.releases.job(number)?.erasure, record.work != nil {
             if let note: String = record.head.note { return note }
-            try await news.wait()
+            try await watch.wait()
         }
         return nil
     }
@@ -183,7 +185,7 @@ struct Erasure: Sendable {
     /// An erasure drops the staged and the previous versions that have read its records. This waits until they have their rows
     /// again, so that the client's next statement finds them.
     private func awaitOtherVersions(droppedSince before: Catalog) async throws(SessionError) {
-        let news: News = services.news(of: .catalog)
+        let watch: EventWatch = services.watch(of: .catalog)
         func isBeingBuilt(_ id: RelationID) async -> Bool {
             // A version that will get no rows is the concern of its release.
             do throws(CoordinationError) { return try await services.isBeingBuilt(id) } catch { return false }
@@ -196,7 +198,7 @@ struct Erasure: Sendable {
                 if catalog[id]?.isInlined == false { isWaiting = await isBeingBuilt(id) }
             }
             guard isWaiting else { return }
-            try await news.wait(within: .seconds(1))
+            try await watch.wait(within: .seconds(1))
         }
     }
 

@@ -68,7 +68,7 @@ struct ErasureWorkflow: Workflow {
     var pauseMax: Duration { .seconds(600) }
 
     /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
-    private static let patience: Int64 = 14_000_000
+    private static let timeout: Int64 = 14_000_000
 
     mutating func advance(_ record: ErasureRecord, _ catalog: Catalog, _ version: Int64) async throws(SessionError)
         -> Wake
@@ -91,7 +91,7 @@ struct ErasureWorkflow: Workflow {
         if next.head.note == nil {
             next.work = nil
             next.head.finish(at: WallClock.microseconds)
-        } else if WallClock.microseconds - record.head.begun.time < Self.patience {
+        } else if WallClock.microseconds - record.head.begun.time < Self.timeout {
             return .after(.seconds(1))
         }
         // If this fails, the erasure runs again.
@@ -125,7 +125,7 @@ extension Catalog {
     func alerts(over topic: String) -> [Relation] {
         let names: Set<String> = Set(readers(of: topic).flatMap { [$0.id.label, $0.firstName, $0.name] })
         return relations(with: .alert).filter { alert in
-            alert.standby == nil
+            alert.inactive == nil
                 && alert.alert?.inputs.values.contains {
                     names.contains($0.ownerOfDeadLetters.map { RelationID($0).label } ?? $0.label)
                 } == true

@@ -47,8 +47,10 @@ struct KeyPeriod {
         period.table = later
         period.table.primaryKey = []
         for index in later.columns.indices { period.table.columns[index].isNullable = true }
-        for (number, era) in (later.lineage?.eras ?? []).enumerated() {
-            for index in era.columns.indices { period.table.lineage?.eras[number].columns[index].isNullable = true }
+        for (number, schemaVersion) in (later.lineage?.schemaVersions ?? []).enumerated() {
+            for index in schemaVersion.columns.indices {
+                period.table.lineage?.schemaVersions[number].columns[index].isNullable = true
+            }
         }
         return period
     }

@@ -152,12 +152,12 @@ struct RecordSearch: Sendable {
             try await scan(period, reading: Set(table.primaryKey), services) { batch, partition, record in
                 for row in 0..<batch.rows.count {
                     let key: [UInt8] = table.key(of: batch.rows, row)
-                    guard left.isEmpty ? keys.contains(key) : left[FormerKey.hash(key)] != nil else { continue }
+                    guard left.isEmpty ? keys.contains(key) : left[PreviousKey.hash(key)] != nil else { continue }
                     let offset: Int64 = Self.number(batch.rows, column, row)
                     versions[key, default: []].append(
                         Version(
                             partition: partition, offset: offset, time: Self.number(batch.rows, column + 1, row),
-                            deletes: batch.rows.weight(at: row) < 0, former: FormerKey.hash(in: record(offset).key)))
+                            deletes: batch.rows.weight(at: row) < 0, former: PreviousKey.hash(in: record(offset).key)))
                 }
             }
             var next: [UInt64: Int64] = [:]
@@ -169,7 +169,7 @@ struct RecordSearch: Sendable {
                 }
                 // If the key has a row again, that is another person's.
                 var last: Int? = all.count - 1
-                if let time: Int64 = left[FormerKey.hash(key)] {
+                if let time: Int64 = left[PreviousKey.hash(key)] {
                     last = all.lastIndex { $0.deletes && $0.time <= time }
                 } else if !deleted.contains(key) {
                     let match: Int? = all.lastIndex { matched.contains($0.offset, in: $0.partition) }
@@ -364,7 +364,9 @@ struct RecordSearch: Sendable {
             var schema: TableSchema = lenient
             schema.amendments = [Amendment(.retry, admitted: OffsetSet([partition: [batch.firstOffset..<batch.end]]))]
             // The former table had the columns that this one began with.
-            if number < 0, schema.lineage?.eras.isEmpty == false { schema.lineage?.eras[0].ends = [partition: .max] }
+            if number < 0, schema.lineage?.schemaVersions.isEmpty == false {
+                schema.lineage?.schemaVersions[0].ends = [partition: .max]
+            }
             let decoder: SourceDecoder = SourceDecoder(schema: schema, partition: partition, isAmended: true)
             var (decoded, records): ([SourceBatch], [Record]) = ([], [])
             batch.records.forEachBatch(from: batch.firstOffset, appendTime: batch.appendTime) {
@@ -444,7 +446,7 @@ extension RowService {
         var found: [Int: [Int64]] = [:]
         try await forEachBatch(of: table) { batch, partition in
             for (offset, record) in zip(batch.firstOffset..., batch.records.records)
-            where record.key?.withUnsafeBytes(RecordMark.isErased) == true && !known.contains(offset, in: partition) {
+            where record.key?.withUnsafeBytes(RecordMarker.isErased) == true && !known.contains(offset, in: partition) {
                 found[partition, default: []].append(offset)
             }
         }

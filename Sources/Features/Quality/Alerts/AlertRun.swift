@@ -4,7 +4,7 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// One run of an alert. All that it knows is in the alert's table, and it changes that in the table's turn. So a firing is
+/// One run of an alert. All that it knows is in the alert's table, and it changes that under the table's lock. So a firing is
 /// written once, whichever node runs it and whenever one ends.
 package struct AlertRun {
     let table: Relation
@@ -41,7 +41,7 @@ package struct AlertRun {
             try await session.execute("BEGIN; LOCK TABLE \(SQLText.typed(table))")
             // A release may have put another version in its place meanwhile.
             let present: Relation? = Catalog(await sessions.services.currentCatalog())[table.id]
-            if let present, present.standby == nil, try await session.rows(of: statesQuery) == states {
+            if let present, present.inactive == nil, try await session.rows(of: statesQuery) == states {
                 for statement in statements { try await session.execute(statement) }
             }
             try await session.execute("COMMIT")

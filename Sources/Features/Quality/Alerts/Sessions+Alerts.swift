@@ -6,7 +6,7 @@ internal import Session
 
 extension Sessions {
     /// A sink of files writes every ten seconds.
-    private static let sinkPatience: Duration = .seconds(15)
+    private static let sinkTimeout: Duration = .seconds(15)
 
     /// The effects on the sinks that a change drops while their alert stays and fires. Their targets would never learn that the
     /// firings are resolved. They cannot be resolved now either, because the trouble goes on and other sinks may tell of it.
@@ -34,8 +34,8 @@ extension Sessions {
     /// It never fails, because an alert must be able to go while its sinks or the log are in trouble.
     func endAlerts(of operations: [CatalogOperation], _ catalog: Catalog) async {
         var ids: [RelationID] = operations.dropped
-        for case .standBy(let id, let standby?) in operations where standby.serving == nil { ids.append(id) }
-        let alerts: [Relation] = ids.compactMap { catalog[$0] }.filter { $0.alert != nil && $0.standby == nil }
+        for case .setInactive(let id, let inactive?) in operations where inactive.serving == nil { ids.append(id) }
+        let alerts: [Relation] = ids.compactMap { catalog[$0] }.filter { $0.alert != nil && $0.inactive == nil }
         let leaving: [Relation] = catalog.alerts(losingSinksBy: operations).flatMap(\.sinks)
         var told = Set(leaving.filter { $0.orders?.isPaused != true }.map(\.id))
         for alert in alerts {
@@ -44,7 +44,7 @@ extension Sessions {
         }
         guard !told.isEmpty else { return }
         let began: ContinuousClock.Instant = .now
-        await services.statusNews().wait(atMost: Self.sinkPatience) {
+        await services.statusWatch().wait(atMost: Self.sinkTimeout) {
             // A sink has written them once all that it lacks is younger. Clocks may differ a little.
             let age: Int64 = max(0, Int64((.now - began) / .microseconds(1)) - 1_000_000)
             let measures: Measures = await services.measures()

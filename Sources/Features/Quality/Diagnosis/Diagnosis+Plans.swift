@@ -9,7 +9,7 @@ extension Diagnosis {
 
     /// A cause, if most of the view's memory is rows between joins that a new plan would not have.
     func betterPlan(for view: Relation, _ context: Action.Context) async -> [Cause] {
-        let nodes: [OperatorID: GraphNode] = survey.wiring.nodes
+        let nodes: [OperatorID: GraphNode] = survey.dependencies.nodes
         func isJoined(_ id: OperatorID) -> Bool {
             switch nodes[id]?.kind {
             case .join: true
@@ -20,7 +20,7 @@ extension Diagnosis {
         func bytes(_ joins: [GraphNode]) -> Int {
             joins.reduce(0) { $0 + (survey.measures.operators[$1.id]?.bytes ?? 0) }
         }
-        let joins: [GraphNode] = (survey.wiring.own[view.id] ?? []).compactMap { nodes[$0] }
+        let joins: [GraphNode] = (survey.dependencies.own[view.id] ?? []).compactMap { nodes[$0] }
             .filter { $0.kind.anyJoin != nil && $0.inputs.contains(where: isJoined) }
         let memory: Int = max(survey.flow(view.id).memory ?? 0, bytes(joins))
         let least: Int = max(memory / 2, Self.savingMin)

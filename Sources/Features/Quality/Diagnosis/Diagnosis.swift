@@ -45,7 +45,7 @@ package struct Diagnosis {
     private var measures: Measures { survey.measures }
 
     package init(_ survey: Survey) {
-        (self.survey, text) = (survey, OperatorText(survey.catalog, nodes: survey.wiring.nodes))
+        (self.survey, text) = (survey, OperatorText(survey.catalog, nodes: survey.dependencies.nodes))
         waits = survey.measures.waits(survey.catalog.state)
         for sink in survey.catalog.ordered where sink.kind == .sink {
             guard var cause: Cause = target(of: sink) else { continue }
@@ -78,7 +78,7 @@ package struct Diagnosis {
             if ofEpochs == nil { ofEpochs = epochs() }
             found += ofEpochs ?? []
         }
-        found += (survey.wiring.tables[relation.id] ?? []).sorted().compactMap { source($0, limit: limit) }
+        found += (survey.dependencies.tables[relation.id] ?? []).sorted().compactMap { source($0, limit: limit) }
         found +=
             survey.watermarks(holdingBack: relation) + answers(for: relation, limit: limit)
             + survey.failedRows(holdingBack: relation)
@@ -100,7 +100,7 @@ package struct Diagnosis {
             let interval: String = Figure.time(seconds: survey.connectors.interval(of: sink) / .seconds(1))
             finding += " Changes wait for its next batch. Its option \"interval\" is \(interval)."
         }
-        if let (id, load) = costliest(of: survey.wiring.own[relation.id] ?? []).first, load.busy >= 0.05 {
+        if let (id, load) = costliest(of: survey.dependencies.own[relation.id] ?? []).first, load.busy >= 0.05 {
             finding += " Most of its work is \(describe(id, load)): \(Figure.number(load.busy)) processors."
         }
         return Cause(problem: .none, finding: finding)
@@ -115,7 +115,7 @@ package struct Diagnosis {
 
     /// With its SQL, for those who may see the relation's definition.
     private mutating func describe(_ id: OperatorID, _ load: Measures.Load) -> String {
-        guard let node: GraphNode = survey.wiring.nodes[id] else { return "an operator" }
+        guard let node: GraphNode = survey.dependencies.nodes[id] else { return "an operator" }
         let owner: String = survey.quoted(node.owner)
         let sql: String? = survey.allows(.steer(node.owner)) ? text.sql(of: id, column: load.slowest) : nil
         switch node.kind {
@@ -137,7 +137,7 @@ package struct Diagnosis {
         }
         let (helps, advice): (Cause.Help, String) = remedy(for: id)
         var cheaper: String = "Or make it cheaper, or filter its rows first."
-        if case .source = survey.wiring.nodes[id]?.kind { cheaper = "Or send smaller records." }
+        if case .source = survey.dependencies.nodes[id]?.kind { cheaper = "Or send smaller records." }
         return Cause(
             kind: .operator, subject: subject, share: load.busy / total, finding: finding + ".", helps: helps,
             advice: "\(advice) \(cheaper)")
@@ -149,9 +149,9 @@ package struct Diagnosis {
             return (.nothing, "More nodes do not help while one key has most rows. Spread it.")
         }
         // Up to the first exchange, rows stay on the worker that has read their partition.
-        var node: GraphNode? = survey.wiring.nodes[id]
+        var node: GraphNode? = survey.dependencies.nodes[id]
         while let input: OperatorID = node?.inputs.first, node?.kind.isExchange == false {
-            node = survey.wiring.nodes[input]
+            node = survey.dependencies.nodes[input]
         }
         guard case .source(let table) = node?.kind, let count: Int = survey.flow(table).readersMax,
             count <= measures.workers.count
@@ -223,7 +223,7 @@ package struct Diagnosis {
         let busy: Double = measures.workers.reduce(0) { $0 + $1.busy }
         let share: Double = 1 - work / busy
         if let (id, load) = costliest(of: measures.operators.filter { $0.value.place == .aside }.keys).first,
-            load.busy > work / 4, let owner: RelationID = survey.wiring.nodes[id]?.owner
+            load.busy > work / 4, let owner: RelationID = survey.dependencies.nodes[id]?.owner
         {
             return Cause(
                 kind: .build, subject: survey.name(owner), share: share,
@@ -276,7 +276,7 @@ package struct Diagnosis {
 
     /// A key's value is data. It is shown only to those who may read all that it is made of.
     mutating func hotKey(_ id: OperatorID) -> Cause? {
-        guard let hot: HotKey = measures.operators[id]?.hot, let node: GraphNode = survey.wiring.nodes[id],
+        guard let hot: HotKey = measures.operators[id]?.hot, let node: GraphNode = survey.dependencies.nodes[id],
             case .exchange(let key, _) = node.kind, let owner: Relation = survey.catalog[node.owner]
         else { return nil }
         guard !key.isEmpty else {
@@ -324,7 +324,7 @@ package struct Diagnosis {
                     advice: "Fix that, and RESUME it if it is suspended.")
             ]
         }
-        let loads: [(OperatorID, Measures.Load)] = costliest(of: survey.wiring.own[first.id] ?? [])
+        let loads: [(OperatorID, Measures.Load)] = costliest(of: survey.dependencies.own[first.id] ?? [])
         let total: Double = loads.reduce(0) { $0 + $1.1.busy }
         let hasRows: Bool = survey.flow(first.id).freshness != nil
         let build: Cause = Cause(
@@ -455,7 +455,7 @@ package struct Diagnosis {
     private mutating func size(of relation: Relation) -> [Cause] {
         let flow: Measures.Flow = survey.flow(relation.id)
         let cold: [Cause] =
-            ([relation.id] + (survey.wiring.tables[relation.id] ?? []).filter { $0 != relation.id }.sorted())
+            ([relation.id] + (survey.dependencies.tables[relation.id] ?? []).filter { $0 != relation.id }.sorted())
             .compactMap(disk)
         return flow.disk == nil ? cold + memory(of: relation, flow) : cold
     }
@@ -483,10 +483,11 @@ package struct Diagnosis {
             let seconds: Double = Double(max(0, room - most)) / (growth * Double(most) / Double(memory))
             total += ", and reaches its limit in \(Figure.time(seconds: seconds)) at this pace"
         }
-        let loads: [(OperatorID, Measures.Load)] = (survey.wiring.own[relation.id] ?? [])
+        let loads: [(OperatorID, Measures.Load)] = (survey.dependencies.own[relation.id] ?? [])
             .compactMap { id in measures.operators[id].map { (id, $0) } }.sorted { $0.1.bytes > $1.1.bytes }
         let rows: Int = memory - loads.reduce(0) { $0 + $1.1.bytes }
-        guard let (id, load) = loads.first, load.bytes > rows, let node: GraphNode = survey.wiring.nodes[id] else {
+        guard let (id, load) = loads.first, load.bytes > rows, let node: GraphNode = survey.dependencies.nodes[id]
+        else {
             let isSink: Bool = relation.kind == .sink
             let what: String = isSink ? "\(flow.lag ?? 0) changes wait for its target" : "It has \(flow.rows ?? 0) rows"
             return [

@@ -90,7 +90,7 @@ struct ExplainStop: RowStatement {
     /// A node that has just begun needs a moment for its first samples.
     private static func survey(_ context: Action.Context, _ catalog: Catalog) async throws -> Survey {
         var survey: Survey?
-        let isMeasured: Bool = await context.services.statusNews().wait(atMost: .seconds(3)) {
+        let isMeasured: Bool = await context.services.statusWatch().wait(atMost: .seconds(3)) {
             survey = await Survey(context.services, catalog, context.rights)
             return survey?.measures.nodes.isEmpty == false
         }
@@ -118,7 +118,7 @@ struct ExplainStop: RowStatement {
         var sharing: [RelationID] = []
         if case .source(let table) = part { sharing = await services.sourceGroup(of: table.id)?.tables ?? [] }
         var outage: Outage = Outage(part, for: length, survey, sharing: sharing)
-        outage.keepings = await Self.keepings(of: outage.stopped, survey, services)
+        outage.upstreamRetentions = await Self.upstreamRetentions(of: outage.stopped, survey, services)
         guard case .node = part, !outage.isWhole else { return outage }
         let steps: [RecoveryStep] = try await services.recovery()
         let seconds: [RecoveryStep.Kind: Double] = Dictionary(
@@ -131,9 +131,9 @@ struct ExplainStop: RowStatement {
     }
 
     /// Asks the other side of each source once, and all at the same time.
-    private static func keepings(
+    private static func upstreamRetentions(
         of stopped: [Relation], _ survey: Survey, _ services: QualityServices
-    ) async -> [(table: Relation, keeping: Keeping)] {
+    ) async -> [(table: Relation, upstreamRetention: UpstreamRetention)] {
         var (tables, seen): ([(Relation, TableSchema)], Set<[String]>) = ([], [])
         for table in stopped where table.alert == nil {
             guard let schema: TableSchema = table.schema.map(survey.catalog.state.connected) else { continue }
@@ -141,8 +141,8 @@ struct ExplainStop: RowStatement {
             if seen.insert([group ?? "", group == nil ? schema.topic : ""]).inserted { tables.append((table, schema)) }
         }
         let connectors: ConnectorRegistry = survey.connectors
-        return await withTaskGroup(of: (table: Relation, keeping: Keeping).self) { group in
-            for (table, schema) in tables { group.addTask { (table, await connectors.keeping(of: schema)) } }
+        return await withTaskGroup(of: (table: Relation, upstreamRetention: UpstreamRetention).self) { group in
+            for (table, schema) in tables { group.addTask { (table, await connectors.upstreamRetention(of: schema)) } }
             return await group.reduce(into: []) { $0.append($1) }.sorted { $0.table.name < $1.table.name }
         }
     }

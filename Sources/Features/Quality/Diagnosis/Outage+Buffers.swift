@@ -19,27 +19,36 @@ extension Outage {
 
     /// What other systems keep for the sources.
     var outside: [Effect] {
-        keepings.map { table, keeping in
+        upstreamRetentions.map { table, upstreamRetention in
             let (flow, behind): (Measures.Flow, SourceLag?) = (
                 survey.flow(table.id), measures.connectors[table.id]?.behind
             )
-            let (records, bytes): (Double?, Double?) = (rate(of: table.id), keeping.bytesPerSecond ?? flow.bytesIn)
+            let (records, bytes): (Double?, Double?) = (
+                rate(of: table.id), upstreamRetention.bytesPerSecond ?? flow.bytesIn
+            )
             func time(_ limit: Int64, less used: Int64?, at rate: Double?) -> Double? {
                 rate.map { $0 > 0 ? (Double(limit) - Double(used ?? 0)) / $0 : .infinity }
             }
-            var times: [Double?] = keeping.isEndless ? [.infinity] : []
-            if let limit: Int64 = keeping.microseconds { times.append(time(limit, less: flow.outside, at: 1e6)) }
-            if let limit: Int64 = keeping.records { times.append(time(limit, less: behind?.records, at: records)) }
-            if let limit: Int64 = keeping.bytes { times.append(time(limit, less: behind?.heldBytes, at: bytes)) }
-            var detail: String = keeping.outcome
-            if let rate: Double = keeping.bytesPerSecond {
+            var times: [Double?] = upstreamRetention.isEndless ? [.infinity] : []
+            if let limit: Int64 = upstreamRetention.microseconds {
+                times.append(time(limit, less: flow.outside, at: 1e6))
+            }
+            if let limit: Int64 = upstreamRetention.records {
+                times.append(time(limit, less: behind?.records, at: records))
+            }
+            if let limit: Int64 = upstreamRetention.bytes {
+                times.append(time(limit, less: behind?.heldBytes, at: bytes))
+            }
+            var detail: String = upstreamRetention.outcome
+            if let rate: Double = upstreamRetention.bytesPerSecond {
                 detail += " It grows by \(Figure.bytes(rate)) a second, or \(Figure.bytes(rate * length)) in all."
             } else if let records, records > 0 {
                 detail +=
                     " \(Figure.number(records)) records come each second, or \(Figure.number(records * length)) in all."
             }
             return buffer(
-                "\(keeping.subject) of \(survey.quoted(table.id))", after: times.compactMap { $0 }.min(), detail)
+                "\(upstreamRetention.subject) of \(survey.quoted(table.id))", after: times.compactMap { $0 }.min(),
+                detail)
         }
     }
 
@@ -66,7 +75,7 @@ extension Outage {
             }
         }
         /// When the first node has no room for its share.
-        func time(_ room: (MemberFacts.Room) -> Int?) -> Double? {
+        func time(_ room: (MemberFacts.Budget) -> Int?) -> Double? {
             let limits: [Double] = measures.nodes.compactMap { node in
                 node.room.flatMap(room).map {
                     Double($0 - node.backlogs) * Double(measures.workers.count) / Double(node.workers)
@@ -99,7 +108,7 @@ extension Outage {
     /// State that waits for a watermark of the stopped tables stays, while the rows of other inputs go on.
     var growth: [Effect] {
         guard case .source = part else { return [] }
-        let (motions, still): ([OperatorID: Motion], Set<RelationID>) = (motions, Set(stopped.map(\.id)))
+        let (motions, still): ([OperatorID: Impact], Set<RelationID>) = (motions, Set(stopped.map(\.id)))
         var rates: [RelationID: Double] = [:]
         for node in survey.catalog.nodes where !survey.expirySources(of: node).isDisjoint(with: still) {
             let live: [OperatorID] = node.inputs.filter { motions[$0]?.moves == true }
@@ -164,13 +173,13 @@ extension Outage {
         var effect: Effect = Effect(
             aspect: "catch-up", subject: "the views", outcome: "unknown", detail: "No rates are measured yet.")
         var tables: [Relation] = stopped
-        var first: [OperatorID] = stopped.compactMap { survey.wiring.own[$0.id] }.flatMap { $0 }
+        var first: [OperatorID] = stopped.compactMap { survey.dependencies.own[$0.id] }.flatMap { $0 }
         if case .view(let view) = part {
-            tables = (survey.wiring.tables[view.id] ?? []).compactMap { survey.catalog[$0] }
+            tables = (survey.dependencies.tables[view.id] ?? []).compactMap { survey.catalog[$0] }
             first =
-                survey.wiring.own[view.id]
+                survey.dependencies.own[view.id]
                 ?? survey.catalog.ordered.filter { $0.dependencies.contains(view.id) }.flatMap {
-                    survey.wiring.own[$0.id] ?? []
+                    survey.dependencies.own[$0.id] ?? []
                 }
         }
         let rates: [(String, Double)] = tables.compactMap { table in
@@ -178,7 +187,7 @@ extension Outage {
         }
         guard let demand: Double = measures.capacity?.demand, rates.count == tables.count else { return effect }
         let records: Double = Dictionary(rates, uniquingKeysWith: max).values.reduce(0, +) * length
-        let behind: Set<OperatorID> = survey.wiring.behind(first, withinStage: false)
+        let behind: Set<OperatorID> = survey.dependencies.behind(first, withinStage: false)
         let (own, all): (Double, Double) = (survey.work(of: behind), survey.work(of: measures.operators.keys))
         guard records == 0 || own > 0 && tables.contains(where: { survey.flow($0.id).rowsIn ?? 0 > 0 }) else {
             effect.detail = "No records have come lately, so their cost is not known."
@@ -189,8 +198,8 @@ extension Outage {
         var narrows: [(own: Double, all: Double)] = [(own / workers, max(demand, all) / workers)]
         for table in tables {
             let readers: Double = min(workers, Double(survey.flow(table.id).readersMax ?? .max))
-            let stage: Set<OperatorID> = survey.wiring.behind(
-                survey.wiring.own[table.id]?.suffix(1) ?? [], withinStage: true)
+            let stage: Set<OperatorID> = survey.dependencies.behind(
+                survey.dependencies.own[table.id]?.suffix(1) ?? [], withinStage: true)
             narrows.append((survey.work(of: stage.intersection(behind)) / readers, survey.work(of: stage) / readers))
         }
         if let skew: Skew = measures.skew, case .key(let id) = skew.reason, behind.contains(id) {

@@ -32,7 +32,7 @@ struct Outage {
     /// Whether no epoch is committed.
     let isWhole: Bool
     /// What the other side keeps for each source. Tables that share one have a single entry.
-    var keepings: [(table: Relation, keeping: Keeping)] = []
+    var upstreamRetentions: [(table: Relation, upstreamRetention: UpstreamRetention)] = []
     /// For a node: how long it takes until the others have noticed it and loaded its state. nil if nobody knows.
     var takeOver: Double?
     /// The age of the newest snapshot. nil if there is none.
@@ -72,17 +72,18 @@ struct Outage {
 
     var effects: [Effect] {
         if case .node(let place) = part, !isWhole { return withoutNode(place) }
-        let fates: [(Relation, Effect)] = fates
+        let dispositions: [(Relation, Effect)] = dispositions
         let buffers: [Effect] = (outside + backlogs + growth + logDisk).sorted {
             ($0.after ?? .infinity, $0.outcome == "unknown" ? 0 : 1) < (
                 $1.after ?? .infinity, $1.outcome == "unknown" ? 0 : 1
             )
         }
-        let promises: [Effect] = fates.filter { $0.1.outcome != "goes on" }.compactMap { promise(of: $0.0) }
-        return fates.map(\.1) + promises.sorted { $0.after ?? .infinity < $1.after ?? .infinity } + buffers + catchUp
+        let promises: [Effect] = dispositions.filter { $0.1.outcome != "goes on" }.compactMap { promise(of: $0.0) }
+        return dispositions.map(\.1) + promises.sorted { $0.after ?? .infinity < $1.after ?? .infinity } + buffers
+            + catchUp
     }
 
-    func fate(_ relation: Relation, _ outcome: String, _ detail: String) -> Effect {
+    func disposition(_ relation: Relation, _ outcome: String, _ detail: String) -> Effect {
         let aspect: String = relation.schema != nil ? "table" : relation.kind == .sink ? "sink" : "view"
         return Effect(aspect: aspect, subject: relation.name, outcome: outcome, detail: detail)
     }
@@ -95,7 +96,7 @@ struct Outage {
 
     // MARK: What freezes
 
-    enum Motion: Equatable {
+    enum Impact: Equatable {
         /// The outage does not reach it. It may have no new rows anyway.
         case untouched(moves: Bool)
         /// With the reason.
@@ -114,11 +115,11 @@ struct Outage {
     }
 
     /// Follows the outage through the operators and alerts. No edge leads to an alert, so each in a chain takes a round.
-    var motions: [OperatorID: Motion] {
+    var motions: [OperatorID: Impact] {
         let all: [Relation] = survey.catalog.relations(with: .alert)
-        var (alerts, found): ([RelationID: Motion], [OperatorID: Motion]) = ([:], motions(alerts: [:]))
+        var (alerts, found): ([RelationID: Impact], [OperatorID: Impact]) = ([:], motions(alerts: [:]))
         for _ in all {
-            let before: [RelationID: Motion] = alerts
+            let before: [RelationID: Impact] = alerts
             for table in all { alerts[table.id] = table.alert.flatMap { motion(of: $0, found) } }
             guard alerts != before else { break }
             found = motions(alerts: alerts)
@@ -133,9 +134,9 @@ struct Outage {
     ]
 
     /// nil if the outage does not reach it.
-    private func motion(of alert: Alert, _ motions: [OperatorID: Motion]) -> Motion? {
+    private func motion(of alert: Alert, _ motions: [OperatorID: Impact]) -> Impact? {
         var (open, seen): ([Relation], Set<RelationID>) = (survey.catalog.watched(by: alert), [])
-        var (inputs, text): ([Motion], String) = ([], alert.query)
+        var (inputs, text): ([Impact], String) = ([], alert.query)
         while let input: Relation = open.popLast() {
             guard seen.insert(input.id).inserted else { continue }
             if case .view(let view) = part, view.id == input.id {
@@ -156,8 +157,8 @@ struct Outage {
         return .frozen("The alert sees no new rows, so it neither fires nor resolves.")
     }
 
-    private func motions(alerts: [RelationID: Motion]) -> [OperatorID: Motion] {
-        var motions: [OperatorID: Motion] = [:]
+    private func motions(alerts: [RelationID: Impact]) -> [OperatorID: Impact] {
+        var motions: [OperatorID: Impact] = [:]
         var (still, cut): (Set<RelationID>, Set<OperatorID>) = (Set(stopped.map(\.id)), [])
         var reason: String = "It gets no new rows."
         if case .view(let view) = part {
@@ -167,7 +168,7 @@ struct Outage {
             (still, cut, reason) = ([], Set(frozen.compactMap(\.node)), "It keeps its last rows.")
         }
         for node in survey.catalog.nodes {
-            let inputs: [Motion] = node.inputs.map { motions[$0] ?? .untouched(moves: false) }
+            let inputs: [Impact] = node.inputs.map { motions[$0] ?? .untouched(moves: false) }
             switch node.kind {
             case _ where cut.contains(node.id): motions[node.id] = .frozen(reason)
             case .source(let table):
@@ -187,13 +188,13 @@ struct Outage {
         return motions
     }
 
-    private func motion(of node: GraphNode, _ inputs: [Motion]) -> Motion {
+    private func motion(of node: GraphNode, _ inputs: [Impact]) -> Impact {
         var followsClock: Bool = false
         if case .temporal = node.kind { followsClock = true }
-        guard let touched: Motion = inputs.first(where: \.isTouched) else {
+        guard let touched: Impact = inputs.first(where: \.isTouched) else {
             return .untouched(moves: followsClock || inputs.contains(where: \.moves))
         }
-        let frozen: Motion? = inputs.first { $0.isTouched && !$0.moves }
+        let frozen: Impact? = inputs.first { $0.isTouched && !$0.moves }
         switch node.kind {
         case .temporal where !touched.moves:
             return .partly("It gets no new rows, but its rows still come and go with now().")
@@ -224,7 +225,7 @@ struct Outage {
 
     /// Whether a row of the `live` input finds partners only up to the event time that the other one has reached.
     private func isByTime(_ join: OperatorKind.Join, _ node: GraphNode, live: Int) -> Bool {
-        let width: Int = survey.wiring.nodes[node.inputs[0]]?.types.count ?? 0
+        let width: Int = survey.dependencies.nodes[node.inputs[0]]?.types.count ?? 0
         /// The input whose event time it is. nil if it is none.
         func side(of columns: Set<Int>) -> Int? {
             guard columns.count == 1, let column: Int = columns.first else { return nil }
@@ -249,11 +250,11 @@ struct Outage {
 
     /// Whether a column is a table's event time, or a time that is computed from that alone.
     private func isEventTime(_ column: Int, of id: OperatorID) -> Bool {
-        var (column, next): (Int, GraphNode?) = (column, survey.wiring.nodes[id])
+        var (column, next): (Int, GraphNode?) = (column, survey.dependencies.nodes[id])
         while let node: GraphNode = next, node.types.indices.contains(column),
             [.timestamp, .timestamptz, .date].contains(node.types[column])
         {
-            next = node.inputs.first.flatMap { survey.wiring.nodes[$0] }
+            next = node.inputs.first.flatMap { survey.dependencies.nodes[$0] }
             switch node.kind {
             case .source(let table): return survey.catalog[table]?.schema?.eventTime?.column == column
             case .project(let expressions):
@@ -266,15 +267,15 @@ struct Outage {
                 column = aggregate.groupBy[column]
             case .join, .asOf, .lookup:
                 guard let width: Int = next?.types.count, column >= width else { break }
-                (column, next) = (column - width, node.inputs.last.flatMap { survey.wiring.nodes[$0] })
+                (column, next) = (column - width, node.inputs.last.flatMap { survey.dependencies.nodes[$0] })
             default: break
             }
         }
         return false
     }
 
-    private var fates: [(Relation, Effect)] {
-        let motions: [OperatorID: Motion] = isWhole ? [:] : motions
+    private var dispositions: [(Relation, Effect)] {
+        let motions: [OperatorID: Impact] = isWhole ? [:] : motions
         return relations.map { relation in
             if isWhole {
                 var detail: String =
@@ -285,12 +286,15 @@ struct Outage {
                     detail = "Its source is not read."
                 }
                 if case .node = part { detail = "No other node is there to take over, or to answer queries." }
-                return (relation, fate(relation, "freezes", relation.kind == .sink ? "It writes nothing." : detail))
+                return (
+                    relation, disposition(relation, "freezes", relation.kind == .sink ? "It writes nothing." : detail)
+                )
             }
             switch relation.node.flatMap({ motions[$0] }) {
-            case .frozen(let reason): return (relation, fate(relation, "freezes", reason))
-            case .partly(let reason): return (relation, fate(relation, "partly", reason))
-            case .untouched, nil: return (relation, fate(relation, "goes on", "It does not depend on what stops."))
+            case .frozen(let reason): return (relation, disposition(relation, "freezes", reason))
+            case .partly(let reason): return (relation, disposition(relation, "partly", reason))
+            case .untouched, nil:
+                return (relation, disposition(relation, "goes on", "It does not depend on what stops."))
             }
         }
     }
@@ -300,7 +304,7 @@ struct Outage {
     private func promise(of relation: Relation) -> Effect? {
         guard let promise: Int64 = relation.freshness else { return nil }
         var effect: Effect = Effect(aspect: "promise", subject: relation.name, outcome: "holds", detail: "")
-        let below: Set<RelationID> = survey.wiring.tables[relation.id] ?? []
+        let below: Set<RelationID> = survey.dependencies.tables[relation.id] ?? []
         var behind: Int64 = survey.flow(relation.id).freshness ?? 0
         if case .source = part {
             let tables: [RelationID] = stopped.map(\.id).filter(below.contains)
@@ -375,15 +379,15 @@ struct Outage {
                 aspect: "promise", subject: relation.name, outcome: outcome, after: outcome == "breaks" ? promise : nil,
                 detail: "Its freshness target is \(Figure.time(seconds: promise))\(detail).")
         }
-        let fates: [Effect] = relations.map { relation in
+        let dispositions: [Effect] = relations.map { relation in
             guard relation.schema != nil else {
-                return fate(relation, "pauses", "It goes on when the other nodes have taken over.")
+                return disposition(relation, "pauses", "It goes on when the other nodes have taken over.")
             }
             let nodes: [Substring] = measures.connectors[relation.id]?.node?.split { $0 == "," || $0 == " " } ?? []
             return nodes.contains { $0 == measures.nodes[place].name ?? "" }
-                ? fate(relation, "pauses", "Its task moves to another node.")
-                : fate(relation, "goes on", "The other nodes take its records.")
+                ? disposition(relation, "pauses", "Its task moves to another node.")
+                : disposition(relation, "goes on", "The other nodes take its records.")
         }
-        return fates + promises + memory + [end]
+        return dispositions + promises + memory + [end]
     }
 }

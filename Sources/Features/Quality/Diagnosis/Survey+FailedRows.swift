@@ -14,7 +14,7 @@ extension Survey {
             let effect: String =
                 id == holder
                 ? "Nothing tells which results failed rows could change, so all results are held back."
-                : catalog.state.readsKeptPlan(relation)
+                : catalog.state.readsCachedPlan(relation)
                     ? "A plan that CORRECT … KEEP ROWS has kept may take failed rows for absent."
                     : "The results that failed rows could change are held back."
             return Cause(

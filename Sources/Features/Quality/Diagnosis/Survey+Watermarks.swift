@@ -6,8 +6,8 @@ internal import Session
 extension Survey {
     /// Rows that wait for a watermark wait for the table that is furthest behind, and for one file or partition of that table.
     func watermarks(holdingBack relation: Relation) -> [Cause] {
-        (wiring.own[relation.id] ?? []).compactMap { id in
-            guard let node = wiring.nodes[id], case .gate(let gate) = node.kind, gate.kind != .keeps,
+        (dependencies.own[relation.id] ?? []).compactMap { id in
+            guard let node = dependencies.nodes[id], case .gate(let gate) = node.kind, gate.kind != .keeps,
                 let waiting = measures.operators[id]?.entries, waiting > 0,
                 let table = watched(by: node).min(by: { flow($0).watermark ?? .min < flow($1).watermark ?? .min })
             else { return nil }
@@ -19,7 +19,7 @@ extension Survey {
                         "They go on when its source is live. The table dataprism.sources says what that source waits for."
                 )
             }
-            let inputs: Set<RelationID> = wiring.tables[relation.id] ?? []
+            let inputs: Set<RelationID> = dependencies.tables[relation.id] ?? []
             let newest: Int64 = inputs.compactMap { measures.laggards?[$0]?.newest ?? flow($0).watermark }.max() ?? 0
             let gap: Double? = flow(table).watermark.map { (Double(newest) - Double($0)) / 1e6 }
             guard gap ?? .infinity > Double(relation.freshness ?? 60_000_000) / 1e6 else { return nil }
@@ -27,20 +27,20 @@ extension Survey {
             return Cause(
                 kind: .source, subject: name(table),
                 finding:
-                    "\(waiting) rows wait for the watermark of \(quoted(table)), which \(place).\(laggard(of: table))",
+                    "\(waiting) rows wait for the watermark of \(quoted(table)), which \(place).\(straggler(of: table))",
                 advice: advice(onWatermarkOf: table))
         }
     }
 
     /// A sentence with a blank before it, or nothing. Paths and topics are only for those who may see the table's definition.
-    private func laggard(of table: RelationID) -> String {
-        guard let laggard = measures.laggards?[table], allows(.steer(table)) else { return "" }
+    private func straggler(of table: RelationID) -> String {
+        guard let straggler = measures.laggards?[table], allows(.steer(table)) else { return "" }
         let state: String =
-            laggard.time.map {
-                "is \(Figure.time(seconds: (Double(laggard.newest) - Double($0)) / 1e6)) behind the newest record"
+            straggler.time.map {
+                "is \(Figure.time(seconds: (Double(straggler.newest) - Double($0)) / 1e6)) behind the newest record"
             }
             ?? "has had no record"
-        return " It is held back by \(laggard.name), which \(state)."
+        return " It is held back by \(straggler.name), which \(state)."
     }
 
     private func advice(onWatermarkOf id: RelationID) -> String {

@@ -8,7 +8,7 @@ internal import Session
 package struct Survey {
     let measures: Measures
     let catalog: Catalog
-    let wiring: Wiring
+    let dependencies: RelationDependencies
     let connectors: ConnectorRegistry
     private let rights: Rights?
 
@@ -16,7 +16,7 @@ package struct Survey {
         measures = await services.measures(Measures.Wanted(operators: true))
         self.catalog = catalog
         self.rights = rights
-        wiring = Wiring(catalog.state)
+        dependencies = RelationDependencies(catalog.state)
         connectors = services.connectors
     }
 
@@ -46,7 +46,7 @@ package struct Survey {
         return "worker \(worker.number)" + (measures.nodes[worker.node].name == nil ? "" : " of \(node(worker.node))")
     }
 
-    /// The processors that these operators keep busy in the main lane.
+    /// The CPUs that these operators keep busy in the main dataflow.
     func work(of ids: some Sequence<OperatorID>) -> Double {
         ids.reduce(0) { sum, id in sum + (measures.operators[id].map { $0.place == .main ? $0.busy : 0 } ?? 0) }
     }
@@ -70,7 +70,7 @@ package struct Survey {
     func watched(by node: GraphNode) -> [RelationID] {
         guard case .gate = node.kind else { return [] }
         var next: GraphNode? = node
-        while let input: GraphNode = next?.inputs.last.flatMap({ wiring.nodes[$0] }) {
+        while let input: GraphNode = next?.inputs.last.flatMap({ dependencies.nodes[$0] }) {
             if case .watermark(let tables) = input.kind { return tables }
             next = input
         }

@@ -63,7 +63,7 @@ package struct History: Sendable {
     }
 
     /// What has become of an object.
-    private struct Fate {
+    private struct Disposition {
         let isVisible: Bool
         let presentName: String?
     }
@@ -99,19 +99,19 @@ package struct History: Sendable {
     /// For the names that relations had before a change, their present ones. Relations that no later change has touched are left out.
     func presentNames(before change: Int64) async throws(CoordinationError) -> [String: String] {
         var names: [String: String] = [:]
-        for (name, fate) in try await read(backTo: change, { _ in true }) where name.subject == .relation {
-            names[name.text] = fate.presentName
+        for (name, disposition) in try await read(backTo: change, { _ in true }) where name.subject == .relation {
+            names[name.text] = disposition.presentName
         }
         return names
     }
 
-    /// Gives the lines of each change to `take`, until that returns false. Returns the fates by the names before the last change.
+    /// Gives the lines of each change to `take`, until that returns false. Returns the dispositions by the names before the last change.
     private func read(backTo first: Int64, _ take: ([HistoryLine]) -> Bool) async throws(CoordinationError) -> [Name:
-        Fate]
+        Disposition]
     {
         let (end, catalog): (HistoryLink?, CatalogState) = await services.historyEnd
         var next: HistoryLink? = end
-        var fates: [Name: Fate] = [:]
+        var dispositions: [Name: Disposition] = [:]
         // The records of one change, which must be judged together.
         var parts: [HistoryRecord] = []
         while let link: HistoryLink = next, link.change >= first {
@@ -120,34 +120,40 @@ package struct History: Sendable {
             for record in records where record.change >= first {
                 parts.append(record)
                 guard record.previous?.change != record.change else { continue }
-                guard take(lines(of: exchange(&parts, with: []), catalog, &fates)) else { return fates }
+                guard take(lines(of: exchange(&parts, with: []), catalog, &dispositions)) else { return dispositions }
             }
             next = records.last?.previous
         }
-        return fates
+        return dispositions
     }
 
-    /// The visible lines of one change. `fates` is by the names after the change, and becomes that by the names before it.
-    private func lines(of parts: [HistoryRecord], _ catalog: CatalogState, _ fates: inout [Name: Fate]) -> [HistoryLine]
+    /// The visible lines of one change. `dispositions` is by the names after the change, and becomes that by the names before it.
+    private func lines(of parts: [HistoryRecord], _ catalog: CatalogState, _ dispositions: inout [Name: Disposition])
+        -> [HistoryLine]
     {
         guard var record: HistoryRecord = parts.first else { return [] }
         record.definitions = []
-        let judged: [(definition: DefinitionChange, fate: Fate)] = parts.reversed().flatMap(\.definitions).map { own in
-            guard let name: Name = own.after.map({ Name(own.subject, $0.name) }) else {
-                return (own, fate(ofDropped: own))
+        let judged: [(definition: DefinitionChange, disposition: Disposition)] = parts.reversed().flatMap(\.definitions)
+            .map { own in
+                guard let name: Name = own.after.map({ Name(own.subject, $0.name) }) else {
+                    return (own, disposition(ofDropped: own))
+                }
+                return (own, dispositions[name] ?? disposition(ofPresent: name, catalog))
             }
-            return (own, fates[name] ?? fate(ofPresent: name, catalog))
+        let named: [(definition: DefinitionChange, disposition: Disposition)] = judged.filter {
+            $0.definition.subject != .policies
         }
-        let named: [(definition: DefinitionChange, fate: Fate)] = judged.filter { $0.definition.subject != .policies }
         // A change may give one object's name to another.
         for (own, _) in named {
-            if let new = own.after { fates[Name(own.subject, new.name)] = Fate(isVisible: seesAll, presentName: nil) }
+            if let new = own.after {
+                dispositions[Name(own.subject, new.name)] = Disposition(isVisible: seesAll, presentName: nil)
+            }
         }
-        for (own, fate) in named {
-            if let old = own.before { fates[Name(own.subject, old.name)] = fate }
+        for (own, disposition) in named {
+            if let old = own.before { dispositions[Name(own.subject, old.name)] = disposition }
         }
-        return judged.filter(\.fate.isVisible).map {
-            HistoryLine(record: record, definition: $0.definition, presentName: $0.fate.presentName)
+        return judged.filter(\.disposition.isVisible).map {
+            HistoryLine(record: record, definition: $0.definition, presentName: $0.disposition.presentName)
         }
     }
 
@@ -157,7 +163,7 @@ package struct History: Sendable {
         rights?.allows(demand, in: catalog) != false
     }
 
-    private func fate(ofPresent name: Name, _ catalog: CatalogState) -> Fate {
+    private func disposition(ofPresent name: Name, _ catalog: CatalogState) -> Disposition {
         // nil if the object is gone.
         let isVisible: Bool? =
             switch name.subject {
@@ -165,15 +171,15 @@ package struct History: Sendable {
             case .schema: catalog.namespaces[name.text].map { _ in true }
             case .connection: catalog.connections[name.text].map { _ in allows(.ownConnection(name.text), catalog) }
             }
-        return Fate(isVisible: isVisible ?? seesAll, presentName: isVisible == nil ? nil : name.text)
+        return Disposition(isVisible: isVisible ?? seesAll, presentName: isVisible == nil ? nil : name.text)
     }
 
-    private func fate(ofDropped definition: DefinitionChange) -> Fate {
+    private func disposition(ofDropped definition: DefinitionChange) -> Disposition {
         let wasOwn: Bool =
             definition.before.map { last in
                 allows(.ownAs(last.owner)) && rights?.policy.access[role: last.owner]?.created == last.ownerCreated
             } == true
         let isOpen: Bool = definition.subject == .schema || definition.subject == .relation && allows(.right(.operate))
-        return Fate(isVisible: seesAll || wasOwn || isOpen, presentName: nil)
+        return Disposition(isVisible: seesAll || wasOwn || isOpen, presentName: nil)
     }
 }

@@ -4,7 +4,7 @@ internal import SQL
 internal import Session
 
 /// Lists the newest lines of the history. Unlike a query of `dataprism.changes`, it reads no more than it needs.
-struct ShowChanges: OwnStatement {
+struct ShowChanges: CustomStatement {
     static let form: String = "SHOW CHANGES [OF name] [AT change] [LIMIT n]"
     private let name: String?
     private let change: Int64?

@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 /// Creates a sink for each table and materialized view of a schema that has none yet, like ``CreateSources``.
-struct CreateSinks: OwnStatement {
+struct CreateSinks: CustomStatement {
     static let form: String =
         "CREATE SINKS [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…', table = '…*')"
     let family: Family

@@ -6,7 +6,7 @@ internal import Session
 
 /// Creates a source for each table of a database that has none yet. It runs their statements in one transaction, as
 /// its client. A table that cannot be read is left out, until ``NewTables`` finds that it can.
-struct CreateSources: OwnStatement {
+struct CreateSources: CustomStatement {
     static let form: String =
         "CREATE SOURCES [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…')"
     let family: Family

@@ -8,9 +8,9 @@ internal import Session
 struct NewTables: Job {
     private let sessions: Sessions
     /// By the oldest source of each family.
-    private var looks: [RelationID: Look] = [:]
+    private var looks: [RelationID: Inspection] = [:]
 
-    private struct Look {
+    private struct Inspection {
         /// What it has depended on.
         let list: [UInt8]
         let options: [String: String]
@@ -24,11 +24,11 @@ struct NewTables: Job {
 
     mutating func step() async -> Wake {
         let services: ReleaseServices = sessions.services
-        var (before, seen): ([RelationID: Look], Set<String>) = (exchange(&looks, with: [:]), [])
+        var (before, seen): ([RelationID: Inspection], Set<String>) = (exchange(&looks, with: [:]), [])
         let catalog: Catalog = await services.catalog().0
         let isDue: Bool = await services.followsTables
         for source in (isDue ? catalog.relations(with: .connector) : []).sorted(by: { $0.sequence < $1.sequence })
-        where source.standby == nil {
+        where source.inactive == nil {
             guard let text: String = source.schema?.options[TableFamily.option.name],
                 seen.insert("\(source.owner ?? "") \(text)").inserted,
                 let table: TableSchema = source.schema.map(catalog.state.connected),
@@ -36,12 +36,13 @@ struct NewTables: Job {
                 let positions: [String: [UInt8]] = await services.positions(of: source.id),
                 let list: [UInt8] = positions[TableFamily.listPosition]
             else { continue }
-            if let last: Look = before.removeValue(forKey: source.id), last.list == list, last.options == table.options,
+            if let last: Inspection = before.removeValue(forKey: source.id), last.list == list,
+                last.options == table.options,
                 last.problems.isEmpty || .now < last.time + Self.retryInterval
             {
                 looks[source.id] = last
             } else {
-                looks[source.id] = Look(
+                looks[source.id] = Inspection(
                     list: list, options: table.options, problems: await add(to: family, of: source, table, positions))
             }
         }

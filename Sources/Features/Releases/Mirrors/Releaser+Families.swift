@@ -13,8 +13,8 @@ extension Releaser {
         let family: Family = statement.family
         let connectors: ConnectorRegistry = services.connectors
         var draft: TableSchema = try await statement.draft(catalog, connectors.descriptions)
-        try await platform.caller.require(
-            platform.caller.reach(draft.connector, draft.options), try await platform.caller.rights(), in: catalog,
+        try await backend.caller.require(
+            backend.caller.reach(draft.connector, draft.options), try await backend.caller.rights(), in: catalog,
             for: "create sources")
         let listed: [ListedTable]
         do throws(ConnectorError) {
@@ -46,7 +46,7 @@ extension Releaser {
             if let problem { notes.append("\(table.spellings[0]) is left out: \(problem)") }
             guard !Task.isCancelled else { throw .cancelled }
             guard .now >= due else { continue }
-            platform.connection?.ask(.notice("\(place + 1) of \(open.count) tables are checked"))
+            backend.connection?.ask(.notice("\(place + 1) of \(open.count) tables are checked"))
             due = .now + .seconds(5)
         }
         return (new, listed)
@@ -54,7 +54,7 @@ extension Releaser {
 
     /// The statement with its columns, if it compiles.
     private func checked(source text: String, _ catalog: Catalog) async throws -> String {
-        let session: SQLSession = platform.sessions.open(SessionSettings(), for: platform.caller.client)
+        let session: SQLSession = backend.sessions.open(SessionSettings(), for: backend.caller.client)
         let whole: ParsedStatement = try await session.withColumns(try SQLCompiler.parse(text)[0], catalog)
         let connectors: [ConnectorDescription] = services.connectors.descriptions
         _ = try await SQLCompiler.inBackground(bytes: whole.text.utf8.count) { () throws(SQLError) in
@@ -65,7 +65,7 @@ extension Releaser {
 
     /// A source stays in its family if its table is gone, or its database does not answer. So no rows are dropped for that.
     func addFamilies(to draft: inout ReleaseDraft, _ catalog: Catalog) async throws(SessionError) {
-        let families: [any OwnStatement] = Swift.exchange(&draft.families, with: [])
+        let families: [any CustomStatement] = Swift.exchange(&draft.families, with: [])
         for case let statement as CreateSources in families {
             let family: Family = statement.family
             let written = Set(draft.created.map(\.name))

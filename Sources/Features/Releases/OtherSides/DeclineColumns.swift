@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 /// Changes a source's ``DeclinedColumns`` in place.
-struct DeclineColumns: OwnStatement {
+struct DeclineColumns: CustomStatement {
     static let form: String = "ALTER SOURCE name {DECLINE | FOLLOW} COLUMN column, …"
     private let name: NameSyntax
     private let declines: Bool
@@ -82,7 +82,7 @@ struct DeclineColumns: OwnStatement {
 
     private func declinedColumn(of table: Relation, inOtherVersionOf release: Release, _ catalog: Catalog) -> String? {
         let others: [Relation] = release.ids.compactMap { catalog[$0] }.filter {
-            $0.standby != nil && $0.schema?.topic == table.schema?.topic
+            $0.inactive != nil && $0.schema?.topic == table.schema?.topic
         }
         return others.flatMap(\.columns).map(\.name).first { own in
             columns.contains { $0.lowercased() == own.lowercased() }

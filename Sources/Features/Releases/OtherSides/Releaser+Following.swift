@@ -142,7 +142,7 @@ extension Releaser {
         async throws(SessionError) -> ReleaseDraft
     {
         let connectors: [ConnectorDescription] = services.connectors.descriptions
-        let whole: Catalog = catalog.with(platform.sessions.system.objects)
+        let whole: Catalog = catalog.with(backend.sessions.system.objects)
         var draft: ReleaseDraft
         do throws(SQLError) {
             draft = try await SQLCompiler.inBackground(bytes: table.statement.utf8.count) { () throws(SQLError) in
@@ -191,7 +191,7 @@ extension Releaser {
     private func sinkFindings(of plan: ReleasePlan, _ catalog: Catalog) async throws(SessionError) -> [Release.Finding]
     {
         let following: Set<RelationID> = await services.sinksThatFollowColumns
-        var asking = try await Asking(self, ReleaseDraft(source: "", tag: ""), catalog)
+        var draftProbe = try await DraftProbe(self, ReleaseDraft(source: "", tag: ""), catalog)
         var findings: [Release.Finding] = []
         for version in plan.versions {
             let new: Relation = version.new.relation
@@ -202,7 +202,7 @@ extension Releaser {
                 findings.append(
                     Release.Finding("sink:\(new.name)", "sink \"\(new.name)\" writes other columns"))
             }
-            findings += try await asking.misfits(of: new, in: plan.after).map {
+            findings += try await draftProbe.schemaMismatches(of: new, in: plan.after).map {
                 Release.Finding("target:\(new.name)", "sink \"\(new.name)\" would stop: \($0)")
             }
         }
@@ -239,7 +239,7 @@ extension Releaser {
 }
 
 /// Accepts what waits in `SHOW RELEASES`, as far as it names all effects.
-struct AcceptChanges: OwnStatement {
+struct AcceptChanges: CustomStatement {
     static let form: String = "ALTER SOURCE name ACCEPT 'effect, …'"
     private let name: NameSyntax
     private var options = ReleaseOptions()

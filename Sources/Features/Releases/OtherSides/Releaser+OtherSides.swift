@@ -19,32 +19,32 @@ extension Releaser {
     /// The draft with what it finds there among its effects. Sources that name no columns get those that they need.
     func comparedWithOtherSides(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
         guard given.terms != nil, given.copySchema == nil else { return given }
-        var asking = try await Asking(self, given, catalog)
+        var draftProbe = try await DraftProbe(self, given, catalog)
         var sources: [Source] = []
         for (place, own) in given.created.enumerated() {
             guard let table: Relation = catalog[named: own.name],
-                let findings: Findings = try await asking.compare(table)
+                let findings: Findings = try await draftProbe.compare(table)
             else { continue }
             let isOpen: Bool = given.lackingColumns[place] != nil && given.statements[place].text == table.statement
             sources.append(Source(table: table, place: place, findings: findings, isOpen: isOpen))
         }
         var (draft, plan): (ReleaseDraft, ReleasePlan) = try await following(sources, given, catalog)
         var findings: [Release.Finding] = []
-        for source in sources { findings += judge(source, in: plan.after, asking.rights, notes: &draft.notes) }
+        for source in sources { findings += judge(source, in: plan.after, draftProbe.rights, notes: &draft.notes) }
         let changed: [Relation] = plan.versions.map(\.new.relation)
         let names: Set<String> = Set(draft.created.map(\.name) + changed.map(\.name))
         for sink in plan.after.entries where sink.kind == .sink && names.contains(sink.name) {
-            findings += try await asking.misfits(of: sink, in: plan.after).map {
+            findings += try await draftProbe.schemaMismatches(of: sink, in: plan.after).map {
                 Release.Finding("target:\(sink.name)", "sink \"\(sink.name)\" would stop: \($0)")
             }
         }
         for relation in plan.after.entries where names.contains(relation.name) {
-            guard let reason: String = try await asking.obstacle(toNew: relation, in: plan.after) else { continue }
+            guard let reason: String = try await draftProbe.obstacle(toNew: relation, in: plan.after) else { continue }
             let id: String = "\(relation.kind == .sink ? "target" : "source"):\(relation.name)"
             findings.append(Release.Finding(id, "\"\(relation.name)\" would not run: \(reason)"))
         }
-        draft.notes += asking.notes
-        findings += asking.findings
+        draft.notes += draftProbe.notes
+        findings += draftProbe.findings
         draft.terms?.findings = findings.isEmpty ? nil : findings
         return draft
     }

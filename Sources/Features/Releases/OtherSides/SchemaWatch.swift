@@ -9,12 +9,12 @@ internal import Session
 struct SchemaWatch: Job {
     private let releaser: Releaser
     /// By topic.
-    private var looks: [String: Look] = [:]
+    private var looks: [String: Inspection] = [:]
     /// What the registries have had, by topic, and when they are asked again.
     private var registered: [String: [SchemaChange]] = [:]
     private var registriesDue: ContinuousClock.Instant = .now
 
-    private struct Look {
+    private struct Inspection {
         let changes: [SchemaChange]
         let began: ContinuousClock.Instant = .now
         /// The catalog's version at the last verdict, and when the sinks' targets are looked at again.
@@ -22,7 +22,7 @@ struct SchemaWatch: Job {
     }
 
     /// A migration has several statements, and the next may undo this one.
-    private static let patience: Duration = .milliseconds(500)
+    private static let timeout: Duration = .milliseconds(500)
     private static let registryInterval: Duration = .seconds(5)
     private static let verdictTime: Duration = .seconds(30)
 
@@ -35,11 +35,11 @@ struct SchemaWatch: Job {
         let told: [String: [SchemaChange]] = await services.schemaChanges()
         let asksRegistries: Bool = .now >= registriesDue
         if asksRegistries { registriesDue = .now + Self.registryInterval }
-        var before: [String: Look] = exchange(&looks, with: [:])
+        var before: [String: Inspection] = exchange(&looks, with: [:])
         var known: [String: [SchemaChange]] = exchange(&registered, with: [:])
         var pending: [Release] = catalog.releases.pending
         for table in catalog.entries(with: .connector) {
-            guard let schema: TableSchema = table.schema, table.standby == nil, looks[schema.topic] == nil else {
+            guard let schema: TableSchema = table.schema, table.inactive == nil, looks[schema.topic] == nil else {
                 continue
             }
             let topic: String = schema.topic
@@ -56,14 +56,15 @@ struct SchemaWatch: Job {
             registered[topic] = known[topic]
             guard let found: [SchemaChange] = told[topic] ?? known[topic] else { continue }
             let changes: [SchemaChange] = try await releaser.changes(of: table, told: found, catalog)
-            var look: Look =
-                before.removeValue(forKey: topic).flatMap { $0.changes == changes ? $0 : nil } ?? Look(changes: changes)
+            var look: Inspection =
+                before.removeValue(forKey: topic).flatMap { $0.changes == changes ? $0 : nil }
+                ?? Inspection(changes: changes)
             defer { if !changes.isEmpty { looks[topic] = look } }
             guard !changes.isEmpty else {
                 if let record { return try await end(record, after: version) }
                 continue
             }
-            guard .now >= look.began + Self.patience,
+            guard .now >= look.began + Self.timeout,
                 look.verdict.map({ $0.version != version || .now >= $0.until }) != false,
                 !catalog.releases.open.contains(where: { $0.isAutomatic && $0.ids.contains(table.id) })
             else { continue }
@@ -78,7 +79,7 @@ struct SchemaWatch: Job {
         let isBusy: Bool = looks.values.contains { $0.verdict == nil }
         // Sources keep the changes among their positions.
         return isBusy
-            ? .after(Self.patience)
+            ? .after(Self.timeout)
             : .on(.log, after: .seconds(1), within: registered.isEmpty ? Wake.silenceMax : Self.registryInterval)
     }
 
@@ -102,7 +103,7 @@ struct SchemaWatch: Job {
             following.waiting = changes
             following.obstacles.append("Release \(last.number) has failed: \(last.note ?? "")")
         }
-        let act: Release.Act = try await releaser.platform.caller.act()
+        let act: Release.Act = try await releaser.backend.caller.act()
         var record: Release =
             old ?? Release(number: catalog.releases.nextNumber, source: "schema change of \(table.name)", staged: act)
         record.state = .blocked

@@ -16,7 +16,7 @@ extension Catalog {
     /// The tables that it drops under those views are kept with them. If it also alters tables under them, the views read the
     /// previous versions of these, so all releases of the transaction become one.
     package func keepingDroppedViews(of operations: [CatalogOperation], by act: Release.Act) -> [CatalogOperation] {
-        let dropped: [Relation] = relations(among: Set(operations.dropped)).filter { $0.standby == nil }
+        let dropped: [Relation] = relations(among: Set(operations.dropped)).filter { $0.inactive == nil }
         guard dropped.contains(where: { $0.kind == .materializedView && $0.isOnlyDefinition }) else {
             return operations
         }
@@ -58,10 +58,10 @@ extension Catalog {
         return hosts.isEmpty ? changed + [.release(record)] : changed
     }
 
-    /// Those of the dropped relations that can stand by in this catalog, which is the one after the change: views whose inputs
+    /// Those of the dropped relations that can be inactive in this catalog, which is the one after the change: views whose inputs
     /// stay, and the tables under them.
     ///
-    /// - Parameter former: the versions that stand by for as long as the dropped views do.
+    /// - Parameter former: the versions that are inactive for as long as the dropped views do.
     private func keepable(of dropped: [Relation], besides former: Set<RelationID>, _ operations: [CatalogOperation])
         -> [Relation]
     {
@@ -72,7 +72,7 @@ extension Catalog {
             let rest: [Relation] = candidates.filter { relation in
                 (relation.isOnlyDefinition || read.contains(relation.id))
                     && relation.needs.allSatisfy { id in
-                        self[id].map { $0.standby == nil || former.contains(id) } ?? ids.contains(id)
+                        self[id].map { $0.inactive == nil || former.contains(id) } ?? ids.contains(id)
                     }
             }
             if rest.count == candidates.count { return rest }
@@ -99,7 +99,7 @@ extension Catalog {
         let aside: [CatalogOperation] = kept.filter { ids.contains($0.id) }.flatMap { old -> [CatalogOperation] in
             [
                 .move(old.id, schema: Namespace.standard, name: "dropped.\(old.id.rawValue)", statement: old.statement),
-                .standBy(old.id, Standby(.previous, serving: nil)),
+                .setInactive(old.id, InactiveVersion(.previous, serving: nil)),
             ]
         }
         return (rest.isEmpty ? [] : [.drop(rest)]) + aside
@@ -146,7 +146,7 @@ extension Release {
 }
 
 extension Relation {
-    /// Whether it has no records, target or numbers of its own, so that it can stand by without harm.
+    /// Whether it has no records, target or numbers of its own, so that it can be inactive without harm.
     fileprivate var isOnlyDefinition: Bool { schema == nil && kind != .sink && !isSequence }
 
     /// Whether it is a table or a source, and not an alert or a recorded function.

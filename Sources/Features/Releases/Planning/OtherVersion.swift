@@ -88,7 +88,7 @@ extension Relation {
         let own: Lineage = former.schema?.lineage ?? Lineage(predecessor: former.id)
         lineage.fields = own.fields
         lineage.retired = own.retired
-        lineage.eras = own.eras
+        lineage.schemaVersions = own.schemaVersions
         lineage.succession = nil
         lineage.keyTypes = own.keyTypes
         lineage.timeName = own.timeName

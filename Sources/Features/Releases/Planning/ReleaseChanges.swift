@@ -97,7 +97,9 @@ struct ReleaseChanges {
                 throw statement.error(.duplicateTable, "relation \"\(name.name)\" already exists")
             }
             let old: Relation? = statement.replaces.flatMap { catalog[$0] } ?? catalog[named: name.text]
-            guard old?.standby == nil else { throw statement.error(.wrongObjectType, Standby.refusal(of: name.text)) }
+            guard old?.inactive == nil else {
+                throw statement.error(.wrongObjectType, InactiveVersion.refusal(of: name.text))
+            }
             guard
                 old == nil
                     || (old?.kind == .sink) == (header.kind == .sink) && (old?.kind == .type) == (header.kind == .type)
@@ -223,8 +225,8 @@ struct ReleaseChanges {
                 guard DefinitionKind(old.kind) == new.kind, !found.values.contains(where: { $0.id == old.id }) else {
                     return false
                 }
-                if let fate: String = terms.fate(of: old.name) { return fate == new.name.text }
-                if gone.contains(where: { terms.fate(of: $0.name) == new.name.text }) { return false }
+                if let disposition: String = terms.disposition(of: old.name) { return disposition == new.name.text }
+                if gone.contains(where: { terms.disposition(of: $0.name) == new.name.text }) { return false }
                 if let topic: String = old.schema?.topic, new.topic == topic { return true }
                 // The name of such a table says what it reads.
                 if old.schema?.connector == "kafka", new.topic == nil { return false }
@@ -243,7 +245,7 @@ struct ReleaseChanges {
         var open: [Int: Relation] = [:]
         for (place, new) in written.enumerated() where new.kind == .table && new.statement.replaces == nil {
             guard let old: Relation = new.old, case .table = old.kind, !new.hasTree(of: old),
-                terms.fate(of: old.name) != ""
+                terms.disposition(of: old.name) != ""
             else { continue }
             open[place] = old
         }
@@ -283,7 +285,7 @@ struct ReleaseChanges {
         for gone in items where gone.change == .dropped {
             guard let old: Relation = gone.old, let topic: String = old.schema?.topic else { continue }
             for new in written where new.old == nil && new.kind == .table {
-                guard terms.fate(of: old.name) == nil, new.hasMostColumns(of: old) else { continue }
+                guard terms.disposition(of: old.name) == nil, new.hasMostColumns(of: old) else { continue }
                 notes.append(
                     "\"\(old.name)\" is dropped, and \"\(new.name.text)\" does not get its records. If that is a rename, add WITH (topic = '\(topic)')"
                 )
@@ -327,7 +329,7 @@ struct ReleaseChanges {
         // Developers' copies hold up no project. The switch drops what would have to follow.
         let copies: Set<String> =
             draft.file == nil && draft.number == nil ? [] : catalog.copiedNames(besides: draft.file)
-        for old in inputsFirst where old.standby == nil && (places[old.id] != nil || !copies.contains(old.name)) {
+        for old in inputsFirst where old.inactive == nil && (places[old.id] != nil || !copies.contains(old.name)) {
             let input: RelationID? = old.dependencies.first {
                 renewed.contains($0) || refiltered.contains($0) && old.takesExclusions
             }

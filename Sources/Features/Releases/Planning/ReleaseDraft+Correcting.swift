@@ -29,7 +29,7 @@ extension OutdatedRelation {
             own.kind.failureHold == stored.kind.failureHold
         else { return false }
         return zip(own.inputs, stored.inputs).allSatisfy {
-            OperatorTwins(of: $0, after: $1, added: new.graph.nodes, catalog).isSamePlan($0, as: $1)
+            OperatorEquivalence(of: $0, after: $1, added: new.graph.nodes, catalog).isSamePlan($0, as: $1)
         }
     }
 }

@@ -187,13 +187,15 @@ extension ReleaseExchange {
             return effects + [lostWrites(of: old, new) ?? ReleaseEffect("drop:\(old.name)", text, .blocked)]
         }
         let names: [String: String] = old.columnNames(in: new)
-        let heirs: [String: ColumnSchema] = Dictionary(new.columns.map { ($0.name, $0) }) { first, _ in first }
+        let successors: [String: ColumnSchema] = Dictionary(new.columns.map { ($0.name, $0) }) { first, _ in first }
         for name in old.columns.map(\.name) where names[name] != name {
             let subject: String = "column \"\(name)\" of \"\(new.name)\""
             let id: String = "drop:\(new.name).\(name)"
-            if let heir: String = names[name] {
-                rename(subject, "\(new.name).\(name)", to: heir, moving: "values")
-            } else if mustAsk, !accepted.contains(id), release.terms?.followsSource != true, heirs.count > names.count {
+            if let successor: String = names[name] {
+                rename(subject, "\(new.name).\(name)", to: successor, moving: "values")
+            } else if mustAsk, !accepted.contains(id), release.terms?.followsSource != true,
+                successors.count > names.count
+            {
                 let other: String = "If it is renamed, apply with --accept rename:\(new.name).\(name)=NEW_NAME instead"
                 effects.append(ReleaseEffect(id, "\(subject) is dropped. \(other)", .blocked))
             } else {
@@ -201,12 +203,13 @@ extension ReleaseExchange {
             }
         }
         for column in old.columns where toNew {
-            guard let heir: ColumnSchema = names[column.name].flatMap({ heirs[$0] }),
-                let how: String = heir.change(ofValuesOf: column)
+            guard let successor: ColumnSchema = names[column.name].flatMap({ successors[$0] }),
+                let how: String = successor.change(ofValuesOf: column)
             else { continue }
             effects.append(
                 ReleaseEffect(
-                    "values:\(new.name).\(heir.name)", "column \"\(heir.name)\" of \"\(new.name)\" \(how)", .blocked))
+                    "values:\(new.name).\(successor.name)", "column \"\(successor.name)\" of \"\(new.name)\" \(how)",
+                    .blocked))
         }
         return effects + shorterRetention(old, new)
     }

@@ -38,7 +38,7 @@ package struct ReleaseExchange: Sendable {
         add(catalog.makingWay(for: release))
         if !toNew { dropAddedIndexes() }
         exchangeConnections()
-        let role: Standby.Role = toNew ? .previous : .staged
+        let role: InactiveVersion.Role = toNew ? .previous : .staged
         let schema: String = catalog.free(
             schema: catalog.schema(for: role), for: pairs.compactMap(\.from?.name), release: release.number)
         var leaving: [(Relation, RelationID?)] = []
@@ -62,21 +62,23 @@ package struct ReleaseExchange: Sendable {
             }
         }
         if let creating {
-            add(leaving.map { .standBy($0.id, Standby(role, serving: $1)) } + creating.map(CatalogOperation.create))
+            add(
+                leaving.map { .setInactive($0.id, InactiveVersion(role, serving: $1)) }
+                    + creating.map(CatalogOperation.create))
         }
         // New versions have their numbers already, so the schema must take a later one.
         if !leaving.isEmpty { add(catalog.opening(schema: schema)) }
         let unborn: [RelationID] = creating == nil ? [] : passOver(&leaving)
-        for (old, heir) in leaving {
+        for (old, successor) in leaving {
             add([.move(old.id, schema: schema, name: old.name, statement: old.statement)])
-            if creating == nil { add([.standBy(old.id, Standby(role, serving: heir))]) }
+            if creating == nil { add([.setInactive(old.id, InactiveVersion(role, serving: successor))]) }
         }
         for (from, to, isRename) in pairs where !isRename {
             guard let to, let new: Relation = to.id.flatMap({ catalog[$0] }) else { continue }
             if creating == nil {
                 add([
                     .move(new.id, schema: to.schema, name: to.localName, statement: new.statement),
-                    .standBy(new.id, nil),
+                    .setInactive(new.id, nil),
                 ])
             }
             if let old: Relation = from?.id.flatMap({ catalog[$0] }) { handOver(from: old, to: new) }
@@ -198,25 +200,27 @@ package struct ReleaseExchange: Sendable {
     /// The rivals that are left have the same logic on the side that serves, so they go on with the new versions.
     private mutating func pointRivalsToNewVersions() {
         guard release.keepsRivals else { return }
-        var heirs: [RelationID?: RelationID] = [:]
-        for member in release.members where member.old?.id != nil { heirs[member.old?.id] = member.new?.id }
+        var successors: [RelationID?: RelationID] = [:]
+        for member in release.members where member.old?.id != nil { successors[member.old?.id] = member.new?.id }
         // Once a transaction has made the new versions, the rivals look like releases of its own.
         for case let other? in before.rivals(of: release).map({ catalog.releases[$0.number] }) where other.isKept {
             var record: Release = other
             for (place, member) in other.members.enumerated() {
-                if let heir: RelationID = heirs[member.old?.id] { record.members[place].old?.id = heir }
-                if let heir: RelationID = heirs[member.new?.id] { record.members[place].new?.id = heir }
+                if let successor: RelationID = successors[member.old?.id] { record.members[place].old?.id = successor }
+                if let successor: RelationID = successors[member.new?.id] { record.members[place].new?.id = successor }
             }
             if record != other { add([.release(record)]) }
         }
     }
 
-    /// Takes out the versions that the same transaction has made. They never run, so their heirs follow their elders.
+    /// Takes out the versions that the same transaction has made. They never run, so their successors follow their predecessors.
     private mutating func passOver(_ leaving: inout [(Relation, RelationID?)]) -> [RelationID] {
         var unborn: [RelationID] = []
-        for (old, heir) in leaving where old.sequence == 0 {
-            guard let elder: Relation = before.ordered.first(where: { $0.standby?.serving == old.id }) else { continue }
-            add([.standBy(elder.id, Standby(.previous, serving: heir))])
+        for (old, successor) in leaving where old.sequence == 0 {
+            guard let predecessor: Relation = before.ordered.first(where: { $0.inactive?.serving == old.id }) else {
+                continue
+            }
+            add([.setInactive(predecessor.id, InactiveVersion(.previous, serving: successor))])
             unborn.append(old.id)
         }
         leaving.removeAll { unborn.contains($0.0.id) }
@@ -276,7 +280,8 @@ package struct ReleaseExchange: Sendable {
         }
         for case (let from?, nil, _) in pairs {
             let referring: [Relation] = from.id.map { catalog.relations(with: .refers($0)) } ?? []
-            guard let table: Relation = referring.first(where: { $0.standby == nil && !leaving.contains($0.id) }) else {
+            guard let table: Relation = referring.first(where: { $0.inactive == nil && !leaving.contains($0.id) })
+            else {
                 continue
             }
             throw refusal(
@@ -291,7 +296,7 @@ package struct ReleaseExchange: Sendable {
         }
     }
 
-    /// What was done to a relation while its other version stood by. Its grants are the fold's work.
+    /// What was done to a relation while its other version was inactive. Its grants are the fold's work.
     private mutating func handOver(from old: Relation, to new: Relation) {
         if old.owner != new.owner { add([.own(new.id, owner: old.owner)]) }
         if old.comment != new.comment { add([.comment(new.id, .whole, text: old.comment)]) }
@@ -305,7 +310,7 @@ package struct ReleaseExchange: Sendable {
             }
         }
         for table in catalog.relations(with: .refers(old.id))
-        where table.standby == nil || !release.ids.contains(table.id) {
+        where table.inactive == nil || !release.ids.contains(table.id) {
             for var key in table.constraints ?? [] where key.target == old.id {
                 let places: [Int] = key.targetColumns.compactMap { place in
                     new.columns.firstIndex { $0.name == old.columns[place].name }

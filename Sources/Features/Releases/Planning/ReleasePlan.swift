@@ -11,7 +11,7 @@ package struct ReleasePlan: Sendable {
         package let new: Deployment
         package let old: Relation?
         package let change: Release.Member.Change
-        package let outlook: BuildOutlook
+        package let estimate: BuildEstimate
     }
 
     /// Its record, before it is staged.
@@ -29,7 +29,7 @@ package struct ReleasePlan: Sendable {
     package private(set) var notes: [String] = []
     /// Whether it only adds relations, which can serve as soon as they are built.
     package private(set) var isDirect: Bool = false
-    /// Where the new versions stand by, and what creates that schema.
+    /// Where the new versions are inactive, and what creates that schema.
     private var schema: String = ""
     private(set) var opening: [CatalogOperation] = []
     private var before: Catalog
@@ -215,7 +215,7 @@ package struct ReleasePlan: Sendable {
         guard let old: Relation = item.old else { return }
         guard item.change == .renamed, let text: String = item.statement?.text else {
             after.apply(.move(old.id, schema: "previous", name: old.id.rawValue, statement: old.statement))
-            return after.apply(.standBy(old.id, Standby(.previous, serving: nil)))
+            return after.apply(.setInactive(old.id, InactiveVersion(.previous, serving: nil)))
         }
         // Its own statement still has the names that its inputs are bound by.
         let schema: String = item.name.qualifier ?? Namespace.standard
@@ -261,10 +261,10 @@ package struct ReleasePlan: Sendable {
         // What is rebuilt is meant to be computed again, and so is all that follows it.
         own.keepsState = draft.rebuilt.isEmpty && !own.hasFormerNodes
         for column in old?.columns ?? [] {
-            own.columnFates[column.name] = draft.terms?.fate(of: "\(item.name.text).\(column.name)")
+            own.columnDispositions[column.name] = draft.terms?.disposition(of: "\(item.name.text).\(column.name)")
         }
         if let old {
-            for name in draft.droppedColumns[old.id] ?? [] { own.columnFates[name] = "" }
+            for name in draft.droppedColumns[old.id] ?? [] { own.columnDispositions[name] = "" }
             own.refilledColumns = draft.refilledColumns[old.id] ?? []
         }
         own.keepsPlugins = statement.position == nil || isSame
@@ -306,7 +306,7 @@ package struct ReleasePlan: Sendable {
             notes.append(notice)
         }
         if let old, old.kind == .sink { after.apply(.drop([old.id])) }
-        versions.append(Version(new: new, old: old, change: item.change, outlook: after.state.outlook(of: new)))
+        versions.append(Version(new: new, old: old, change: item.change, estimate: after.state.estimate(of: new)))
         new.relation.since = after.state.since(new)
         after.apply(new)
         var made: Release.Version = version(new.relation)
@@ -350,7 +350,7 @@ package struct ReleasePlan: Sendable {
     /// A new version as it is built beside the one that serves.
     func standing(_ version: Version) -> Deployment {
         var new: Deployment = version.new
-        new.relation.standBy(Standby(draft.role, serving: version.old?.id), in: schema)
+        new.relation.setInactive(InactiveVersion(draft.role, serving: version.old?.id), in: schema)
         new.isBackground = true
         return new
     }

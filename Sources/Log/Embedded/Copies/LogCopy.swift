@@ -1,6 +1,6 @@
 import Glibc
 
-/// Makes a complete log of the pieces of another one, with the same identity. The copy appears in its folder once it is
+/// Makes a complete log of the chunks of another one, with the same identity. The copy appears in its folder once it is
 /// published. Until then, no node starts on it.
 package final class LogCopy {
     /// Topics of Dataprism itself begin with this. They are trimmed while a node runs. They are small, so they are
@@ -39,8 +39,8 @@ package final class LogCopy {
 
     deinit { unlink(partial) }
 
-    package func add(_ piece: LogPiece) throws(LogError) {
-        try piece.forEachRow { table, values throws(LogError) in
+    package func add(_ chunk: LogChunk) throws(LogError) {
+        try chunk.forEachRow { table, values throws(LogError) in
             let marks = Array(repeating: "?", count: values.count).joined(separator: ", ")
             switch table {
             case .head: try connection.execute("PRAGMA application_id = \(values[0].integer)")
@@ -60,8 +60,8 @@ package final class LogCopy {
         }
     }
 
-    /// Makes the copy the log of that moment. It must have got all pieces that the cut needs.
-    package func publish(_ cut: LogCut) throws(LogError) {
+    /// Makes the copy the log of that moment. It must have got all chunks that the cut needs.
+    package func publish(_ cut: LogImage) throws(LogError) {
         try add(cut.head)
         // Records that a retention has deleted must not stay in free pages.
         try connection.execute("PRAGMA secure_delete = ON")
@@ -106,7 +106,7 @@ package final class LogCopy {
     }
 }
 
-extension LogCut {
+extension LogImage {
     /// A new log whose partitions begin at these offsets. Its writers go on behind these numbers.
     ///
     /// - Parameter records: the records of some of Dataprism's own topics, and their append time.
@@ -114,7 +114,7 @@ extension LogCut {
         beginningAt offsets: [TopicPartition: Int64], with records: [TopicPartition: ([[UInt8]], Int64)],
         writers: [String: Int64]
     ) throws(LogError) {
-        var head = LogPiece()
+        var head = LogChunk()
         head.add(.head, [.integer(.random(in: 1...Int64(Int32.max))), .integer(0), .integer(0)])
         let topics = Dictionary(grouping: offsets.keys, by: \.topic).sorted { $0.key < $1.key }
         for (id, (name, partitions)) in zip(Int64(1)..., topics) {
@@ -122,7 +122,7 @@ extension LogCut {
             try TopicConfiguration(partitions: count).check(name)
             head.add(.topics, [.integer(id), .text(name), .integer(Int64(count)), .null, .null])
             for partition in (0..<count).map({ TopicPartition(name, $0) }) {
-                var place = BatchCodec.Place(
+                var place = BatchCodec.Location(
                     topic: id, partition: Int64(partition.partition), firstOffset: offsets[partition] ?? 0, count: 0,
                     appendTime: 0)
                 let (values, time): ([[UInt8]], Int64) = records[partition] ?? ([], 0)

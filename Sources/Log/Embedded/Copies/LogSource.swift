@@ -1,14 +1,14 @@
 /// Reads an embedded log for a copy, while nodes append to it and delete from it.
 ///
-/// A copy goes in rounds. Each takes a ``LogCut`` and copies what the copy lacks of it. If records are deleted before
+/// A copy goes in rounds. Each takes a ``LogImage`` and copies what the copy lacks of it. If records are deleted before
 /// they are copied, the next cut no longer has them. So nobody has to wait for a copy, and each round is shorter.
 package final class LogSource {
     private let scan: LogScan
 
     /// A copy that needs more rounds is slower than the log.
     package static let roundsMax = 30
-    private static let pieceBytes = 32 << 20
-    private static let answersPerPiece: Int64 = 10_000
+    private static let chunkBytes = 32 << 20
+    private static let answersPerChunk: Int64 = 10_000
 
     /// - Throws: `storage` if there is no log, `formatUnknown`, or `corrupt` if acknowledged commits are missing.
     package init(directory: String) throws(LogError) {
@@ -16,8 +16,8 @@ package final class LogSource {
         try scan.checkEnd()
     }
 
-    package func cut() throws(LogError) -> LogCut {
-        var head = LogPiece()
+    package func cut() throws(LogError) -> LogImage {
+        var head = LogChunk()
         let connection = scan.connection
         try connection.reading { () throws(LogError) in
             try add(
@@ -33,28 +33,29 @@ package final class LogSource {
                 while next < partition.end { try step(partition, &next, into: &head) }
             }
         }
-        return try LogCut(head: head)
+        return try LogImage(head: head)
     }
 
     /// Whether an earlier copy of the span has this log's records.
     package func matches(_ span: LogSpan) throws(LogError) -> Bool { try seal(of: span) == span.seal }
 
     /// Takes the first part off a span of the cut. nil if records of it were deleted since.
-    package func take(from rest: inout LogSpan, of cut: LogCut) throws(LogError) -> (span: LogSpan, piece: LogPiece)? {
-        var (span, piece) = (rest, LogPiece())
+    package func take(from rest: inout LogSpan, of cut: LogImage) throws(LogError) -> (span: LogSpan, chunk: LogChunk)?
+    {
+        var (span, chunk) = (rest, LogChunk())
         if span.isAnswers {
-            span.end = min(rest.end, rest.first + Self.answersPerPiece)
+            span.end = min(rest.end, rest.first + Self.answersPerChunk)
             try add(
-                .answers, to: &piece, "SELECT * FROM answers WHERE id >= ? AND id < ? ORDER BY id",
+                .answers, to: &chunk, "SELECT * FROM answers WHERE id >= ? AND id < ? ORDER BY id",
                 [.integer(span.first), .integer(span.end)])
         } else {
             let partition = LogScan.Partition(
                 topic: span.topic, name: cut.partition(of: span), earliest: rest.first, end: rest.end)
             span.end = span.first
-            while span.end < rest.end, piece.bytes.count < Self.pieceBytes {
+            while span.end < rest.end, chunk.bytes.count < Self.chunkBytes {
                 let isThere = try scan.connection.reading { () throws(LogError) in
                     guard try scan.earliest(partition) <= span.end else { return false }
-                    try step(partition, &span.end, into: &piece)
+                    try step(partition, &span.end, into: &chunk)
                     return true
                 }
                 guard isThere else { return nil }
@@ -62,7 +63,7 @@ package final class LogSource {
         }
         span.seal = try seal(of: span) ?? 0
         rest.first = span.end
-        return (span, piece)
+        return (span, chunk)
     }
 
     /// The checksum of the span's last batch, or the time of its last answer. nil if that row is gone.
@@ -87,23 +88,23 @@ package final class LogSource {
     }
 
     /// Adds some of the partition's batches from `next` on.
-    private func step(_ partition: LogScan.Partition, _ next: inout Int64, into piece: inout LogPiece) throws(LogError)
+    private func step(_ partition: LogScan.Partition, _ next: inout Int64, into chunk: inout LogChunk) throws(LogError)
     {
         let hasMore = try scan.step(partition, from: next) { batch throws(LogError) in
             guard batch.place.firstOffset == next, batch.isIntact else { throw Self.damage(partition.name, next) }
-            piece.add(batch)
+            chunk.add(batch)
             next = batch.end
         }
         guard hasMore || next == partition.end else { throw Self.damage(partition.name, next) }
     }
 
     private func add(
-        _ table: LogPiece.Table, to piece: inout LogPiece, _ query: String, _ values: [SQLiteValue] = []
+        _ table: LogChunk.Table, to chunk: inout LogChunk, _ query: String, _ values: [SQLiteValue] = []
     ) throws(LogError) {
         try scan.connection.run(query, values) { row throws(LogError) in
             var values: [SQLiteValue] = []
             for column in 0..<Int32(table.columns) { values.append(row.value(column)) }
-            piece.add(table, values)
+            chunk.add(table, values)
         }
     }
 

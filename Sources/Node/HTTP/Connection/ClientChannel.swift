@@ -14,7 +14,7 @@ struct ClientChannel: ServerChildChannel {
 
     let responder: HTTPChannelHandler.Responder
     let limits: ConnectionWatch.Limits
-    let way: PushShortcut.Way
+    let way: PushShortcut.Shared
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
         let tls: NIOSSLContext? = way.settings.https?.context

@@ -278,10 +278,10 @@ final class ConnectionWatchInstaller: ChannelInboundHandler, RemovableChannelHan
     typealias InboundIn = NIOAny
 
     private let limits: ConnectionWatch.Limits
-    private let way: PushShortcut.Way
+    private let way: PushShortcut.Shared
     private let connection: ClientConnection
 
-    init(_ limits: ConnectionWatch.Limits, _ way: PushShortcut.Way, _ connection: ClientConnection) {
+    init(_ limits: ConnectionWatch.Limits, _ way: PushShortcut.Shared, _ connection: ClientConnection) {
         (self.limits, self.way, self.connection) = (limits, way, connection)
     }
 

@@ -17,7 +17,7 @@ internal import Synchronization
 /// A task takes over for large changes, full sockets and the end.
 // SAFETY: only the connection's event loop touches the variables.
 final class EventStream: @unchecked Sendable {
-    /// For each event loop, the streams that have news. One job serves them all.
+    /// For each event loop, the streams that have updates. One job serves them all.
     private final class Loops: Sendable {
         private let lines: Mutex<[ObjectIdentifier: Line]> = Mutex([:])
 
@@ -31,7 +31,7 @@ final class EventStream: @unchecked Sendable {
     }
 
     private final class Line: Sendable {
-        private static let turnMax: Int = 128
+        private static let streamsPerRound: Int = 128
 
         private let loop: any EventLoop
         private let due: Mutex<[EventStream]> = Mutex([])
@@ -48,9 +48,9 @@ final class EventStream: @unchecked Sendable {
 
         /// The loop's other connections get their turn in between.
         private func deliver(_ streams: ArraySlice<EventStream>) {
-            for stream in streams.prefix(Self.turnMax) { stream.deliver() }
-            guard streams.count > Self.turnMax else { return }
-            loop.scheduleTask(in: .microseconds(1)) { self.deliver(streams.dropFirst(Self.turnMax)) }
+            for stream in streams.prefix(Self.streamsPerRound) { stream.deliver() }
+            guard streams.count > Self.streamsPerRound else { return }
+            loop.scheduleTask(in: .microseconds(1)) { self.deliver(streams.dropFirst(Self.streamsPerRound)) }
         }
     }
 
@@ -66,7 +66,7 @@ final class EventStream: @unchecked Sendable {
 
         func channelReadComplete(context: ChannelHandlerContext) { context.read() }
 
-        func handlerRemoved(context: ChannelHandlerContext) { stream.outlet = nil }
+        func handlerRemoved(context: ChannelHandlerContext) { stream.rowOutput = nil }
 
         func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
             if event is ChannelShouldQuiesceEvent { stream.stop() }
@@ -80,7 +80,7 @@ final class EventStream: @unchecked Sendable {
     }
 
     /// The text of one batch of a large change.
-    private final class Piece: Sendable {
+    private final class Chunk: Sendable {
         let bytes: ByteBuffer
         private let memory: MemoryBudget.Share
 
@@ -90,22 +90,22 @@ final class EventStream: @unchecked Sendable {
         }
     }
 
-    /// The pieces of one change that are being sent. All clients that have reached a piece share it.
-    private final class Pieces: Sendable {
-        private struct Held { weak var piece: Piece? }
+    /// The chunks of one change that are being sent. All clients that have reached a chunk share it.
+    private final class Chunks: Sendable {
+        private struct Held { weak var chunk: Chunk? }
 
         private let held: Mutex<[Int: Held]> = Mutex([:])
 
-        func piece(_ number: Int, make: () -> Piece) -> Piece {
+        func chunk(_ number: Int, make: () -> Chunk) -> Chunk {
             held.withLock { held in
-                let piece: Piece = held[number]?.piece ?? make()
-                held[number] = Held(piece: piece)
-                return piece
+                let chunk: Chunk = held[number]?.chunk ?? make()
+                held[number] = Held(chunk: chunk)
+                return chunk
             }
         }
     }
 
-    /// Larger changes are written piece by piece.
+    /// Larger changes are written chunk by chunk.
     private static let sharedBytesMax: Int = 256 << 10
     private static let loops = Loops()
     /// Asks nginx to pass events on at once.
@@ -115,7 +115,7 @@ final class EventStream: @unchecked Sendable {
     private let channel: any Channel
     private let line: Line
     /// Where the body's chunks are written: past the encoder, which would frame them anew for each client.
-    private var outlet: ChannelHandlerContext?
+    private var rowOutput: ChannelHandlerContext?
     /// Whether the event loop writes, and no task.
     private var isDirect: Bool = false
 
@@ -164,13 +164,13 @@ final class EventStream: @unchecked Sendable {
             return
         }
         try await send(Self.chunk(Self.start(of: event)))
-        let pieces: Pieces = changes.shared { _ in Pieces() }
+        let chunks: Chunks = changes.shared { _ in Chunks() }
         for number in changes.rows.indices {
-            let piece: Piece = pieces.piece(number) {
-                Piece(Self.chunk(Self.text(changes, number..<number + 1)), in: changes.budget)
+            let chunk: Chunk = chunks.chunk(number) {
+                Chunk(Self.chunk(Self.text(changes, number..<number + 1)), in: changes.budget)
             }
-            defer { withExtendedLifetime(piece) {} }
-            try await send(piece.bytes)
+            defer { withExtendedLifetime(chunk) {} }
+            try await send(chunk.bytes)
         }
         try await send(Self.chunk(Self.end(of: event)))
     }
@@ -180,7 +180,7 @@ final class EventStream: @unchecked Sendable {
         let promise: EventLoopPromise<Void> = channel.eventLoop.makePromise()
         channel.eventLoop.execute {
             self.write(bytes, promise)
-            self.outlet?.flush()
+            self.rowOutput?.flush()
         }
         try await promise.futureResult.get()
     }
@@ -191,12 +191,12 @@ final class EventStream: @unchecked Sendable {
         let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
         let encoder: ChannelHandlerContext = try pipeline.context(handlerType: HTTPResponseEncoder.self)
         try pipeline.addHandler(InputWatch(self), position: .before(encoder.handler))
-        outlet = encoder
+        rowOutput = encoder
     }
 
     private func begin() {
         subscription.listen { [weak self] in if let self { line.add(self) } }
-        outlet?.read()
+        rowOutput?.read()
         isDirect = true
         deliver()
     }
@@ -205,19 +205,19 @@ final class EventStream: @unchecked Sendable {
     private func probe() {
         guard isDirect else { return }
         write(Self.chunk(":\n\n".utf8), nil)
-        outlet?.flush()
+        rowOutput?.flush()
     }
 
     private func deliver() {
-        guard isDirect, outlet != nil else { return }
-        defer { outlet?.flush() }
+        guard isDirect, rowOutput != nil else { return }
+        defer { rowOutput?.flush() }
         do throws(SessionError) {
             while channel.isWritable,
                 let event: Subscription.LiveEvent = try subscription.take(upTo: Self.sharedBytesMax)
             {
                 for bytes in Self.chunks(of: event) { write(bytes, nil) }
             }
-            guard subscription.hasNews else { return }
+            guard subscription.hasUpdates else { return }
         } catch {
             // The task gets the same error.
         }
@@ -234,8 +234,8 @@ final class EventStream: @unchecked Sendable {
     }
 
     private func write(_ bytes: ByteBuffer, _ promise: EventLoopPromise<Void>?) {
-        guard let outlet else { return promise?.fail(ChannelError.ioOnClosedChannel) ?? () }
-        outlet.write(NIOAny(bytes), promise: promise)
+        guard let rowOutput else { return promise?.fail(ChannelError.ioOnClosedChannel) ?? () }
+        rowOutput.write(NIOAny(bytes), promise: promise)
     }
 
     // MARK: Events

@@ -15,7 +15,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     typealias OutboundOut = HTTPServerResponsePart
 
     /// What all connections share.
-    struct Way: Sendable {
+    struct Shared: Sendable {
         var pushes: SmallPushes
         var metrics: RequestMetrics
         var settings: NodeSettings
@@ -51,7 +51,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     /// One request in this time takes the long way, so that the server does not take the connection for idle.
     private static let showingInterval: TimeAmount = .seconds(10)
 
-    private let way: Way
+    private let way: Shared
     private let connection: ClientConnection
     private var state: State = .passing
     private var held: CircularBuffer<Held> = []
@@ -61,7 +61,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     private var lastPassed: NIODeadline = .now()
     private var isQuiescing: Bool = false
 
-    init(_ way: Way, _ connection: ClientConnection) { (self.way, self.connection) = (way, connection) }
+    init(_ way: Shared, _ connection: ClientConnection) { (self.way, self.connection) = (way, connection) }
 
     // MARK: Incoming
 

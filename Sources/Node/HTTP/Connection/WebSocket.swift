@@ -33,7 +33,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
 
     private let continuation: AsyncStream<[UInt8]>.Continuation
     /// nil once the closing frame is sent.
-    private var outlet: ChannelHandlerContext?
+    private var rowOutput: ChannelHandlerContext?
     /// The same until the connection has ended.
     private var inlet: ChannelHandlerContext?
     private var waiting: Int = 0
@@ -97,7 +97,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
 
     // MARK: On the event loop
 
-    var isOpen: Bool { outlet != nil }
+    var isOpen: Bool { rowOutput != nil }
 
     /// Sends these parts as one message.
     func send(_ parts: [ByteBuffer]) {
@@ -114,15 +114,15 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
                 WebSocketFrame(
                     fin: index == payloads.count - 1, opcode: index == 0 ? .text : .continuation, data: payload))
         }
-        outlet?.flush()
+        rowOutput?.flush()
     }
 
-    /// Asks the client for a sign of life. Returns how many of the earlier pings it has left unanswered.
+    /// Asks the client for a heartbeat. Returns how many of the earlier pings it has left unanswered.
     func ping() -> Int {
         // Its answer could not be read meanwhile, or the ping would wait behind a large message.
         guard !isReadHeld, channel.isWritable else { return 0 }
         write(WebSocketFrame(fin: true, opcode: .ping, data: ByteBuffer()))
-        outlet?.flush()
+        rowOutput?.flush()
         unansweredPings += 1
         return unansweredPings - 1
     }
@@ -141,14 +141,14 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
         var data = ByteBuffer()
         data.write(webSocketErrorCode: code)
         write(WebSocketFrame(fin: true, opcode: .connectionClose, data: data))
-        outlet?.flush()
-        outlet = nil
+        rowOutput?.flush()
+        rowOutput = nil
         continuation.finish()
         resumeReading()
         channel.eventLoop.scheduleTask(in: Self.closingTime) { [channel] in channel.close(promise: nil) }
     }
 
-    private func write(_ frame: WebSocketFrame) { outlet?.write(Self.wrapOutboundOut(frame), promise: nil) }
+    private func write(_ frame: WebSocketFrame) { rowOutput?.write(Self.wrapOutboundOut(frame), promise: nil) }
 
     /// Asks for the client's next bytes, unless too much waits.
     func readOn() {
@@ -165,11 +165,11 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
     // MARK: The pipeline's events
 
     func handlerAdded(context: ChannelHandlerContext) {
-        if context.channel.isActive { (outlet, inlet) = (context, context) } else { continuation.finish() }
+        if context.channel.isActive { (rowOutput, inlet) = (context, context) } else { continuation.finish() }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
-        outlet = nil
+        rowOutput = nil
         inlet = nil
         onWritable = nil
         continuation.finish()
@@ -186,7 +186,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
             context.close(promise: nil)
         case .ping:
             write(WebSocketFrame(fin: true, opcode: .pong, data: frame.unmaskedData))
-            outlet?.flush()
+            rowOutput?.flush()
         case .pong: break
         case .text:
             waiting += 1

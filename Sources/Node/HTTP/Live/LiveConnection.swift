@@ -18,8 +18,8 @@ struct LiveConnection {
         var hasSQL: Bool = false
         /// Set until a subscription has its first rows, or a wait is answered. It is cancelled when the request is removed.
         var task: Task<Void, Never>?
-        /// Only a wait has a bell. It rings when another request has begun or ended.
-        var bell: Doorbell?
+        /// Only a wait has a signal. It is notified when another request has begun or ended.
+        var signal: AsyncSignal?
     }
 
     private let socket: WebSocket
@@ -114,7 +114,7 @@ struct LiveConnection {
         }
         // If the role of any other client becomes NOSQL, that client has no more rights, and its connection ends.
         admission.client.callsNamedQuery = admission.rights?.sendsNoSQL == true
-        admission = admission.withStoredFacts(route.coordinator.lastPolicy)
+        admission = admission.withStoredFacts(route.runtime.lastPolicy)
         let client: Client = admission.client
         if client.callsNamedQuery, let rights: Rights = admission.rights,
             requests.with({ $0.values.contains(where: \.hasSQL) })
@@ -125,7 +125,7 @@ struct LiveConnection {
         do throws(SessionError) { try await group.change(to: client) } catch { throw Failure(error) }
         login = (client, group)
         sender.follow(group) {
-            guard client.identity == .keeper, let token, !gate.isKeeper(token) else { return nil }
+            guard client.identity == .admin, let token, !gate.isAdminToken(token) else { return nil }
             return Failure(.unauthenticated, "the token in the node's file was replaced")
         }
         let end: Int64? = admission.rights.flatMap { $0.expires == .max ? nil : $0.expires }
@@ -156,7 +156,7 @@ struct LiveConnection {
 
     private static func remove(_ id: Int, from requests: inout [Int: Request]) {
         requests.removeValue(forKey: id)?.task?.cancel()
-        for request in requests.values { request.bell?.ring() }
+        for request in requests.values { request.signal?.notify() }
     }
 
     /// Notes that the calling task is done with its request. Returns false if the request was removed, because its id may
@@ -168,7 +168,7 @@ struct LiveConnection {
             if keepsID { requests[id]?.task = nil } else { requests[id] = nil }
             // The client must know of the failure before a wait ends that has left this subscription out.
             if let failure { sender.send(failure.message(about: id)) }
-            for request in requests.values { request.bell?.ring() }
+            for request in requests.values { request.signal?.notify() }
             return true
         }
     }
@@ -177,9 +177,9 @@ struct LiveConnection {
 
     /// The client's rights now, and the settings of its new session.
     private func session(of client: Client) async throws(SessionError) -> (Rights?, SessionSettings) {
-        let rights: Rights? = try await Caller(client, route.coordinator).rights()
+        let rights: Rights? = try await Caller(client, route.runtime).rights()
         var settings = SessionSettings()
-        settings.begin(for: client, rights, route.coordinator.lastPolicy)
+        settings.begin(for: client, rights, route.runtime.lastPolicy)
         return (rights, settings)
     }
 
@@ -216,7 +216,7 @@ struct LiveConnection {
             if client.identity == .anyone, try await !route.gate.confirmOpen(acceptsOldRights: false) {
                 throw await route.gate.refusal(peer, "", "the node now asks for a log-in", hint: "Send a token.")
             }
-            let catalog: Catalog = await route.coordinator.catalogForQueries()
+            let catalog: Catalog = await route.runtime.catalogForQueries()
             let query = try NamedQuery(name, subscribe.arguments, in: catalog.state, for: rights)
             return .query(query.text, arguments: query.arguments)
         case .sql(let text):
@@ -237,14 +237,14 @@ struct LiveConnection {
         var settings: SessionSettings = try await session(of: client).1
         if let position { try settings.wait(for: position) } else { settings.waitsForSources = true }
         // Subscriptions that were asked for earlier count, even if they still wait themselves.
-        let bell = Doorbell()
+        let signal = AsyncSignal()
         let earlier: Set<Task<Void, Never>> = requests.with { requests in
-            requests[id]?.bell = bell
-            return Set(requests.values.filter { $0.bell == nil }.compactMap(\.task))
+            requests[id]?.signal = signal
+            return Set(requests.values.filter { $0.signal == nil }.compactMap(\.task))
         }
         runBeside(id) { [settings] in
             while !Task.isCancelled, requests.with({ !earlier.isDisjoint(with: $0.values.compactMap(\.task)) }) {
-                await bell.wait()
+                await signal.wait()
             }
             do throws(SessionError) { try await group.catchUp(settings) } catch { return refuse(id, Failure(error)) }
             if finish(id) { sender.sendBehindChanges(["type": "reached", "id": JSON(id)]) }

@@ -107,7 +107,7 @@ final class LiveSender: @unchecked Sendable {
             while socket.channel.isWritable {
                 if let batch: LiveBatch = try group.take(upTo: Self.directBytesMax) {
                     send(batch, as: batch.message)
-                } else if group.hasNews, let batch: LiveBatch = try group.take() {
+                } else if group.hasUpdates, let batch: LiveBatch = try group.take() {
                     return encodeElsewhere(batch)
                 } else {
                     for answer in exchange(&answers, with: []) { send(parts: [answer]) }

@@ -19,13 +19,13 @@ extension AdminRoutes {
     func exportSnapshot(_ epoch: Epoch) async throws -> Response {
         let export: SnapshotExport
         do throws(CoordinationError) {
-            export = try await coordinator.exportSnapshot(epoch)
+            export = try await runtime.exportSnapshot(epoch)
         } catch {
             throw Self.failure(ofSnapshot: error)
         }
         let body = ResponseBody(contentLength: export.bytes) { writer in
             try await writer.write(ByteBuffer(bytes: export.head))
-            while let piece = try await export.next() { try await writer.write(ByteBuffer(bytes: piece)) }
+            while let chunk = try await export.next() { try await writer.write(ByteBuffer(bytes: chunk)) }
             try await writer.finish(nil)
         }
         return Response(status: .ok, headers: [.contentType: AdminRoute.fileType], body: body)
@@ -43,11 +43,11 @@ extension AdminRoutes {
         }
         var silence = watch()
         defer { silence.cancel() }
-        let intake = coordinator.importSnapshot()
+        let intake = runtime.importSnapshot()
         do {
-            for try await piece in request.body {
+            for try await chunk in request.body {
                 silence.cancel()
-                try await intake.add(piece.withUnsafeReadableBytes { Array($0) })
+                try await intake.add(chunk.withUnsafeReadableBytes { Array($0) })
                 silence = watch()
             }
             silence.cancel()

@@ -24,7 +24,7 @@ extension AdminRoutes {
     private func order(_ verb: String, _ request: Request, _ context: NodeRequestContext) async throws -> Response {
         try request.parameters.check(single: [])
         let name: String = try context.name("name")
-        let kind: String = await coordinator.catalog().0[named: name]?.kind == .sink ? "SINK" : "SOURCE"
+        let kind: String = await runtime.catalog().0[named: name]?.kind == .sink ? "SINK" : "SOURCE"
         do throws(SessionError) {
             let results: [StatementResult] = try await sessions.open(SessionSettings(), for: context.client)
                 .execute("ALTER \(kind) \(SQLText.identifier(name)) \(verb)")

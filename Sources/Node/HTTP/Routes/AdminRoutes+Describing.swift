@@ -23,10 +23,10 @@ extension AdminRoute {
         takesFile: true, rule: .logIn, refusals: [400, 403, 408, 413, 415, 421, 503]
     ) { routes, request, context in
         try request.parameters.check(single: ["name"], repeated: ["option"])
-        try await context.require(.right(.create), routes.coordinator, for: "describe a file")
-        let room: MemoryBudget.Share = routes.coordinator.memory.share(.buffers)
-        defer { room.set(0) }
-        let body: [UInt8] = try await BodyReader().read(request, context, in: room)
+        try await context.require(.right(.create), routes.runtime, for: "describe a file")
+        let reservation: MemoryBudget.Share = routes.runtime.memory.share(.buffers)
+        defer { reservation.set(0) }
+        let body: [UInt8] = try await BodyReader().read(request, context, in: reservation)
         let (name, options): (String?, [String]) = (request.parameters.get("name"), request.parameters.getAll("option"))
         return Response(
             json: try await NIOThreadPool.singleton.runIfActive {

@@ -16,10 +16,10 @@ extension AdminRoute {
     ) { routes, request, context in
         try request.parameters.check(single: [])
         let (name, catalog): (String, Catalog) = (
-            try context.name("table"), await routes.coordinator.catalogForQueries()
+            try context.name("table"), await routes.runtime.catalogForQueries()
         )
         guard let relation: Relation = catalog[named: name] ?? catalog[named: String(name.trimmingPrefix("public."))],
-            relation.standby == nil, let table: TableSchema = relation.schema
+            relation.inactive == nil, let table: TableSchema = relation.schema
         else {
             let names: [String] = catalog.limited(to: context.rights).listed.filter {
                 $0.schema != nil && $0.alert == nil
@@ -30,9 +30,9 @@ extension AdminRoute {
                 hint: names.isEmpty
                     ? nil : "Tables: \(names.prefix(10).joined(separator: ", "))\(names.count > 10 ? ", …" : "")")
         }
-        try await context.require(.write(topic: table.topic, deletes: false), routes.coordinator, for: "push")
+        try await context.require(.write(topic: table.topic, deletes: false), routes.runtime, for: "push")
         do throws(CoordinationError) {
-            _ = try await routes.coordinator.append(
+            _ = try await routes.runtime.append(
                 topic: table.topic, records: RecordSet(), requests: [], idempotency: nil)
         } catch {
             // The push itself waits for what may pass.

@@ -16,14 +16,14 @@ extension AdminRoute {
     ) { routes, request, context in
         try request.parameters.check(single: ["view"])
         let name: String? = request.parameters.get("view")
-        let views: [Relation] = await routes.coordinator.verifiable().filter { name == nil || $0.name == name }
+        let views: [Relation] = await routes.runtime.verifiable().filter { name == nil || $0.name == name }
         if let name, views.isEmpty {
             throw Failure(.notFound, "there is no materialized view or table with a key \"\(name.prefix(80))\"")
         }
         let found: [Verification] = try await context.whileConnected {
             var found: [Verification] = []
             do throws(CoordinationError) {
-                for view in views { found.append(try await routes.coordinator.verify(view.id)) }
+                for view in views { found.append(try await routes.runtime.verify(view.id)) }
             } catch {
                 throw Failure(error)
             }

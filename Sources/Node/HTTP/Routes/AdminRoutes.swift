@@ -10,29 +10,29 @@ internal import Session
 
 /// The operators' interface of a cluster, `/admin/v1`. Any node answers it.
 struct AdminRoutes {
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let sessions: Sessions
 
     /// A new route is an entry here. Its command is a type in `AdminCommand`.
-    static let all: [AdminRoute] = own + ofReleases + ofMending + ofConnectors + [.input]
+    static let all: [AdminRoute] = own + ofReleases + ofCorrections + ofConnectors + [.input]
 
     private static let own: [AdminRoute] = [
         .show(
             "cluster", "The nodes, the coordinator and the assignment, as this node has them.", answer: "As JSON."
-        ) { await $0.coordinator.clusterStatus() },
+        ) { await $0.runtime.clusterStatus() },
         .show(
             "workers",
             "The workers of all nodes: their vnodes, and the share of the last ten seconds that they worked.",
             lines: "workers", answer: "A worker each; error says why its node does not tell."
-        ) { await $0.coordinator.workerLines() },
+        ) { await $0.runtime.workerLines() },
         .show(
             "connectors", "The connectors of tables, and the nodes that run their tasks.", lines: "connectors",
             answer: "A table each; error is the newest."
-        ) { await $0.coordinator.connectorLines() },
+        ) { await $0.runtime.connectorLines() },
         .show(
             "epochs", "How far each node is: its committed epoch and what that does not cover.", lines: "epochs",
             answer: "A node each; lag is in records."
-        ) { await $0.coordinator.epochLines() },
+        ) { await $0.runtime.epochLines() },
         .show(
             "lag", "How far the committed epoch covers each partition.", lines: "partitions",
             answer: "A partition each; covered and lag are absent where nothing reads the topic."
@@ -49,10 +49,10 @@ struct AdminRoutes {
         ) { routes, request, context in
             try request.parameters.check(single: [])
             // A view's statement may tell what the view hides.
-            let catalog: Catalog = await routes.coordinator.catalog().0.limited(to: context.rights)
+            let catalog: Catalog = await routes.runtime.catalog().0.limited(to: context.rights)
             let shown: [Relation] = catalog.entries.filter { context.allows(.steer($0.id)) }
             return try Response(encoding: [
-                "relations": DeployedRelation.all(shown, of: catalog, routes.coordinator.lastPolicy?.access)
+                "relations": DeployedRelation.all(shown, of: catalog, routes.runtime.lastPolicy?.access)
             ])
         },
         AdminRoute(
@@ -100,7 +100,7 @@ struct AdminRoutes {
         .show(
             "moves", "The vnodes that are still to move, why, and how far the move is.", lines: "moves",
             answer: "A pair of nodes each. Empty if nothing moves."
-        ) { await $0.coordinator.moveLines() },
+        ) { await $0.runtime.moveLines() },
         AdminRoute(
             method: .get, path: "/admin/v1/rebalance/plan", id: "rebalancePlan",
             summary: "What a rebalance would move now, and the keys that no move can help.",
@@ -108,7 +108,7 @@ struct AdminRoutes {
         ) { routes, request, context in
             try request.parameters.check(single: [])
             // The value of a key is data.
-            let plan: RebalancePlan = await routes.coordinator.rebalancePlan { owner in
+            let plan: RebalancePlan = await routes.runtime.rebalancePlan { owner in
                 context.allows(.steer(owner.id))
                     && (owner.dependencies + [owner.id]).allSatisfy { context.allows(.read($0)) }
             }
@@ -122,7 +122,7 @@ struct AdminRoutes {
         .show(
             "snapshots", "The snapshots that are kept, the newest last.", lines: "snapshots",
             answer: "A snapshot each: its epoch, frontier, time in microseconds since 1970, bytes and files."
-        ) { await $0.coordinator.snapshotLines() },
+        ) { await $0.runtime.snapshotLines() },
         .act(
             "snapshots/create", "createSnapshot", "Makes a snapshot now.",
             answer: "It counts; epoch says of when it is."
@@ -220,12 +220,12 @@ struct AdminRoutes {
         guard reason == TableText.printable(reason) else {
             throw Failure(.badRequest("reason"), "reason has control characters; the history shows it on one line")
         }
-        if case .moveLead(let name) = action, await coordinator.clusterStatus().coordinator == name.text {
+        if case .moveLead(let name) = action, await runtime.clusterStatus().coordinator == name.text {
             return Response(["result": "leads already"])
         }
         let isDone: Bool
         do throws(CoordinationError) {
-            isDone = try await coordinator.perform(action, reason: reason)
+            isDone = try await runtime.perform(action, reason: reason)
         } catch {
             throw Failure(error)
         }
@@ -235,7 +235,7 @@ struct AdminRoutes {
     private func createSnapshot(_ request: Request) async throws -> Response {
         try request.parameters.check(single: [])
         do throws(CoordinationError) {
-            return Response(["epoch": JSON(try await coordinator.makeSnapshot())])
+            return Response(["epoch": JSON(try await runtime.makeSnapshot())])
         } catch {
             throw Failure(error)
         }
@@ -258,7 +258,7 @@ struct AdminRoutes {
         let replays = try Self.flag("recompute", request)
         let found: SnapshotCheck
         do throws(CoordinationError) {
-            found = try await coordinator.verifySnapshot(epoch, replays: replays)
+            found = try await runtime.verifySnapshot(epoch, replays: replays)
         } catch {
             throw Self.failure(ofSnapshot: error)
         }
@@ -268,7 +268,7 @@ struct AdminRoutes {
     private func deleteSnapshot(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let epoch = try epoch(request, context)
         do throws(CoordinationError) {
-            try await coordinator.deleteSnapshot(epoch)
+            try await runtime.deleteSnapshot(epoch)
         } catch {
             throw Failure(error)
         }
@@ -277,7 +277,7 @@ struct AdminRoutes {
 
     private func recovery() async throws -> [RecoveryStep] {
         do throws(CoordinationError) {
-            return try await coordinator.recovery()
+            return try await runtime.recovery()
         } catch {
             throw Failure(error)
         }
@@ -285,7 +285,7 @@ struct AdminRoutes {
 
     private func lag() async throws -> [LagLine] {
         do throws(CoordinationError) {
-            return try await coordinator.lagLines()
+            return try await runtime.lagLines()
         } catch {
             throw Failure(error)
         }
@@ -307,7 +307,7 @@ struct AdminRoutes {
             throw Failure(.badRequest("partition"), "topic \"\(topic.prefix(80))\" has no partition \(partition)")
         }
         do throws(CoordinationError) {
-            try await coordinator.trim(topic: topic, partition: Int(partition), below: below)
+            try await runtime.trim(topic: topic, partition: Int(partition), below: below)
         } catch {
             let known = await partitions(of: topic)
             guard known.isEmpty || known.contains(Int(partition)) else {
@@ -323,7 +323,7 @@ struct AdminRoutes {
     /// The partitions of a table's topic. Empty if no table has this topic, or if they are unknown at the moment.
     private func partitions(of topic: String) async -> [Int] {
         do throws(CoordinationError) {
-            return try await coordinator.lagLines().filter { $0.topic == topic }.map(\.partition)
+            return try await runtime.lagLines().filter { $0.topic == topic }.map(\.partition)
         } catch {
             return []
         }
@@ -342,7 +342,7 @@ struct AdminRoutes {
         let asOf = try request.parameters.count("as_of")
         let found: (entries: [ControlHistory.Entry], state: ControlState)
         do throws(CoordinationError) {
-            found = try await coordinator.history(asOf: asOf)
+            found = try await runtime.history(asOf: asOf)
         } catch {
             throw Failure(error)
         }
@@ -350,6 +350,6 @@ struct AdminRoutes {
         return try Response(
             encoding: History(
                 entries: found.entries, version: state.version, relations: state.catalog.ordered.map(\.name),
-                nodes: state.cluster.lives.map { "\($0.node)" }, generation: state.cluster.generation))
+                nodes: state.cluster.registrations.map { "\($0.node)" }, generation: state.cluster.generation))
     }
 }

@@ -11,7 +11,7 @@ struct ChangeRoutes {
     static let path: String = "/views/{view}/changes"
     private static let lastEvent: HTTPField.Name? = HTTPField.Name("Last-Event-ID")
 
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let sessions: Sessions
 
     func add(to router: Router<NodeRequestContext>) {
@@ -25,7 +25,7 @@ struct ChangeRoutes {
 
     private func subscribe(_ request: Request, _ context: NodeRequestContext) async throws -> Subscription {
         let name: String = try context.name("view")
-        let catalog: Catalog = await coordinator.catalogForQueries()
+        let catalog: Catalog = await runtime.catalogForQueries()
         guard let view: Relation = catalog[named: name], view.hasShards else {
             throw Failure(
                 .notFound, "there is no materialized view or table with a key \"\(name)\"",
@@ -33,7 +33,7 @@ struct ChangeRoutes {
         }
         let wanted: LiveRequest = try liveRequest(request, context, view)
         let client: Client = context.client
-        try await Caller(client, coordinator).require(
+        try await Caller(client, runtime).require(
             [.readSome(view.id, column: nil)], context.rights, in: catalog, for: "subscribe")
         return try await Subscription(wanted, for: client, sessions)
     }
@@ -49,7 +49,7 @@ struct ChangeRoutes {
         rows.condition = parameters.get("where")
         // This route takes full names and prints in UTC, so of a role's settings only the limits and the waits matter.
         let stored: [StoredSetting] =
-            coordinator.lastPolicy?.storedSettings(for: context.client, now: WallClock.microseconds) ?? []
+            runtime.lastPolicy?.storedSettings(for: context.client, now: WallClock.microseconds) ?? []
         var settings = SessionSettings()
         settings.take(stored.filter { $0.name.hasSuffix("_timeout") || $0.name.hasPrefix("wait_for") })
         settings.waitLimit = try parameters.duration("timeout", max: QueryRoutes.waitSecondsMax) ?? settings.waitLimit

@@ -12,7 +12,7 @@ internal import Session
 struct LiveRoutes: Sendable {
     static let path: String = "/live"
 
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let sessions: Sessions
     let gate: Gate
 
@@ -23,7 +23,7 @@ struct LiveRoutes: Sendable {
     private func open(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         try request.parameters.check(single: [])
         // A client would take a query that is not deployed yet for one that does not exist.
-        if await coordinator.awaitsPipeline { throw Failure(.notReady, "the pipeline is being deployed") }
+        if await runtime.awaitsPipeline { throw Failure(.notReady, "the pipeline is being deployed") }
         let socket: WebSocket = try await WebSocket.accept(request, on: context.channel)
         let connection = LiveConnection(socket, from: context.peer, on: .current, self)
         return Response(

@@ -11,7 +11,7 @@ internal import Synchronization
 /// `/sql`, `/queries` and `/views`.
 struct QueryRoutes {
     let sessions: Sessions
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let bodies: BodyReader
 
     /// The most seconds that a client may ask for, both to wait for an epoch and for a whole answer.
@@ -37,7 +37,7 @@ struct QueryRoutes {
             throw Failure(.badRequest(SQLState.characterNotInRepertoire.text), "the body is not valid UTF-8")
         }
         let first: SessionSettings = firstSettings(of: request, context)
-        if first.readsAsStandard(coordinator.lastPolicy?.catalog), !first.awaitsWrites,
+        if first.readsAsStandard(runtime.lastPolicy?.catalog), !first.awaitsWrites,
             let lookUp = LookUpText.read(Array(text.utf8), arguments: parameters.getAll("arg")),
             let response = try await answer(lookUp, request, parameters, context)
         {
@@ -82,7 +82,7 @@ struct QueryRoutes {
         let body: [UInt8] = try await bodies.read(request, context, max: Self.argumentBytesMax)
         let query = try NamedQuery(
             try context.name("name"), body.isEmpty ? nil : try ClientJSON(body, of: "the body"),
-            in: await coordinator.catalogForQueries().state, for: context.rights)
+            in: await runtime.catalogForQueries().state, for: context.rights)
         return try await answer(request, parameters, context, firstSettings(of: request, context)) { session, answer in
             var results = try await session.results(of: query.text, arguments: query.arguments)
             while let result = try await results.next() { answer.add(result) }
@@ -93,7 +93,7 @@ struct QueryRoutes {
     private func firstSettings(of request: Request, _ context: NodeRequestContext) -> SessionSettings {
         var settings = SessionSettings()
         if HTTPField.Name(NodeClient.settingsHeader).flatMap({ request.headers[$0] }) != "standard" {
-            settings.begin(for: context.client, context.rights, coordinator.lastPolicy)
+            settings.begin(for: context.client, context.rights, runtime.lastPolicy)
         }
         return settings
     }
@@ -104,7 +104,7 @@ struct QueryRoutes {
         let keys = parameters.getAll("key")
         // This route takes full names and prints in UTC, so of a role's settings only the time limits and waits matter.
         let stored: [StoredSetting] =
-            coordinator.lastPolicy?.storedSettings(for: context.client, now: WallClock.microseconds) ?? []
+            runtime.lastPolicy?.storedSettings(for: context.client, now: WallClock.microseconds) ?? []
         var first = SessionSettings()
         first.take(stored.filter { $0.name.hasSuffix("_timeout") || $0.name == "wait_for_sources" })
         if !keys.isEmpty, !first.awaitsWrites, parameters.all.allSatisfy({ $0.name == "key" || $0.name == "after" }),
@@ -113,13 +113,13 @@ struct QueryRoutes {
         {
             return response
         }
-        let catalog: Catalog = await coordinator.catalogForQueries()
+        let catalog: Catalog = await runtime.catalogForQueries()
         let relation: Relation? = catalog[named: name]
         guard relation?.hasShards ?? name.hasSuffix(".dead") else {
             throw Failure(.notFound, "there is no materialized view \"\(name)\"", hint: "GET /views lists them.")
         }
         if let relation {
-            try await Caller(context.client, coordinator).require(
+            try await Caller(context.client, runtime).require(
                 [.readSome(relation.id, column: nil)], context.rights, in: catalog, for: "query")
         }
         try parameters.check(
@@ -188,7 +188,7 @@ struct QueryRoutes {
         }
         var answer = RowsAnswer()
         answer.add(result)
-        await answer.makeToken(for: request, coordinator, timeout: settings.waitLimit)
+        await answer.makeToken(for: request, runtime, timeout: settings.waitLimit)
         return try answer.response(to: request, until: nil, context.channel)
     }
 
@@ -208,7 +208,7 @@ struct QueryRoutes {
         // A look-up is over before its client could leave.
         let isWatched = !isLookUp || !settings.after.isEmpty || settings.asOf != nil || settings.awaitsWrites
         var answer = isWatched ? try await context.whileConnected(run) : try await run()
-        await answer.makeToken(for: request, coordinator, timeout: settings.waitLimit)
+        await answer.makeToken(for: request, runtime, timeout: settings.waitLimit)
         return try answer.response(to: request, until: settings.deadline, context.channel)
     }
 
@@ -256,8 +256,8 @@ struct QueryRoutes {
     }
 
     private func views(_ rights: Rights?) async -> Response {
-        let (catalog, _) = await coordinator.catalog()
-        let status = await coordinator.status()
+        let (catalog, _) = await runtime.catalog()
+        let status = await runtime.status()
         return Response(
             .array(
                 catalog.limited(to: rights).shown.filter(\.isQueryable).map { relation in

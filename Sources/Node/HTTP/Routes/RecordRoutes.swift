@@ -13,7 +13,7 @@ internal import Session
 /// `/topics/{topic}/records`. Small, plain pushes usually take the ``PushShortcut`` instead.
 struct RecordRoutes {
     let sessions: Sessions
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let bodies: BodyReader
     let secrets: Secrets
 
@@ -36,34 +36,34 @@ struct RecordRoutes {
         guard topic.utf8.count <= Self.nameBytesMax else {
             throw Failure(.notFound, "there is no topic with such a long name")
         }
-        let signed: SignedPush? = try SignedPush(request, to: await coordinator.tables(of: topic))
+        let signed: SignedPush? = try SignedPush(request, to: await runtime.tables(of: topic))
         if signed == nil {
             guard context.admission != nil else { throw Self.changed(topic) }
-            try await context.require(.write(topic: topic, deletes: false), coordinator, for: "push")
+            try await context.require(.write(topic: topic, deletes: false), runtime, for: "push")
         }
         // Until the records are in the log.
-        let room = coordinator.memory.share(.buffers)
-        defer { room.set(0) }
+        let reservation = runtime.memory.share(.buffers)
+        defer { reservation.set(0) }
         let bytesMax: Int? = signed.map { _ in min(bodies.bytesMax, Webhook.bodyBytesMax) }
-        let sent: [UInt8] = try await bodies.read(request, context, max: bytesMax, in: room)
+        let sent: [UInt8] = try await bodies.read(request, context, max: bytesMax, in: reservation)
         let delivery: Webhook.Delivery? = try signed?.check(sent, secrets)
         if let challenge: String = delivery?.challenge { return Response(["challenge": JSON(challenge)] as JSON) }
-        let body = try delivery?.payload ?? bodies.unpacked(sent, request, in: room)
+        let body = try delivery?.payload ?? bodies.unpacked(sent, request, in: reservation)
         // Senders change small things in a body when they try again.
         let key = try delivery?.key.map { AppendKey(key: $0, bodyHash: 0) } ?? Self.key(request, body)
-        let tables: [TableSchema] = await coordinator.tables(of: topic)
+        let tables: [TableSchema] = await runtime.tables(of: topic)
         guard Webhook(tables) == signed?.webhook else { throw Self.changed(topic) }
         let origin: Origin? = try parameters.get("origin").map { try Ingest.origin(named: $0, tables) }
         let ingest = try Ingest(
-            try await lines(of: body, request, tables, in: room), tables: tables,
-            formats: coordinator.connectors.formats,
+            try await lines(of: body, request, tables, in: reservation), tables: tables,
+            formats: runtime.connectors.formats,
             charset: request.headers[.contentType].flatMap(Self.charset)
         ) {
-            try bodies.hold(max(body.count, $1), records: $0, in: room)
+            try bodies.hold(max(body.count, $1), records: $0, in: reservation)
         }
         // A body may take long to arrive, so the rights may have changed.
         if signed == nil {
-            let caller: Caller = Caller(context.client, coordinator)
+            let caller: Caller = Caller(context.client, runtime)
             let rights: Rights? = try await caller.rights()
             try await caller.require([.write(topic: topic, deletes: ingest.deletes)], rights, for: "push")
             // Its next pushes may take the ``PushShortcut``.
@@ -75,8 +75,8 @@ struct RecordRoutes {
         }
         let requests: [AppendRequest] = [AppendRequest(count: ingest.records.count, origin: origin)]
         let receipt: AppendReceipt
-        let push: @Sendable () async throws -> AppendReceipt = { [coordinator, records = ingest.records] in
-            try await coordinator.push(records, to: topic, requests: requests, idempotency: key)
+        let push: @Sendable () async throws -> AppendReceipt = { [runtime, records = ingest.records] in
+            try await runtime.push(records, to: topic, requests: requests, idempotency: key)
         }
         do {
             // A client with a key repeats a push that it has given up on.
@@ -84,11 +84,11 @@ struct RecordRoutes {
         } catch let error as CoordinationError {
             throw Failure(error)
         }
-        var verdict = Verdict(
+        var verdict = AppendValidation(
             receipt.screened ?? ingest.records, tables: receipt.tables,
             appendTime: receipt.appendTime ?? WallClock.microseconds,
             parsed: receipt.parsed)
-        let outlook: Verdict.Outlook = verdict.outlook(coordinator.lateForecast, receipt, requests)
+        let estimate: AppendValidation.LatenessEstimate = verdict.estimate(runtime.lateForecast, receipt, requests)
         var notice: JSON = [:]
         if isJudged {
             do throws(SessionError) {
@@ -99,7 +99,7 @@ struct RecordRoutes {
                 notice = ["notice": JSON("not judged yet: \(error.message)")]
             }
         }
-        if !isJudged || !notice.isEmpty { verdict.add(outlook) }
+        if !isJudged || !notice.isEmpty { verdict.add(estimate) }
         let answer = ingest.answer(receipt, verdict, isJudged: isJudged && notice.isEmpty) + notice
         let counts = verdict.counts
         guard isStrict, counts.accepted == 0, counts.refused > 0 else { return Response(answer) }
@@ -110,13 +110,13 @@ struct RecordRoutes {
 
     /// The body as it is, or the JSON lines of a stream of Arrow's, or those that a ``PackedFormat`` makes of it.
     private func lines(
-        of body: [UInt8], _ request: Request, _ tables: [TableSchema], in room: MemoryBudget.Share
+        of body: [UInt8], _ request: Request, _ tables: [TableSchema], in reservation: MemoryBudget.Share
     ) async throws -> [UInt8] {
         if request.headers[.contentType].map(ArrowStreamWriter.isNamed) == true {
-            return try await lines(ofArrow: body, tables, in: room)
+            return try await lines(ofArrow: body, tables, in: reservation)
         }
         guard let table: TableSchema = tables.first,
-            let format = coordinator.connectors.formats.format(of: table) as? any PackedFormat
+            let format = runtime.connectors.formats.format(of: table) as? any PackedFormat
         else { return body }
         do throws(ConnectorError) {
             let mediaType: String? = request.headers[.contentType]
@@ -128,15 +128,15 @@ struct RecordRoutes {
         }
         do {
             // It may take seconds.
-            return try await OwnThread().run { [bodies] in
-                Result { try format.unpack(body, for: table) { try bodies.hold(body.count + $0, in: room) } }
+            return try await DedicatedThread().run { [bodies] in
+                Result { try format.unpack(body, for: table) { try bodies.hold(body.count + $0, in: reservation) } }
             }.get()
         } catch let error as ConnectorError {
             throw Failure(error.isFinal ? .badRequest("format") : .notReady, "the body \(error.message)")
         }
     }
 
-    private func lines(ofArrow body: [UInt8], _ tables: [TableSchema], in room: MemoryBudget.Share) async throws
+    private func lines(ofArrow body: [UInt8], _ tables: [TableSchema], in reservation: MemoryBudget.Share) async throws
         -> [UInt8]
     {
         if let table: TableSchema = tables.first, table.formatName != "json" {
@@ -146,7 +146,7 @@ struct RecordRoutes {
                 hint: "Send the records in the table's format.")
         }
         do {
-            return try await OwnThread().run { [bodies] in
+            return try await DedicatedThread().run { [bodies] in
                 Result {
                     try ArrowStreamReader.lines(of: body) { size in
                         guard size <= bodies.bytesMax else {
@@ -154,7 +154,7 @@ struct RecordRoutes {
                                 .tooLarge, "as JSON, the rows have more than \(bodies.bytesMax) bytes",
                                 hint: "Send fewer rows at once.")
                         }
-                        try bodies.hold(body.count + size, in: room)
+                        try bodies.hold(body.count + size, in: reservation)
                     }
                 }
             }.get()

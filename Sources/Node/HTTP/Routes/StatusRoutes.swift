@@ -11,7 +11,7 @@ internal import Session
 
 /// Reports how the node is doing: `/status`, `/healthz`, `/readyz` and `/metrics`.
 struct StatusRoutes {
-    let coordinator: Coordinator
+    let runtime: NodeRuntime
     let link: ClusterLink?
     let logDirectory: String?
     let requests: RequestMetrics
@@ -33,13 +33,13 @@ struct StatusRoutes {
     private func status(_ rights: Rights?) async throws -> Response {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        var status: PipelineStatus = await coordinator.status().shown(to: rights)
+        var status: PipelineStatus = await runtime.status().shown(to: rights)
         for warning in certificates?.warnings ?? [] { status.warnings = (status.warnings ?? []) + [warning] }
         status.postgres = postgres
         let data = try encoder.encode(StatusAnswer(status: status, checklist: checklist.openItems))
         var headers: HTTPFields = [.contentType: "application/json"]
-        let catalog: Catalog = await coordinator.catalog().0
-        let schemas: [String] = catalog.namespaces.keys.filter { catalog.isForStandby(schema: $0) }
+        let catalog: Catalog = await runtime.catalog().0
+        let schemas: [String] = catalog.namespaces.keys.filter { catalog.isForInactiveVersions(schema: $0) }
         if !schemas.isEmpty, let name: HTTPField.Name = HTTPField.Name("Dataprism-Version-Schemas") {
             headers[name] = schemas.sorted().joined(separator: ",")
         }
@@ -50,16 +50,16 @@ struct StatusRoutes {
 
     private func ready(_ rights: Rights?, namesConnectors: Bool) async throws -> Response {
         // The answer must not wait for another node.
-        let status = await coordinator.briefNodeStatus().shown(to: rights)
-        if let unreadiness: CoordinationError = await coordinator.unreadiness {
+        let status = await runtime.briefNodeStatus().shown(to: rights)
+        if let unreadiness: CoordinationError = await runtime.unreadiness {
             var failure = Failure(unreadiness)
             if let trouble = status.logTrouble { failure.message += "; \(trouble.kind.text)" }
             throw failure
         }
-        guard await !coordinator.awaitsPipeline else { throw Failure(.notReady, "the pipeline is being deployed") }
+        guard await !runtime.awaitsPipeline else { throw Failure(.notReady, "the pipeline is being deployed") }
         var answer: JSON = ["status": "ready", "epoch": JSON(status.committedEpoch)]
         if let trouble = status.logTrouble { answer = answer + ["trouble": JSON(trouble.kind.text)] }
-        if coordinator.ageOfRows != nil { answer = answer + ["recovering": JSON(true)] }
+        if runtime.ageOfRows != nil { answer = answer + ["recovering": JSON(true)] }
         if let postgres { answer = answer + ["postgres": JSON(postgres)] }
         let failing = status.connectors.filter { $0.value.isFailing }.sorted { $0.key < $1.key }
         if namesConnectors, !failing.isEmpty {
@@ -70,27 +70,27 @@ struct StatusRoutes {
 
     private func metrics() async -> Response {
         var metrics = MetricsText()
-        Metrics.append(await coordinator.nodeStatus(), to: &metrics)
-        Metrics.append(Array(await coordinator.lastVerifications().values), to: &metrics)
-        if await coordinator.drives {
-            await Metrics.appendQuality(sessions, await coordinator.catalog().0, to: &metrics)
+        Metrics.append(await runtime.nodeStatus(), to: &metrics)
+        Metrics.append(Array(await runtime.lastVerifications().values), to: &metrics)
+        if await runtime.drives {
+            await Metrics.appendQuality(sessions, await runtime.catalog().0, to: &metrics)
         }
-        if await coordinator.drives {
-            Metrics.append(await coordinator.measures(), await coordinator.catalog().0, to: &metrics)
+        if await runtime.drives {
+            Metrics.append(await runtime.measures(), await runtime.catalog().0, to: &metrics)
         }
         HostMetrics.append(to: &metrics, log: logDirectory)
-        if let newest = await coordinator.snapshotLines().last {
+        if let newest = await runtime.snapshotLines().last {
             metrics.gauge(
                 "snapshot_time_seconds", "When the newest snapshot was made, in seconds since 1970.",
                 Double(newest.time) / 1e6)
         }
-        if let epoch = await coordinator.snapshotAhead {
+        if let epoch = await runtime.snapshotAhead {
             metrics.gauge(
                 "snapshot_ahead_epoch",
                 "The snapshot whose parts this node has fetched for the failure of another node.",
                 "\(epoch)")
         }
-        let troubled: [(labels: String, value: String)] = await coordinator.clusterStatus().members.compactMap {
+        let troubled: [(labels: String, value: String)] = await runtime.clusterStatus().members.compactMap {
             member in
             member.trouble.map { (MetricsText.label("node", member.name) + "," + MetricsText.label("reason", $0), "1") }
         }
@@ -98,16 +98,16 @@ struct StatusRoutes {
             "node_trouble", "gauge", "1 for each node that gets no work, or that cannot do its work.", troubled)
         metrics.gauge(
             "snapshot_failing", "1 if this node could not write a snapshot, and none was made since.",
-            await coordinator.snapshotsFail ? 1 : 0)
+            await runtime.snapshotsFail ? 1 : 0)
         metrics.gauge(
             "archive_failing", "1 if this node cannot keep the archive up to date; the status says why.",
-            await coordinator.archiveFails ? 1 : 0)
+            await runtime.archiveFails ? 1 : 0)
         metrics.gauge(
             "topics_unsafe", "1 if the settings of a topic in Kafka can lose records; the status says which.",
-            await coordinator.topicsAreUnsafe ? 1 : 0)
+            await runtime.topicsAreUnsafe ? 1 : 0)
         metrics.gauge(
             "records_expiring", "1 if Kafka will soon delete records of an external table that no snapshot covers.",
-            await coordinator.recordsAreExpiring ? 1 : 0)
+            await runtime.recordsAreExpiring ? 1 : 0)
         certificates?.append(to: &metrics)
         checklist.append(to: &metrics)
         metrics.gauge("postgres_sessions", "Open sessions of PostgreSQL's clients.", sessions.connected.all.count)
@@ -121,7 +121,7 @@ struct StatusRoutes {
             "live_events_total", "counter", "Events for subscribers, including heartbeats.", [("", "\(live.events)")])
         requests.append(to: &metrics)
         queries.append(to: &metrics, running: sessions.running.count, sessions.plans.counts)
-        if let link, let figures = await coordinator.clusterFigures() {
+        if let link, let figures = await runtime.clusterFigures() {
             ClusterMetrics.append(figures, link.counts, to: &metrics)
         }
         return Response(

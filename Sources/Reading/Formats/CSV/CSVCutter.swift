@@ -1,6 +1,6 @@
 /// Finds the records of CSV. A quoted field may contain line ends.
 struct CSVCutter {
-    typealias Piece = RecordCutter.Piece
+    typealias Chunk = RecordCutter.Chunk
 
     private let cutter: RecordCutter
     private let delimiter: UInt8
@@ -28,20 +28,20 @@ struct CSVCutter {
 
     /// See ``RecordReader/next(in:from:isLast:)``. By default, separators with nothing between them are no record.
     @inline(__always)
-    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Piece? {
-        guard let piece = record(text, start, isLast) else { return nil }
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Chunk? {
+        guard let chunk = record(text, start, isLast) else { return nil }
         if readsBlankLines {
-            guard piece.record.isEmpty, !hasSeveralColumns else { return piece }
+            guard chunk.record.isEmpty, !hasSeveralColumns else { return chunk }
             // A record has bytes, and a delimiter at its end adds no field.
-            return Piece(
-                record: UnsafeRawBufferPointer(rebasing: Self.allBytes[Int(delimiter)...].prefix(1)), end: piece.end)
+            return Chunk(
+                record: UnsafeRawBufferPointer(rebasing: Self.allBytes[Int(delimiter)...].prefix(1)), end: chunk.end)
         }
-        let isBlank = hasSeveralColumns && piece.record.allSatisfy { $0 == delimiter || $0 == quote || $0 == 0x20 }
-        return isBlank ? piece.withoutRecord : piece
+        let isBlank = hasSeveralColumns && chunk.record.allSatisfy { $0 == delimiter || $0 == quote || $0 == 0x20 }
+        return isBlank ? chunk.withoutRecord : chunk
     }
 
     @inline(__always)
-    private func record(_ text: UnsafeRawBufferPointer, _ start: Int, _ isLast: Bool) -> Piece? {
+    private func record(_ text: UnsafeRawBufferPointer, _ start: Int, _ isLast: Bool) -> Chunk? {
         guard start < text.count, let base = text.baseAddress else { return nil }
         let line = cutter.find(cutter.lineEnd, base, start, text.count)
         if quote != 0, let first: Int = cutter.find(quote, base, start, line ?? text.count),
@@ -49,16 +49,16 @@ struct CSVCutter {
         {
             return quoted(text, start, line, isLast)
         }
-        if let line { return piece(text, start, line) }
-        return isLast ? piece(text, start, text.count) : nil
+        if let line { return chunk(text, start, line) }
+        return isLast ? chunk(text, start, text.count) : nil
     }
 
     /// On Windows, some programs double the carriage return.
     @inline(__always)
-    private func piece(_ text: UnsafeRawBufferPointer, _ start: Int, _ end: Int) -> Piece {
-        var piece = cutter.piece(text, start, end)
-        if piece.record.last == 0x0D { piece.record = UnsafeRawBufferPointer(rebasing: piece.record.dropLast()) }
-        return piece
+    private func chunk(_ text: UnsafeRawBufferPointer, _ start: Int, _ end: Int) -> Chunk {
+        var chunk = cutter.chunk(text, start, end)
+        if chunk.record.last == 0x0D { chunk.record = UnsafeRawBufferPointer(rebasing: chunk.record.dropLast()) }
+        return chunk
     }
 
     /// Whether a line is a whole record, as most are: each quote from `first` on opens or closes a field, or is doubled.
@@ -75,7 +75,7 @@ struct CSVCutter {
     }
 
     /// Reads a record with quotes, which may contain line ends.
-    private func quoted(_ text: UnsafeRawBufferPointer, _ start: Int, _ line: Int?, _ isLast: Bool) -> Piece? {
+    private func quoted(_ text: UnsafeRawBufferPointer, _ start: Int, _ line: Int?, _ isLast: Bool) -> Chunk? {
         var position = start
         let limit = min(text.count, start + RecordCutter.recordBytesMax)
         var isAtField = true
@@ -92,13 +92,13 @@ struct CSVCutter {
                     hasClosed = !isQuoted
                 }
             } else if byte == cutter.lineEnd {
-                return piece(text, start, position)
+                return chunk(text, start, position)
             } else if byte == quote, isAtField {
                 isQuoted = true
                 isAtField = false
             } else if let line, position > line, hasClosed, byte != delimiter, byte != 0x0D {
                 // That quote opens a field of a later record. So the first one was never closed.
-                return piece(text, start, line)
+                return chunk(text, start, line)
             } else {
                 hasClosed = false
                 isAtField = byte == delimiter || isAtField && isSpaced && byte == 0x20
@@ -107,19 +107,19 @@ struct CSVCutter {
         }
         let isTooLong = limit < text.count
         guard isLast || isTooLong else { return nil }
-        if !isQuoted, !isTooLong { return piece(text, start, text.count) }
-        return piece(text, start, line ?? text.count)
+        if !isQuoted, !isTooLong { return chunk(text, start, text.count) }
+        return chunk(text, start, line ?? text.count)
     }
 
     /// By the first rules, a record ends at a line end once an even number of quotes has been read.
-    func evenQuotes(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Piece? {
+    func evenQuotes(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Chunk? {
         guard start < text.count, let base = text.baseAddress else { return nil }
         var (from, isQuoted) = (start, false)
         while let found = cutter.find(cutter.lineEnd, base, from, text.count) {
             for index in from..<found where text[index] == 0x22 { isQuoted.toggle() }
-            if !isQuoted { return cutter.piece(text, start, found) }
+            if !isQuoted { return cutter.chunk(text, start, found) }
             from = found + 1
         }
-        return isLast ? cutter.piece(text, start, text.count) : nil
+        return isLast ? cutter.chunk(text, start, text.count) : nil
     }
 }

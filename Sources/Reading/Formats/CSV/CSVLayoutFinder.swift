@@ -109,10 +109,10 @@ struct CSVLayoutFinder {
         let reader = CSVReader(trial.layout)
         var position = 0
         while trial.records.count < Self.recordsMax + skipped,
-            let piece = reader.next(in: sample, from: position, isLast: isWhole)
+            let chunk = reader.next(in: sample, from: position, isLast: isWhole)
         {
-            position = piece.end
-            if !piece.record.isEmpty { trial.records.append(reader.texts(piece.record) ?? []) }
+            position = chunk.end
+            if !chunk.record.isEmpty { trial.records.append(reader.texts(chunk.record) ?? []) }
         }
         guard isWhole || trial.records.count > skipped else { return nil }
         trial.records.removeFirst(min(skipped, trial.records.count))

@@ -59,7 +59,7 @@ final class CSVReader: RecordReader {
         row.deallocate()
     }
 
-    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk? {
         cutter.next(in: text, from: start, isLast: isLast)
     }
 

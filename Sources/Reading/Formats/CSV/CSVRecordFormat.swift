@@ -128,7 +128,7 @@ private final class FirstCSVReader: RecordReader {
 
     init(_ layout: InputLayout) { cutter = CSVCutter(layout) }
 
-    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk? {
         cutter.evenQuotes(in: text, from: start, isLast: isLast)
     }
 

@@ -19,7 +19,7 @@ final class CSVWriter: RowWriter {
     }
 
     var header: [UInt8] {
-        let mark: String = output.markColumn == nil ? TombstoneMark.name : TombstoneMark.otherName
+        let mark: String = output.markColumn == nil ? TombstoneMarker.name : TombstoneMarker.otherName
         let names = output.columns.map(\.name) + (output.hasRemovals ? [mark] : [])
         var text: [UInt8] = []
         for (index, name) in names.enumerated() {

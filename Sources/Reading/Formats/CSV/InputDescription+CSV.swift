@@ -118,9 +118,9 @@ extension InputDescription {
         let reader = CSVReader(layout)
         var records: [[FieldText]] = []
         var position = 0
-        while records.count < 200, let piece = reader.next(in: text, from: position, isLast: isWhole) {
-            position = piece.end
-            if !piece.record.isEmpty, let fields = reader.texts(piece.record) { records.append(fields) }
+        while records.count < 200, let chunk = reader.next(in: text, from: position, isLast: isWhole) {
+            position = chunk.end
+            if !chunk.record.isEmpty, let fields = reader.texts(chunk.record) { records.append(fields) }
         }
         return records
     }

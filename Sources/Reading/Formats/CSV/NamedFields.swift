@@ -68,7 +68,7 @@ final class NamingReader: RecordReader {
         return outcome
     }
 
-    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk? {
         reader.next(in: text, from: start, isLast: isLast)
     }
 

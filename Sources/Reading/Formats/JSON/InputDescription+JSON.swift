@@ -7,9 +7,9 @@ extension InputDescription {
         var values: [String: [(text: [UInt8], kind: JSONB.Kind)]] = [:]
         var position = 0
         var count = 0
-        while count < 200, let piece = cutter.next(in: text, from: position, isLast: isWhole) {
-            position = piece.end
-            guard let object = Self.object(piece.record) else { continue }
+        while count < 200, let chunk = cutter.next(in: text, from: position, isLast: isWhole) {
+            position = chunk.end
+            guard let object = Self.object(chunk.record) else { continue }
             count += 1
             for (name, text, kind) in object {
                 if values[name] == nil { names.append(name) }

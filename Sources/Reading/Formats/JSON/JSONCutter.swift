@@ -1,6 +1,6 @@
 /// Finds the JSON values of a file or request: one in each line, or in any lines one after another.
 package struct JSONCutter: Sendable {
-    package typealias Piece = RecordCutter.Piece
+    package typealias Chunk = RecordCutter.Chunk
 
     private let cutter: RecordCutter
     private let isDocuments: Bool
@@ -15,32 +15,32 @@ package struct JSONCutter: Sendable {
 
     /// See ``RecordReader/next(in:from:isLast:)``.
     @inline(__always)
-    package func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Piece? {
+    package func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> Chunk? {
         guard start < text.count,
-            let piece = isDocuments ? document(text, start, isLast) : cutter.line(in: text, from: start, isLast: isLast)
+            let chunk = isDocuments ? document(text, start, isLast) : cutter.line(in: text, from: start, isLast: isLast)
         else { return nil }
-        return keepsBlanks || piece.record.contains { $0 > 0x20 } ? piece : piece.withoutRecord
+        return keepsBlanks || chunk.record.contains { $0 > 0x20 } ? chunk : chunk.withoutRecord
     }
 
     /// Reads a JSON value. Skips blanks, commas and the brackets of an array around all values.
-    private func document(_ text: UnsafeRawBufferPointer, _ start: Int, _ isLast: Bool) -> Piece? {
+    private func document(_ text: UnsafeRawBufferPointer, _ start: Int, _ isLast: Bool) -> Chunk? {
         var begin = start
         while begin < text.count, Self.isBetweenDocuments(text[begin]) { begin += 1 }
         guard begin < text.count else {
-            return Piece(record: UnsafeRawBufferPointer(rebasing: text[start..<start]), end: text.count)
+            return Chunk(record: UnsafeRawBufferPointer(rebasing: text[start..<start]), end: text.count)
         }
         let limit = min(text.count, begin + RecordCutter.recordBytesMax)
         if let end = Self.documentEnd(text, begin, limit) {
-            return Piece(record: UnsafeRawBufferPointer(rebasing: text[begin..<end]), end: end)
+            return Chunk(record: UnsafeRawBufferPointer(rebasing: text[begin..<end]), end: end)
         }
         guard isLast || limit < text.count else { return nil }
         // The objects inside a broken one are no records. The next record is not indented further than this one.
         let indent = text[start..<begin].reversed().prefix { $0 != cutter.lineEnd }.count
         for end in begin..<text.count where text[end] == cutter.lineEnd {
             let first = text[(end + 1)...].prefix(indent + 1).first { !Self.isBetweenDocuments($0) }
-            if first == 0x7B { return cutter.piece(text, begin, end) }
+            if first == 0x7B { return cutter.chunk(text, begin, end) }
         }
-        return isLast ? cutter.piece(text, begin, text.count) : nil
+        return isLast ? cutter.chunk(text, begin, text.count) : nil
     }
 
     private static func isBetweenDocuments(_ byte: UInt8) -> Bool {

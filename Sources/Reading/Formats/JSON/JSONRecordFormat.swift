@@ -69,7 +69,7 @@ final class JSONReader: RecordReader {
             ?? false
     }
 
-    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Piece? {
+    func next(in text: UnsafeRawBufferPointer, from start: Int, isLast: Bool) -> RecordCutter.Chunk? {
         cutter.next(in: text, from: start, isLast: isLast)
     }
 
@@ -95,8 +95,8 @@ private final class JSONWriter: RowWriter {
     private let mark: [UInt8]
     private let markColumn: Int?
 
-    private static let endOfRemoved: [UInt8] = Array(",\"\(TombstoneMark.otherName)\":true}".utf8)
-    private static let endOfKept: [UInt8] = Array(",\"\(TombstoneMark.otherName)\":false}".utf8)
+    private static let endOfRemoved: [UInt8] = Array(",\"\(TombstoneMarker.otherName)\":true}".utf8)
+    private static let endOfKept: [UInt8] = Array(",\"\(TombstoneMarker.otherName)\":false}".utf8)
 
     init(_ output: FormatOutput) {
         heads = output.columns.enumerated().map { place, column in
@@ -105,7 +105,7 @@ private final class JSONWriter: RowWriter {
             return head + [UInt8(ascii: ":")]
         }
         markColumn = output.markColumn
-        mark = Array(("\"\(TombstoneMark.name)\":true" + (heads.isEmpty ? "" : ",")).utf8)
+        mark = Array(("\"\(TombstoneMarker.name)\":true" + (heads.isEmpty ? "" : ",")).utf8)
     }
 
     func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {

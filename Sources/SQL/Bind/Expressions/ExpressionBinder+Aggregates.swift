@@ -107,7 +107,7 @@ extension ExpressionBinder {
 
     /// Adds an aggregate to the query that it belongs to: the innermost one with a column in its arguments.
     func aggregate(
-        _ use: AggregateUse, _ location: Int, since marks: ArraySlice<OuterFrame.Mark>, isNested: Bool? = nil
+        _ use: AggregateUse, _ location: Int, since marks: ArraySlice<OuterFrame.Position>, isNested: Bool? = nil
     ) throws(Failure) -> Expression {
         if let outer, !outer.hasOnlyParameters(in: use.expressions), try isAround(use, location) {
             return try outer.aggregate(use, location, since: marks)

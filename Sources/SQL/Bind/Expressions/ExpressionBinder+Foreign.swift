@@ -60,7 +60,7 @@ extension ExpressionBinder {
         if !counts, !exchange(&call.isWithinGroup, with: true) {
             call.orderBy = [SortSyntax(expression: call.arguments.removeFirst(), descending: false, nullsFirst: nil)]
         }
-        let marks: [OuterFrame.Mark] = outer?.marks ?? []
+        let marks: [OuterFrame.Position] = outer?.marks ?? []
         let isNested: Bool = exchange(&isInAggregate, with: true)
         defer { isInAggregate = isNested }
         var use: AggregateUse = try aggregateUse(call, location)

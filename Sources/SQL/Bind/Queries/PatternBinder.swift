@@ -104,7 +104,7 @@ final class PatternBinder {
             let column: Scope.Column = input.scope.columns[index]
             let value = Bound(
                 expression: .column(index, type: column.type), location: syntax.location, ownType: column.label.ownType)
-            return (read(value, at: RowPattern.Place(variable: nil)), column.name)
+            return (read(value, at: RowPattern.Position(variable: nil)), column.name)
         }
         let rest: [Int] = try input.scope.star(nil, at: syntax.location).filter {
             !keys.map(\.expression.columnIndex).contains($0)
@@ -127,8 +127,8 @@ final class PatternBinder {
         return .column(reads.firstIndex { $0.read == read } ?? 0, type: type)
     }
 
-    private func read(_ value: Bound, at given: RowPattern.Place) -> Bound {
-        var place: RowPattern.Place = given
+    private func read(_ value: Bound, at given: RowPattern.Position) -> Bound {
+        var place: RowPattern.Position = given
         // That is the row in question.
         if place.variable == defined, !place.isFirst, place.offset == 0 { place.variable = nil }
         func read(_ own: Expression) -> Expression {
@@ -177,12 +177,12 @@ final class PatternBinder {
     }
 
     private func valueOfMatch(_ written: ExpressionSyntax) throws(Failure) -> Bound? {
-        if case .column = written.kind { return try navigate(written, RowPattern.Place(variable: nil)) }
+        if case .column = written.kind { return try navigate(written, RowPattern.Position(variable: nil)) }
         guard case .call(let call) = written.kind, call.over == nil else { return nil }
         let value: Expression
         switch (call.name, call.arguments.count) {
         case ("first", 1...2), ("last", 1...2), ("prev", 1...2):
-            return try navigate(written, RowPattern.Place(variable: nil))
+            return try navigate(written, RowPattern.Position(variable: nil))
         case ("lag", 1...2):
             var same: CallSyntax = call
             same.name = "prev"
@@ -204,9 +204,9 @@ final class PatternBinder {
 
     /// `PREV(FIRST(a.x, 1), 2)`, or a part of that.
     private func navigate(
-        _ written: ExpressionSyntax, _ outer: RowPattern.Place, allowed: [String] = ["prev", "first", "last"]
+        _ written: ExpressionSyntax, _ outer: RowPattern.Position, allowed: [String] = ["prev", "first", "last"]
     ) throws(Failure) -> Bound {
-        var place: RowPattern.Place = outer
+        var place: RowPattern.Position = outer
         guard case .call(let call) = written.kind, allowed.contains(call.name), (1...2).contains(call.arguments.count)
         else {
             let value: Bound = try ofOneVariable(&place.variable, written.location) { binder throws(Failure) in

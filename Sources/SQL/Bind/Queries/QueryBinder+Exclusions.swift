@@ -64,7 +64,7 @@ extension Catalog {
     package var readerWithOtherExclusions: Relation? {
         let rules: [Relation] = entries.filter { $0.expectation?.action == .exclude }
         return ordered.first { reader in
-            guard reader.standby == nil, reader.takesExclusions else { return false }
+            guard reader.inactive == nil, reader.takesExclusions else { return false }
             if case .sink(let sink)? = reader.kind == .sink ? nodes.last(where: { $0.id == reader.node })?.kind : nil,
                 sink.deadLetters != nil
             {

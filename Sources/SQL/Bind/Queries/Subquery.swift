@@ -106,10 +106,10 @@ final class OuterFrame {
     // MARK: aggregates
 
     /// How much was read of a frame and of its query.
-    typealias Mark = (correlations: Int, references: Int)
+    typealias Position = (correlations: Int, references: Int)
 
     /// The marks of this frame and all outer ones.
-    var marks: [Mark] { [(correlations.count, binder.references.count)] + (binder.outer?.marks ?? []) }
+    var marks: [Position] { [(correlations.count, binder.references.count)] + (binder.outer?.marks ?? []) }
 
     /// Whether all that these expressions read of outer queries are a function's parameters. For an aggregate, those are
     /// constants.
@@ -122,7 +122,8 @@ final class OuterFrame {
 
     /// An aggregate over columns of outer queries only. It belongs to one of these queries. So the sub-query does not
     /// read what was noted for its arguments since `marks`.
-    func aggregate(_ use: ExpressionBinder.AggregateUse, _ location: Int, since marks: ArraySlice<Mark>) throws(Failure)
+    func aggregate(_ use: ExpressionBinder.AggregateUse, _ location: Int, since marks: ArraySlice<Position>)
+        throws(Failure)
         -> Expression
     {
         let own = use.rewriting { $0.filling(.outer) { correlations[$0] } }

@@ -30,7 +30,7 @@ extension Catalog {
     /// The constraints and unique indexes that a release up to 0.6.0 has accepted although rows can bypass them. Each name
     /// has the reason why it is not enforced.
     package func unenforcedRules(of relation: Relation) -> [String: String] {
-        guard relation.standby == nil else { return [:] }
+        guard relation.inactive == nil else { return [:] }
         var reasons: [String: String] = [:]
         for index in relation.indexes ?? [] where relation.schema == nil && index.isUnique && !index.coversKey {
             reasons[DerivedName.fitting(index.name)] = "the query of \"\(relation.name)\" may give equal values"
@@ -44,7 +44,7 @@ extension Catalog {
 
     /// Refuses a new table on the topic of a table that has constraints. Writes to the new table would bypass them.
     func refuseSharing(topicOf other: Relation, at location: Int) throws(Failure) {
-        guard other.standby == nil, !mayLackStoredTables, let rule: String = rules(of: other.id).map(\.name).min(),
+        guard other.inactive == nil, !mayLackStoredTables, let rule: String = rules(of: other.id).map(\.name).min(),
             let topic: String = other.schema?.topic, replaced.flatMap({ self[$0] })?.schema?.topic != topic
         else { return }
         throw Failure(

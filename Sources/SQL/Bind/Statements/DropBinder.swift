@@ -37,8 +37,8 @@ package enum DropBinder {
     static func withOtherVersions(_ ids: [RelationID], _ catalog: Catalog) -> [RelationID] {
         // A statement that still runs removes its own versions.
         let inUse: [RelationID] = catalog.releases.open.filter(\.isAutomatic).flatMap(\.ids)
-        let others: [Relation] = catalog.relations(with: .standby).filter {
-            $0.schema != nil && !inUse.contains($0.id) && $0.standby?.serving.map(ids.contains) == true
+        let others: [Relation] = catalog.relations(with: .inactive).filter {
+            $0.schema != nil && !inUse.contains($0.id) && $0.inactive?.serving.map(ids.contains) == true
         }
         return withDependents(others.map(\.id) + ids, catalog)
     }
@@ -59,7 +59,7 @@ package enum DropBinder {
     private static func checkForeignKeys(to ids: Set<RelationID>, _ catalog: Catalog) throws(Failure) {
         let referring: [Relation] = ids.flatMap { catalog.relations(with: .refers($0)) }
         for other in catalog.relations(among: Set(referring.map(\.id)))
-        where !ids.contains(other.id) && other.standby == nil {
+        where !ids.contains(other.id) && other.inactive == nil {
             for key in other.constraints ?? [] {
                 guard let id: RelationID = key.target, ids.contains(id) else { continue }
                 let (target, table): (String, String) = (catalog.name(of: id), catalog.name(of: other.id))

@@ -40,7 +40,9 @@ enum ShowBinder {
         case "schemas" where catalog.relation(name, in: nil) == nil:
             return ShowResult(
                 columns: [ColumnSchema(name: "name", type: .text, isNullable: false)],
-                rows: catalog.namespaces.keys.filter { !catalog.isForStandby(schema: $0) }.sorted().map { [.text($0)] })
+                rows: catalog.namespaces.keys.filter { !catalog.isForInactiveVersions(schema: $0) }.sorted().map {
+                    [.text($0)]
+                })
         default: break
         }
         let inPublic: Relation? = name.hasPrefix("public.") ? catalog[named: String(name.dropFirst(7))] : nil
@@ -80,5 +82,5 @@ enum ShowBinder {
 
 extension Catalog {
     /// What lists show: not the versions of releases that do not serve.
-    package var listed: [Relation] { shown.filter { $0.standby == nil } }
+    package var listed: [Relation] { shown.filter { $0.inactive == nil } }
 }

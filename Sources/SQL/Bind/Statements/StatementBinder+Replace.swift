@@ -23,18 +23,18 @@ extension StatementBinder {
         // A view over a temporary table is temporary, and replaces no other.
         guard new.relation.isTemporary == old.isTemporary else { return created }
         try Self.check(new.relation.columns, follow: old.columns)
-        if all.contains(where: { $0.kind != .view || $0.standby != nil }) {
+        if all.contains(where: { $0.kind != .view || $0.inactive != nil }) {
             return release(of: old, tag: "CREATE VIEW")
         }
         // Readers are bound anew at each use, so more columns could change what `*` and their names mean.
         if new.relation.columns.count > old.columns.count {
             try refuse(old, "it would get more columns while other views read it", Array(all.dropFirst()))
         }
-        var (operations, heirs): ([CatalogOperation], [RelationID: RelationID]) = ([.drop(all.map(\.id))], [:])
+        var (operations, successors): ([CatalogOperation], [RelationID: RelationID]) = ([.drop(all.map(\.id))], [:])
         for former in all {
-            if former.id != old.id { new = Self.copy(former, as: after.newID(for: former.name), reading: heirs) }
+            if former.id != old.id { new = Self.copy(former, as: after.newID(for: former.name), reading: successors) }
             (new.relation.comment, new.relation.columnComments) = (former.comment, former.columnComments)
-            (new.relation.owner, new.succeeds, heirs[former.id]) = (former.owner, former.id, new.relation.id)
+            (new.relation.owner, new.succeeds, successors[former.id]) = (former.owner, former.id, new.relation.id)
             after.apply(new)
             operations.append(.create(new))
         }
@@ -63,15 +63,16 @@ extension StatementBinder {
             detail: "These depend on it: \(catalog.names(of: readers.map(\.id)).joined(separator: ", ")).")
     }
 
-    /// The same plain view, over the `heirs` of its inputs.
-    private static func copy(_ view: Relation, as id: RelationID, reading heirs: [RelationID: RelationID]) -> Deployment
+    /// The same plain view, over the `successors` of its inputs.
+    private static func copy(_ view: Relation, as id: RelationID, reading successors: [RelationID: RelationID])
+        -> Deployment
     {
         var copy: Relation = Relation(
             id: id, name: view.name, kind: .view, columns: view.columns, node: nil,
-            dependencies: view.dependencies.map { heirs[$0] ?? $0 }.sorted(), statement: view.statement)
+            dependencies: view.dependencies.map { successors[$0] ?? $0 }.sorted(), statement: view.statement)
         let bindings: [String: RelationID] =
             view.bindings ?? Dictionary(uniqueKeysWithValues: view.dependencies.map { ($0.rawValue, $0) })
-        (copy.bindings, copy.schemaName) = (bindings.mapValues { heirs[$0] ?? $0 }, view.schemaName)
+        (copy.bindings, copy.schemaName) = (bindings.mapValues { successors[$0] ?? $0 }, view.schemaName)
         (copy.zone, copy.readsDayFirst, copy.exclusions) = (view.zone, view.readsDayFirst, view.exclusions)
         copy.plugins = view.plugins
         return Deployment(relation: copy, graph: Graph())

@@ -6,7 +6,7 @@ struct StoredPlan {
     private let old: Relation
     private let catalog: Catalog
     /// Of the plans that both versions would get today.
-    private let twins: OperatorTwins
+    private let equivalents: OperatorEquivalence
 
     /// An operator's copy, and the place there of each of its columns.
     private typealias Copy = (id: OperatorID, columns: [Int?])
@@ -29,8 +29,8 @@ struct StoredPlan {
                 try Self.plan(rows, stored, before, from: new.nextID)
             }
             guard let own: OperatorID = new.root, let other: OperatorID = former.root else { return nil }
-            twins = OperatorTwins(of: own, after: other, added: new.nodes + former.nodes, catalog)
-            guard twins.isSamePlan(own, as: other) else { return nil }
+            equivalents = OperatorEquivalence(of: own, after: other, added: new.nodes + former.nodes, catalog)
+            guard equivalents.isSamePlan(own, as: other) else { return nil }
         } catch {
             // Today's rules refuse the old statement, so the new one is another.
             return nil
@@ -64,7 +64,7 @@ struct StoredPlan {
         var copies: [OperatorID: Copy] = [:]
         guard let root: OperatorID = old.node.flatMap({ copy($0, lowering, &copies) })?.id else { return nil }
         lowering.finish(root)
-        let lost: Set<OperatorID> = Supply(for: lowering.nodes, catalog.state).lost
+        let lost: Set<OperatorID> = ImportPlan(for: lowering.nodes, catalog.state).lost
         guard lost.isEmpty else {
             return lost.isSubset(of: unshared) ? nil : carried(to: planned, unshared: unshared.union(lost))
         }
@@ -80,7 +80,7 @@ struct StoredPlan {
         new.relation.key = old.key
         new.relation.isAppendOnly = old.isAppendOnly
         new.relation.eventTimes = old.eventTimes.map {
-            EventTimeColumn(column: $0.column, offset: $0.offset, sources: heirs($0.sources))
+            EventTimeColumn(column: $0.column, offset: $0.offset, sources: successors($0.sources))
         }
         new.relation.joinOrders = old.joinOrders
         new.relation.onlyCalls = old.onlyCalls
@@ -89,28 +89,32 @@ struct StoredPlan {
         return new.relation.inheritsAllState ? new : nil
     }
 
-    private func heirs(_ tables: [RelationID]) -> [RelationID] { tables.map { twins.tables[$0] ?? $0 }.sorted() }
+    private func successors(_ tables: [RelationID]) -> [RelationID] {
+        tables.map { equivalents.tables[$0] ?? $0 }.sorted()
+    }
 
     private func copy(_ id: OperatorID, _ lowering: Lowering, _ copies: inout [OperatorID: Copy]) -> Copy? {
         if let known: Copy = copies[id] { return known }
         guard let node: GraphNode = catalog.state.node(id) else { return nil }
         let same: [Int?] = Array(node.types.indices)
         if catalog[node.owner]?.schema != nil {
-            guard let heir: Relation = twins.tables[node.owner].flatMap({ catalog[$0] }) else { return (id, same) }
-            guard id == catalog[node.owner]?.node, let own: OperatorID = heir.node,
-                let origins: [Int?] = twins.columns(of: heir.id, after: node.owner)
+            guard let successor: Relation = equivalents.tables[node.owner].flatMap({ catalog[$0] }) else {
+                return (id, same)
+            }
+            guard id == catalog[node.owner]?.node, let own: OperatorID = successor.node,
+                let origins: [Int?] = equivalents.columns(of: successor.id, after: node.owner)
             else { return nil }
             return (own, same.map(origins.firstIndex))
         }
         if case .view = node.kind, id != old.node {
-            return (twins.heir(of: id) ?? id, same)
+            return (equivalents.successor(of: id) ?? id, same)
         }
         var inputs: [Copy] = []
         for input in node.inputs {
             guard let own: Copy = copy(input, lowering, &copies) else { return nil }
             inputs.append(own)
         }
-        var kind: OperatorKind = node.kind.moved(toTables: { twins.tables[$0] ?? $0 }, of: lowering.owner)
+        var kind: OperatorKind = node.kind.moved(toTables: { equivalents.tables[$0] ?? $0 }, of: lowering.owner)
         var types: [DataType] = node.types
         var columns: [Int?] = same
         switch kind {

@@ -360,7 +360,7 @@ enum TableBinder {
                     at: location, hint: "Give the table another one with topic = '…'.")
             }
             try catalog.check(.read, relation.id, at: location)
-            if relation.id == catalog.replaced || relation.standby != nil, other.connector == schema.connector {
+            if relation.id == catalog.replaced || relation.inactive != nil, other.connector == schema.connector {
                 continue
             }
             if let owner: String = relation.owner, !create.options.contains(where: { $0.name == "topic" }) {
@@ -452,7 +452,7 @@ extension TableSchema {
     fileprivate mutating func nameDeadLetters(after former: TableSchema?, _ catalog: Catalog) {
         let own: RelationID = id
         let isTaken: Bool = catalog.relations(with: .topic(topic)).contains {
-            $0.standby == nil && $0.schema?.name == name
+            $0.inactive == nil && $0.schema?.name == name
         }
         name = former?.name ?? (isTaken ? own.rawValue : name)
         id = own

@@ -26,7 +26,7 @@ extension TableVersion {
         guard column.type == former.type, column.valueModifier == former.valueModifier, keepsValues(index),
             (column.generated == nil) == (former.generated == nil)
         else { return false }
-        // The present version computes a generated column for records of all eras, and names it in dead letters.
+        // The present version computes a generated column for records of all schema versions, and names it in dead letters.
         if column.generated != nil { return column.name == former.name && column.isNullable == former.isNullable }
         if column.isNullable != former.isNullable, former.isNullable || mayRefuseConversion(ofFormer: origin) {
             return false
@@ -39,8 +39,12 @@ extension TableVersion {
 
     /// Whether an earlier change of a former column's type may refuse records.
     private func mayRefuseConversion(ofFormer column: Int) -> Bool {
-        (was.lineage?.eras ?? []).contains { era in
-            if case .column = era.values[column] { false } else { !era.values[column].columns.isEmpty }
+        (was.lineage?.schemaVersions ?? []).contains { schemaVersion in
+            if case .column = schemaVersion.values[column] {
+                false
+            } else {
+                !schemaVersion.values[column].columns.isEmpty
+            }
         }
     }
 
@@ -61,48 +65,50 @@ extension TableVersion {
             + (was.columns.count..<was.sourceColumns.count).map { $0 }
     }
 
-    /// Gives the new version its eras, and a ``Succession`` if it would read a record in another way than the old version.
+    /// Gives the new version its schema versions, and a ``Succession`` if it would read a record in another way than the old version.
     func keepVerdicts(in lineage: inout Lineage) {
         let retired: [String] = lineage.retired
-        lineage.eras = (was.lineage?.eras ?? []).map { extend($0, retired: retired) }
+        lineage.schemaVersions = (was.lineage?.schemaVersions ?? []).map { extend($0, retired: retired) }
         guard new.columns != was.columns || origins != was.columns.indices.map({ $0 }) else { return }
-        var last: Lineage.Era = extend(was.presentEra, retired: retired)
+        var last: Lineage.SchemaVersion = extend(was.presentSchemaVersion, retired: retired)
         last.countsFields = true
-        lineage.eras.append(last)
-        lineage.succession = Succession(era: last)
+        lineage.schemaVersions.append(last)
+        lineage.succession = Succession(schemaVersion: last)
     }
 
-    /// An era that accepts the same records, and gives the values of the new columns.
-    private func extend(_ former: Lineage.Era, retired: [String]) -> Lineage.Era {
-        var era: Lineage.Era = former
+    /// A schema version that accepts the same records, and gives the values of the new columns.
+    private func extend(_ former: Lineage.SchemaVersion, retired: [String]) -> Lineage.SchemaVersion {
+        var schemaVersion: Lineage.SchemaVersion = former
         let hasOnlyLines: Bool = was.format == .csv && former.fields.ofLines == nil
         let read: [String] = former.values.flatMap(\.columns).map { former.columns[$0].name }
         let aliases: [String] = former.fields.aliases.filter { read.contains($0.value) }.map(\.key)
         // A field finds a column whose name differs only in case.
         let takenNames = Set((retired + read + aliases).map { $0.lowercased() })
-        era.values = new.columns.enumerated().map { index, column in
+        schemaVersion.values = new.columns.enumerated().map { index, column in
             guard new.isField(index) else { return values[index] }
             guard let origin: Int = origins[index] else {
                 guard !hasOnlyLines, !takenNames.contains(column.name.lowercased()) else { return values[index] }
-                era.columns.append(column)
-                era.columns[era.columns.count - 1].isTolerant = true
-                return .column(era.columns.count - 1, type: column.type)
+                schemaVersion.columns.append(column)
+                schemaVersion.columns[schemaVersion.columns.count - 1].isTolerant = true
+                return .column(schemaVersion.columns.count - 1, type: column.type)
             }
             // Where a value is required, whether there is a default decides the verdict.
             if givesOldRowsItsDefault(index), case .column(let own, _) = former.values[origin],
-                era.columns[own].isNullable || era.columns[own].defaultValue != nil && column.defaultValue != nil
+                schemaVersion.columns[own].isNullable
+                    || schemaVersion.columns[own].defaultValue != nil && column.defaultValue != nil
             {
-                era.columns[own].defaultValue = column.defaultValue
+                schemaVersion.columns[own].defaultValue = column.defaultValue
             }
             return former.values[origin]
         }
         // An added column judges nothing, so one that was dropped again need not be read.
-        let used = Set(era.values.flatMap(\.columns))
-        for index in era.columns.indices where era.columns[index].isTolerant == true && !used.contains(index) {
-            let name: Substring = era.columns[index].name.drop { $0 == Lineage.Era.unusedMark }
-            era.columns[index] = ColumnSchema(name: "\(Lineage.Era.unusedMark)\(name)", type: .text)
-            era.columns[index].isTolerant = true
+        let used = Set(schemaVersion.values.flatMap(\.columns))
+        for index in schemaVersion.columns.indices
+        where schemaVersion.columns[index].isTolerant == true && !used.contains(index) {
+            let name: Substring = schemaVersion.columns[index].name.drop { $0 == Lineage.SchemaVersion.unusedMark }
+            schemaVersion.columns[index] = ColumnSchema(name: "\(Lineage.SchemaVersion.unusedMark)\(name)", type: .text)
+            schemaVersion.columns[index].isTolerant = true
         }
-        return era
+        return schemaVersion
     }
 }

@@ -38,7 +38,7 @@ struct TableVersion {
         var formerNewestBy: Int?
         if case .upsert(_, let column)? = catalog.state.node(old.node)?.kind { formerNewestBy = column }
         self.newestBy = (formerNewestBy, newestBy)
-        origins = changes?.origins ?? Self.match(new.columns, was.columns, catalog.columnFates)
+        origins = changes?.origins ?? Self.match(new.columns, was.columns, catalog.columnDispositions)
         for (place, column) in new.columns.enumerated() {
             guard let origin: Int = origins[place], new.isField(place) else {
                 values.append(column.defaultValue ?? .literal(.null, type: column.type))
@@ -151,8 +151,11 @@ struct TableVersion {
             keepVerdicts(in: &lineage)
             return lineage
         }
-        let eras: [Lineage.Era] = (before.eras + [was.presentEra]).map { follow($0, retired: lineage.retired) }
-        lineage.eras = isNeeded(eras[eras.count - 1], lineage) ? eras : eras.dropLast()
+        let schemaVersions: [Lineage.SchemaVersion] = (before.schemaVersions + [was.presentSchemaVersion]).map {
+            follow($0, retired: lineage.retired)
+        }
+        lineage.schemaVersions =
+            isNeeded(schemaVersions[schemaVersions.count - 1], lineage) ? schemaVersions : schemaVersions.dropLast()
         return lineage
     }
 
@@ -169,57 +172,62 @@ struct TableVersion {
     }
 
     /// The same records with the values of the new columns.
-    private func follow(_ former: Lineage.Era, retired: [String]) -> Lineage.Era {
-        var era: Lineage.Era = former
+    private func follow(_ former: Lineage.SchemaVersion, retired: [String]) -> Lineage.SchemaVersion {
+        var schemaVersion: Lineage.SchemaVersion = former
         let hasOnlyLines: Bool = was.format == .csv && former.fields.ofLines == nil
         var useCounts: [Int: Int] = [:]
         for column in values.flatMap({ $0.substituting(former.values).columns }) { useCounts[column, default: 0] += 1 }
         let takenNames = Set(retired + former.columns.map(\.name))
-        era.values = new.columns.enumerated().map { place, column in
+        schemaVersion.values = new.columns.enumerated().map { place, column in
             guard new.isField(place) else { return values[place] }
             let isFree: Bool = !takenNames.contains(column.name)
             guard let origin: Int = origins[place] else {
                 guard isFree, !hasOnlyLines else { return values[place] }
-                era.columns.append(column)
+                schemaVersion.columns.append(column)
                 // In a table with a key, the rows that lack it may be gone.
-                if isAltered, !new.primaryKey.isEmpty { era.columns[era.columns.count - 1].isNullable = true }
-                return .column(era.columns.count - 1, type: column.type)
+                if isAltered, !new.primaryKey.isEmpty {
+                    schemaVersion.columns[schemaVersion.columns.count - 1].isNullable = true
+                }
+                return .column(schemaVersion.columns.count - 1, type: column.type)
             }
             guard rereads.contains(place), case .column(let own, _) = former.values[origin],
                 useCounts[own] == 1
             else { return values[place].substituting(former.values) }
-            let read: ColumnSchema = era.columns[own]
-            (era.columns[own].type, era.columns[own].modifier) = (column.type, column.modifier)
-            era.columns[own].isNullable =
+            let read: ColumnSchema = schemaVersion.columns[own]
+            (schemaVersion.columns[own].type, schemaVersion.columns[own].modifier) = (column.type, column.modifier)
+            schemaVersion.columns[own].isNullable =
                 column.isNullable || column.generated != nil || isAltered && read.isNullable && !new.primaryKey.isEmpty
             let keepsDefault: Bool = isAltered || column.defaultValue == was.columns[origin].defaultValue
             let converted: Expression? = read.defaultValue.map { value in
                 values[place].substituting(was.columns.map { _ in value })
             }
-            era.columns[own].defaultValue = keepsDefault && converts ? converted : column.defaultValue
+            schemaVersion.columns[own].defaultValue = keepsDefault && converts ? converted : column.defaultValue
             // Such a column has no value to put in the place of a field that does not fit.
-            if !era.columns[own].isNullable, era.columns[own].defaultValue == nil { era.columns[own].isTolerant = nil }
-            if isFree { era.fields.aliases[column.name] = read.name }
+            if !schemaVersion.columns[own].isNullable, schemaVersion.columns[own].defaultValue == nil {
+                schemaVersion.columns[own].isTolerant = nil
+            }
+            if isFree { schemaVersion.fields.aliases[column.name] = read.name }
             return .column(own, type: column.type)
         }
-        let used: Set<Int> = Set(era.values.flatMap(\.columns))
-        for place in era.columns.indices where !used.contains(place) {
-            era.columns[place] = ColumnSchema(name: "\u{1}\(place)", type: .text)
+        let used: Set<Int> = Set(schemaVersion.values.flatMap(\.columns))
+        for place in schemaVersion.columns.indices where !used.contains(place) {
+            schemaVersion.columns[place] = ColumnSchema(name: "\u{1}\(place)", type: .text)
         }
-        return era
+        return schemaVersion
     }
 
     /// Whether the table's own columns would read the records of the last version in another way.
-    private func isNeeded(_ era: Lineage.Era, _ lineage: Lineage) -> Bool {
-        if lineage.fields.ofLines != nil, era.fields.ofLines == nil { return true }
-        return !zip(new.columns, era.values).allSatisfy { column, value in
+    private func isNeeded(_ schemaVersion: Lineage.SchemaVersion, _ lineage: Lineage) -> Bool {
+        if lineage.fields.ofLines != nil, schemaVersion.fields.ofLines == nil { return true }
+        return !zip(new.columns, schemaVersion.values).allSatisfy { column, value in
             guard case .column(let place, _) = value else { return column.generated != nil }
-            let read: ColumnSchema = era.columns[place]
+            let read: ColumnSchema = schemaVersion.columns[place]
             let hasName: Bool =
                 read.name == column.name
-                || lineage.fields.aliases[read.name] == column.name && era.fields.aliases[column.name] == read.name
+                || lineage.fields.aliases[read.name] == column.name
+                    && schemaVersion.fields.aliases[column.name] == read.name
             // Records may also have a former name of the field, which a new column may have taken.
-            let hasAliases: Bool = era.fields.aliases.allSatisfy { alias, name in
+            let hasAliases: Bool = schemaVersion.fields.aliases.allSatisfy { alias, name in
                 name != read.name || alias == column.name || lineage.fields.aliases[alias] == column.name
             }
             return hasName && hasAliases && read.type == column.type && read.valueModifier == column.valueModifier
@@ -230,44 +238,46 @@ struct TableVersion {
 
     /// Says what the new version keeps of deleted records.
     func inherit(_ table: inout Relation) {
-        var heir: Inheritance = Inheritance(from: old.id, sequence: old.sequence)
-        heir.keepsTimes = keepsTimes
-        heir.sameColumns = sameColumns
+        var successor: Inheritance = Inheritance(from: old.id, sequence: old.sequence)
+        successor.keepsTimes = keepsTimes
+        successor.sameColumns = sameColumns
         let clock: Datum = .timestamptz(old.cut?.time ?? 0)
         let others: [Expression] = new.sourceColumns.dropFirst(new.columns.count).map { column in
             was.sourceColumns.lastIndex { $0.name == column.name }.map { .column($0, type: column.type) }
                 ?? .literal(.integer(0), type: column.type)
         }
-        if keepsKey || startsFromRows, converts { heir.values = rowValues + others }
-        if let all: [Expression] = heir.values, keepsKey, !new.primaryKey.isEmpty, let own = table.node,
+        if keepsKey || startsFromRows, converts { successor.values = rowValues + others }
+        if let all: [Expression] = successor.values, keepsKey, !new.primaryKey.isEmpty, let own = table.node,
             let former = old.node
         {
-            heir.operators = [own.rawValue: former.rawValue]
-            heir.rows = Inheritance.Rows(
+            successor.operators = [own.rawValue: former.rawValue]
+            successor.rows = Inheritance.Rows(
                 types: was.sourceColumns.map(\.type), key: was.primaryKey, values: all.map { $0.at(clock: clock) })
             for (place, column) in new.columns.enumerated() where !isAltered && !column.isNullable {
-                heir.rows?.required[place] = column.name
+                successor.rows?.required[place] = column.name
             }
         }
         // A version of the same transaction never runs.
         if old.sequence == 0, let first: Inheritance = old.inheritance {
-            let rows: Inheritance.Rows? = heir.rows.flatMap { rows in
+            let rows: Inheritance.Rows? = successor.rows.flatMap { rows in
                 first.rows.map { earlier in
                     Inheritance.Rows(
                         types: earlier.types, key: earlier.key,
                         values: rows.values.map { $0.substituting(earlier.values) })
                 }
             }
-            let all: [Expression]? = first.values.flatMap { earlier in heir.values?.map { $0.substituting(earlier) } }
-            let same: [Int?]? = first.sameColumns.flatMap { earlier in
-                heir.sameColumns?.map { $0.flatMap { earlier[$0] } }
+            let all: [Expression]? = first.values.flatMap { earlier in
+                successor.values?.map { $0.substituting(earlier) }
             }
-            heir = heir.following(first)
-            heir.sameColumns = same
-            (heir.rows, heir.values) = (rows, all)
+            let same: [Int?]? = first.sameColumns.flatMap { earlier in
+                successor.sameColumns?.map { $0.flatMap { earlier[$0] } }
+            }
+            successor = successor.following(first)
+            successor.sameColumns = same
+            (successor.rows, successor.values) = (rows, all)
         }
-        (table.inheritance, table.cut) = (heir, old.cut)
-        let losesRows: Bool = heir.rows == nil && !(was.primaryKey.isEmpty && new.primaryKey.isEmpty)
+        (table.inheritance, table.cut) = (successor, old.cut)
+        let losesRows: Bool = successor.rows == nil && !(was.primaryKey.isEmpty && new.primaryKey.isEmpty)
         table.since = losesRows ? old.cut?.time ?? old.since : old.since
         guard startsFromRows else { return }
         table.cut = nil
@@ -288,9 +298,9 @@ extension ColumnSchema {
 extension Inheritance {
     /// The same from the version that the former one inherits from.
     func following(_ first: Inheritance) -> Inheritance {
-        var heir: Inheritance = first
-        heir.operators = operators.mapValues { first.operators[$0] ?? $0 }
-        heir.keepsTimes = keepsTimes && first.keepsTimes
-        return heir
+        var successor: Inheritance = first
+        successor.operators = operators.mapValues { first.operators[$0] ?? $0 }
+        successor.keepsTimes = keepsTimes && first.keepsTimes
+        return successor
     }
 }

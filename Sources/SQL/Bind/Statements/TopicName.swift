@@ -42,7 +42,7 @@ package enum TopicName {
         let usual: String = valid(table.name)
         guard catalog.replaced == nil else { return nil }
         if case let others = catalog.relations(with: .topic(table.topic)), let other: Relation = others.first,
-            others.allSatisfy({ $0.standby != nil })
+            others.allSatisfy({ $0.inactive != nil })
         {
             return "\"\(table.name)\" shares topic \"\(table.topic)\" with \"\(catalog.name(of: other.id))\""
         }

@@ -95,7 +95,7 @@ struct WriteBinder {
         }
         let others: [TableSchema] = catalog.relations(with: .topic(schema.topic)).compactMap { other in
             guard let table: TableSchema = other.schema, other.id != relation.id,
-                other.standby == nil, other.inheritance?.from != relation.id
+                other.inactive == nil, other.inheritance?.from != relation.id
             else {
                 return nil
             }
@@ -142,7 +142,7 @@ struct WriteBinder {
         let carries: Bool = !syntax.clauses.items.isEmpty && !syntax.clauses.from.isEmpty
         let all: ExpressionSyntax = ExpressionSyntax(.star(qualifier: carries ? nil : syntax.tableName))
         // An amendment names records, and COMMIT checks that a changed row is still the one that was read.
-        let readsOffset: Bool = !target.schema.primaryKey.isEmpty && target.relation.standby == nil
+        let readsOffset: Bool = !target.schema.primaryKey.isEmpty && target.relation.inactive == nil
         let names: [String] =
             target.schema.primaryKey.isEmpty ? ["_partition", "_offset"] : readsOffset ? ["_offset"] : []
         let place: [ExpressionSyntax] = names.map { ExpressionSyntax(.column(qualifier: syntax.tableName, name: $0)) }

@@ -1,0 +1,135 @@
+package import Dataflow
+
+/// The other side of a source or a sink with a key, as `VERIFY` reads it. Calls come one at a time.
+package protocol RemoteSide: Sendable {
+    typealias Barrier = @Sendable ([String: [UInt8]]) throws(ConnectorError) -> Bool
+
+    /// The columns of the rows that are compared, of which the first is the key. By default nil, for those of our side.
+    var columns: [ColumnSchema]? { get }
+
+    /// Our rows in these columns.
+    func project(_ own: [Delta]) -> [Delta]
+
+    /// The rows that differ: ours with the weight 1, and its own with −1. It may stop once it has `limit` of them.
+    func differences(from own: SlicedRows, limit: Int) async throws(ConnectorError) -> Differences
+
+    /// Its rows with the keys of these.
+    func rows(withKeysOf some: [Delta]) async throws(ConnectorError) -> [Delta]
+
+    /// For a source: a test of its positions, which holds once the log has all that the other side has now. With nil, the
+    /// task's own lag decides.
+    func barrier() async throws(ConnectorError) -> Barrier?
+
+    /// For a sink: writes the rows with the weight 1, which are those of this epoch, and removes the others.
+    func repair(_ differences: [Delta], at epoch: Int64) async throws(ConnectorError)
+}
+
+extension RemoteSide {
+    package var columns: [ColumnSchema]? { nil }
+
+    package func project(_ own: [Delta]) -> [Delta] { own }
+}
+
+/// The rows of our side, in slices by key that each fit into memory. Each call reads a slice's newest rows.
+package struct SlicedRows: Sendable {
+    package let sliceCount: Int
+    package let slice: @Sendable (Int) async throws(ConnectorError) -> [Delta]
+
+    package init(sliceCount: Int, slice: @escaping @Sendable (Int) async throws(ConnectorError) -> [Delta]) {
+        (self.sliceCount, self.slice) = (sliceCount, slice)
+    }
+}
+
+package struct Differences: Sendable {
+    package var rows: [Delta] = []
+    /// Whether all rows were compared.
+    package var isWhole: Bool = true
+    /// How many of its rows were read, because their checksums differed, and how many of them do not fit our columns.
+    package var readCount: Int = 0
+    package var unfitCount: Int = 0
+    /// Which rows were left out.
+    package var notes: [String] = []
+
+    package init() {}
+}
+
+/// A connector that can read its other side. A final error says that this source or sink can never be compared.
+package protocol ComparingConnector: ConnectorKind {
+    /// - Parameter columns: how many of the table's columns count. The others are those of another version.
+    func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
+        -> any RemoteSide
+
+    func remoteSide(of sink: SinkDefinition, _ options: OptionValues, _ registry: ConnectorRegistry)
+        async throws(ConnectorError) -> any RemoteSide
+}
+
+extension ComparingConnector {
+    package func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]])
+        async throws(ConnectorError)
+        -> any RemoteSide
+    {
+        throw ConnectorError("the connector \"\(description.name)\" has no sources", isFinal: true)
+    }
+}
+
+extension ConnectorRegistry {
+    package func compares(_ connector: String) -> Bool { kind(named: connector) is any ComparingConnector }
+
+    package func remoteSide(of member: SourceGroup.Member, columns: Int, positions: [String: [UInt8]])
+        async throws(ConnectorError) -> any RemoteSide
+    {
+        try await comparing(member.schema.connector).remoteSide(
+            of: tables(of: [member])[0], columns: columns, positions: positions)
+    }
+
+    package func remoteSide(of sink: SinkDefinition) async throws(ConnectorError) -> any RemoteSide {
+        let options: OptionValues = OptionValues(
+            sink.name, sink.options, description(of: sink.connector)?.sink?.options ?? [])
+        return try await comparing(sink.connector).remoteSide(of: sink, options, self)
+    }
+
+    private func comparing(_ connector: String) throws(ConnectorError) -> any ComparingConnector {
+        guard let kind = kind(named: connector) as? any ComparingConnector else {
+            throw ConnectorError("the connector \"\(connector)\" cannot read its other side")
+        }
+        return kind
+    }
+}
+
+/// Compares rows key by key. Values that are equal in SQL count as equal.
+package struct RowComparison: Sendable {
+    private let key: [Int]
+
+    package init(key: [Int]) { self.key = key }
+
+    private func hashes(_ columns: [Column], count: Int) -> EncodedKeys {
+        KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: count)
+    }
+
+    /// Passes on each row's number, the hash of its key, and a hash of all its values, which is never 0.
+    package func forEachHash(of delta: Delta, _ body: (_ row: Int, _ key: UInt64, _ values: UInt64) -> Void) {
+        let keys: EncodedKeys = hashes(key.map { delta.columns[$0] }, count: delta.count)
+        let values: EncodedKeys = hashes(delta.columns, count: delta.count)
+        for row in 0..<delta.count { body(row, keys.hash(at: row), values.hash(at: row) | 1) }
+    }
+
+    /// By the hash of each key whose rows do not cancel each other: a hash of these rows.
+    package func digests(of rows: [Delta]) -> [UInt64: UInt64] {
+        var digests: [UInt64: UInt64] = [:]
+        for delta in rows {
+            forEachHash(of: delta) {
+                digests[$1, default: 0] &+= $2 &* UInt64(truncatingIfNeeded: delta.weight(at: $0))
+            }
+        }
+        return digests.filter { $0.value != 0 }
+    }
+
+    /// The rows whose keys have a digest.
+    package func rows(_ rows: [Delta], among digests: [UInt64: UInt64]) -> [Delta] {
+        rows.compactMap { delta in
+            let keys: EncodedKeys = hashes(key.map { delta.columns[$0] }, count: delta.count)
+            let kept: [Int32] = (0..<Int32(delta.count)).filter { digests[keys.hash(at: Int($0))] != nil }
+            return kept.isEmpty ? nil : kept.withUnsafeBufferPointer { delta.gather($0) }
+        }
+    }
+}

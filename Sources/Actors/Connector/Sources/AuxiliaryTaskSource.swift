@@ -1,0 +1,74 @@
+package import Log
+
+/// A source that has work for nodes beside its task. They talk to the task through its positions.
+package protocol AuxiliaryTaskSource: SplitSource {
+    /// Whether the task asks other nodes to read for it.
+    func wantsHelp(_ positions: [String: [UInt8]]) -> Bool
+
+    /// Reads for the task, as long as that wants it. ``SourceTask/fence(helper:)`` shuts it out.
+    func help(as name: String, _ task: SourceTask) async throws(ConnectorError)
+
+    /// While the task does not read: reports how many bytes the other side keeps for it, until it is cancelled.
+    func watch(token: String, _ positions: [String: [UInt8]], report: @Sendable (Int64?) async -> Void)
+        async throws(ConnectorError)
+}
+
+extension SourceTask {
+    /// When it returns, the helper can append nothing before it has read the positions again.
+    package func fence(helper name: String) async throws(ConnectorError) {
+        _ = try await stored.writer(ofHelper: name, host.log)
+    }
+}
+
+extension PositionLog {
+    fileprivate nonisolated func writer(ofHelper name: String, _ log: any EventLog) async throws(ConnectorError)
+        -> any LogWriter
+    {
+        let source: Substring = partition.topic.dropFirst(Self.topicPrefix.count)
+        do throws(LogError) {
+            return try await log.openWriter(log.ownTopic("_dataprism.task.h\(name).\(source)"))
+        } catch {
+            throw ConnectorError(error)
+        }
+    }
+}
+
+extension SourceStart {
+    /// How often a node looks whether its help is wanted.
+    private static let helpInterval: Duration = .milliseconds(500)
+
+    /// Helps whenever the task wants it, until it is cancelled.
+    ///
+    /// - Parameter name: letters and digits that no other node has.
+    package func help(as name: String, _ log: any EventLog) async throws(ConnectorError) {
+        let tables: [FedTable] = try connectors.tables(of: group.members)
+        guard let source = try connectors.source(for: tables) as? any AuxiliaryTaskSource else { return }
+        let stored: PositionLog = PositionLog(topic: PositionLog.topic(of: group.id, in: log), log: log)
+        while true {
+            try await ConnectorError.sleep(for: Self.helpInterval)
+            guard source.wantsHelp(try await stored.newest()) else { continue }
+            let writer: any LogWriter = try await stored.writer(ofHelper: name, log)
+            try await catchUp(stored, writer)
+            let task: SourceTask = SourceTask(
+                index: 0, count: 1, token: "", tables: tables, writer: writer, stored: stored,
+                host: SourceHost(log: log, meter: SourceMeter()))
+            try await task.perform { () async throws(ConnectorError) in try await source.help(as: name, task) }
+        }
+    }
+
+    /// See ``AuxiliaryTaskSource/watch(token:_:report:)``.
+    package func watch(_ log: any EventLog, report: @escaping @Sendable (Int64?) async -> Void)
+        async throws(ConnectorError)
+    {
+        guard let source = try connectors.source(for: connectors.tables(of: group.members)) as? any AuxiliaryTaskSource
+        else {
+            return
+        }
+        let stored: PositionLog = PositionLog(topic: PositionLog.topic(of: group.id, in: log), log: log)
+        let positions: [String: [UInt8]] = try await stored.newest()
+        guard let token: String = try await Self.plan(in: stored)?.token else { return }
+        try await DedicatedThread().run { () async throws(ConnectorError) in
+            try await source.watch(token: token, positions, report: report)
+        }
+    }
+}

@@ -1,0 +1,38 @@
+internal import Dataflow
+internal import Synchronization
+
+/// The CPU time that roles have used on this node. Work that is ahead of its role's share rests.
+package enum CPUTime {
+    /// By role: when its share has made up for all its work so far.
+    fileprivate static let evenAt = Mutex<[String: Int64]>([:])
+    fileprivate static let cores = Atomic<Int>(1)
+    /// Nanoseconds of unused share that a role keeps, so that a short query never rests.
+    fileprivate static let savedMax: Int64 = 100_000_000
+
+    /// 100 % are so many cores.
+    package static func set(cores count: Int) { cores.store(max(count, 1), ordering: .relaxed) }
+}
+
+extension [RoleShare] {
+    /// Charges nanoseconds of work to all these roles. Returns until when the worker must rest.
+    ///
+    /// - Parameter restMax: work that cannot rest itself makes the roles' other work rest for no longer than this.
+    package func charge(_ work: Int64, restMax: Int64 = .max / 2, now: Int64 = MonotonicClock.nanoseconds) -> Int64 {
+        let cores: Int = CPUTime.cores.load(ordering: .relaxed)
+        return CPUTime.evenAt.withLock { evenAt in
+            reduce(now) { end, share in
+                guard let percent: Int = share.cpu else { return end }
+                let before: Int64 = Swift.max(evenAt[share.role] ?? .min, now - work - CPUTime.savedMax)
+                let after: Int64 = before + work * 100 / Int64(Swift.max(percent, 1) * cores)
+                evenAt[share.role] = Swift.max(before, Swift.min(after, now + restMax))
+                return Swift.max(end, after)
+            }
+        }
+    }
+
+    /// Charges the work, and rests unless the task is cancelled.
+    func rest(after work: Int64) async {
+        let time: Int64 = charge(work) - MonotonicClock.nanoseconds
+        if time > 0 { await AsyncSignal().wait(atMost: .nanoseconds(time)) }
+    }
+}

@@ -1,0 +1,65 @@
+internal import Dataflow
+
+/// The rows of a view whose table has gone to its new version, which differs only in a slice.
+///
+/// Earlier epochs are in the table's history. The last one is the table's rows outside of the slice, and its own inside.
+final class PreviousRows: ShardRows {
+    let table: ViewTable
+    /// The last epoch of the view. The changes of the slice belong to it.
+    let epoch: Int64
+    /// The table must keep its changes after this epoch.
+    let forgotten: Int64
+    let slice: ViewTable
+    let prefilter: SlicePrefilter
+    /// It never has any: see ``ViewShard/Indexing/hasRoom``.
+    var indexes: RowIndexes { slice.indexes }
+    /// What takes the new version's slice back to this one's.
+    var undoing: [Delta] = []
+    private let firstRestores: Int
+
+    init(_ table: ViewTable, slice rows: [Delta], _ prefilter: SlicePrefilter, epoch: Int64, forgotten: Int64) {
+        (self.table, self.prefilter, self.epoch, self.forgotten) = (table, prefilter, epoch, forgotten)
+        (slice, firstRestores) = (ViewTable(types: table.types, key: table.key), table.restores)
+        rows.forEach(slice.adopt)
+    }
+
+    /// False once the table has lost its history.
+    var isReadable: Bool { table.restores == firstRestores }
+
+    var types: [DataType] { table.types }
+    var key: [Int] { table.key }
+    var cold: ColdRows? { table.cold }
+    var findsByKey: Bool { table.findsByKey }
+    /// The rows of the slice have moved to the first slot.
+    var rowBytes: Int { table.rowBytes }
+    var layout: Int { table.layout + 1 }
+    var slotEnd: Int32 { max(table.slotEnd, 1) }
+
+    private func outside(_ rows: [Delta]) -> [Delta] {
+        rows.map { prefilter.rows(of: $0, inside: false) }.filter { $0.count > 0 }
+    }
+
+    func rows(asOf wanted: Int64, slots: Range<Int32>, needed: Set<Int>?, prefilter: RowPrefilter) -> [Delta] {
+        guard wanted >= epoch else { return table.rows(asOf: wanted, slots: slots, needed: needed) }
+        return outside(table.rows(asOf: epoch, slots: slots)) + (slots.contains(0) ? slice.rows(asOf: .max) : [])
+    }
+
+    func rows(asOf wanted: Int64, key values: [Column]) -> [Delta] {
+        guard wanted >= epoch else { return table.rows(asOf: wanted, key: values) }
+        return outside(table.rows(asOf: epoch, key: values)) + slice.rows(asOf: .max, key: values)
+    }
+
+    func rows(asOf epoch: Int64, indexed slots: [Int32], needed: Set<Int>?) -> (found: [Delta], others: [Delta]) {
+        ([], rows(asOf: epoch, slots: 0..<Int32.max, needed: needed, prefilter: RowPrefilter()))
+    }
+
+    func entries(in slots: Range<Int32>, columns: [Int]) -> (slots: [Int32], columns: [Column]) {
+        table.entries(in: 0..<0, columns: columns)
+    }
+
+    func changes(from: Int64, to: Int64) -> [Delta] {
+        guard from < epoch else { return [] }
+        guard to >= epoch else { return table.changes(from: from, to: to) }
+        return Consolidation.consolidate(table.changes(from: from, to: epoch) + undoing, types: types)
+    }
+}

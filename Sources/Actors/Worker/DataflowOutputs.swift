@@ -1,0 +1,89 @@
+internal import Dataflow
+
+/// Drops all rows.
+final class DiscardOutput: RowOutput {
+    func consume(_ delta: Delta) {}
+}
+
+/// Creates the shards and sinks for the operators that a dataflow installs.
+final class DataflowOutputs: OutputProvider {
+    private let worker: Int
+    private let executor: WorkerExecutor
+    private(set) var shards = ShardSet()
+    private(set) var sinks: [RelationID: BlackholeOutput] = [:]
+    /// Views that keep no rows.
+    private let copies: Set<RelationID>
+    /// The shards that sinks go on with.
+    var inherited: [RelationID: ViewShard]
+    /// The other shards go on as those of a dataflow that has paused.
+    var paused = ShardSet()
+
+    init(worker: Int, executor: WorkerExecutor, copies: Set<RelationID>, inherited: [RelationID: ViewShard]) {
+        self.worker = worker
+        self.executor = executor
+        self.copies = copies
+        self.inherited = inherited
+    }
+
+    func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput {
+        if copies.contains(view.id) { return DiscardOutput() }
+        let shard =
+            paused.views[view.id]
+            ?? ViewShard(id: view.id, worker: worker, types: types, key: view.key, executor: executor)
+        shards.views[view.id] = shard
+        return ShardOutput(shard)
+    }
+
+    func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput {
+        guard sink.connector == BlackholeConnector.name else {
+            let shard: ViewShard = .ofSink(
+                sink, types: types, after: inherited[sink.id], worker: worker, executor: executor)
+            shards.sinks[sink.id] = shard
+            return sink.deadLetters == .ofView ? WithoutWaitingRows(ShardOutput(shard)) : ShardOutput(shard)
+        }
+        let rowOutput = BlackholeOutput()
+        sinks[sink.id] = rowOutput
+        return rowOutput
+    }
+
+    func errorOutput(owner: RelationID) -> any RowOutput {
+        if let shard = shards.errors[owner] { return ShardOutput(shard) }
+        let shard =
+            paused.errors[owner]
+            ?? ViewShard(
+                id: owner.deadLetters, worker: worker, types: TableSchema.rowErrorColumns.map(\.type), key: [],
+                home: .backlog,
+                executor: executor)
+        shards.errors[owner] = shard
+        return ShardOutput(shard)
+    }
+
+    /// Lets queries read the rows of a table with a key.
+    func keep(_ rows: TableRows, of table: RelationID) {
+        if let shard: ViewShard = paused.tables[table] { return shards.tables[table] = shard }
+        let shard: ViewShard = ViewShard(id: table, worker: worker, types: [], key: [], executor: executor)
+        // SAFETY: the dataflow and the shard share one thread.
+        nonisolated(unsafe) let rows: TableRows = rows
+        shard.assumeIsolated { $0.show(rows) }
+        shards.tables[table] = shard
+    }
+
+    func deadLetters(of table: RelationID) -> ViewShard {
+        let shard =
+            paused.deadLetters[table]
+            ?? ViewShard(
+                id: table, worker: worker, types: TableSchema.deadLetterColumns.map(\.type), key: [], home: .backlog,
+                executor: executor)
+        shards.deadLetters[table] = shard
+        return shard
+    }
+
+    /// What was created since the last call.
+    func take() -> (shards: ShardSet, sinks: [RelationID: BlackholeOutput]) {
+        defer {
+            shards = ShardSet()
+            sinks = [:]
+        }
+        return (shards, sinks)
+    }
+}

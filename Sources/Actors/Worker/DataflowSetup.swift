@@ -1,0 +1,195 @@
+package import Dataflow
+package import Log
+
+/// Operators that a worker installs into a dataflow between two steps, and their sources.
+package struct DataflowSetup: Hashable, Sendable {
+    package var nodes: [GraphNode]
+    /// Partitions that get a feed, or more tables for an existing feed.
+    package var sources: [Source]
+    /// Nodes whose state has moved, see ``StateMove``; nil for none.
+    package var spread: Set<OperatorID>?
+    /// Records among which one has ended a process. nil for none.
+    package var suspects: [CrashRecord.Records]?
+    package var kind: Kind
+    /// False while nodes of release 0.6.0 may take over the dataflow's state. See ``Worker/looksUpCountedRows``.
+    package var looksUpCountedRows: Bool = true
+
+    package enum Kind: Hashable, Sendable {
+        /// They run in the main dataflow. Some sinks go on with the changes that another dataflow has left.
+        case live(inherited: [RelationID: DataflowID]? = nil)
+        /// The main dataflow goes on with the shards of one that has paused. See ``SnapshotSource/isInMemory``.
+        case takeover
+        /// A sink goes on where another one of the main dataflow stops.
+        case handover(SinkHandover)
+        /// Versions of views in the main dataflow begin to share their rows, or change places.
+        case leaseChange(LeaseChange)
+        /// They read the past, in a dataflow of their own.
+        case replay(Replay)
+    }
+
+    package struct Replay: Hashable, Sendable {
+        package var start: Start
+        package var slice: Slice
+        /// nil unless the dataflow has copies of views that the main dataflow has, or once had.
+        package var copies: Copies?
+        /// Sinks that go on with the changes that another dataflow has left, and that dataflow.
+        package var inherited: [RelationID: DataflowID]?
+        package var hasCheckpoints: Bool = false
+
+        package init(from start: Start = .log(rows: nil), only slice: Slice = .whole) {
+            self.start = start
+            self.slice = slice
+        }
+    }
+
+    /// `rows` are what upsert tables must be given before the first step.
+    package enum Start: Hashable, Sendable {
+        case log(rows: SnapshotRows?)
+        /// All operators and shards begin with the state of a snapshot.
+        case snapshot(Baseline)
+        /// The dataflow also gets rows from the main dataflow, which must be between two epochs. `donors` are views whose row errors
+        /// may be those of operators before the imports, each with the new views that need these.
+        case state([ImportPlan.StateImport], donors: [RelationID: Set<RelationID>]?, rows: SnapshotRows?)
+    }
+
+    package enum Slice: Hashable, Sendable {
+        case whole
+        /// To verify them.
+        case vnodes(VNodeSlice)
+        case rows(PartialBackfill)
+    }
+
+    /// Views that a dataflow computes only to feed its own relations.
+    package struct Copies: Hashable, Sendable, Codable {
+        /// Those that keep no rows here.
+        package var views: Set<RelationID>
+        /// The relation that answers for the memory of all copies.
+        package var payer: RelationID
+        /// nil unless the dataflow only finds out what a sink has written.
+        package var departure: Departure?
+
+        /// What their memory is counted under, so that it does not count against the payer's own limit.
+        var account: RelationID { RelationID(payer.rawValue + " (copies)") }
+
+        package init(views: Set<RelationID>, payer: RelationID, departure: Departure? = nil) {
+            (self.views, self.payer, self.departure) = (views, payer, departure)
+        }
+    }
+
+    /// A sink leaves an input. After the dataflow's last step (``StepPlan/departs``), the sink's changes take back all rows
+    /// of that input, and wait for the next one (``Replay/inherited``). Rows that both inputs have cancel each other.
+    package struct Departure: Hashable, Sendable, Codable {
+        package var sink: RelationID
+        /// Whether the shard must remember the rows. If not, the dataflow's last step takes them back from views.
+        package var remembersRows: Bool
+        /// Whether the sink has got the dataflow's rows before, so that they are no changes. nil means no.
+        package var onlyTakesBack: Bool?
+
+        package init(sink: RelationID, remembersRows: Bool) { (self.sink, self.remembersRows) = (sink, remembersRows) }
+    }
+
+    package struct Baseline: Hashable, Sendable, Codable {
+        package var epoch: Epoch
+        /// See ``SnapshotSource/cuts``.
+        package var cuts: [RelationID: [Epoch]]
+        /// See ``SnapshotSource/successors``.
+        package var successors: [RelationID: Inheritance]?
+
+        private enum CodingKeys: String, CodingKey {
+            case epoch, cuts
+            case successors = "heirs"
+        }
+
+        package init(epoch: Epoch, cuts: [RelationID: [Epoch]]) { (self.epoch, self.cuts) = (epoch, cuts) }
+    }
+
+    package struct Source: Hashable, Sendable, Codable {
+        package var topic: TopicPlan
+        /// The topic's name in frontiers. For a stored topic, it is also the name in the log.
+        package var name: String
+        package var partitionCount: Int
+        package var tables: [Table]
+
+        package init(topic: TopicPlan, name: String, partitionCount: Int, tables: [Table]) {
+            self.topic = topic
+            self.name = name
+            self.partitionCount = partitionCount
+            self.tables = tables
+        }
+    }
+
+    package struct Table: Hashable, Sendable, Codable {
+        package var schema: TableSchema
+        package var node: OperatorID
+        /// Where reading begins, by partition. 0 if missing.
+        package var start: [Int: Int64]
+        /// Whether its dead letters are kept. Another dataflow may keep them already.
+        package var keepsDeadLetters: Bool
+        /// Per partition, what came of the records before `start`, if that is known.
+        package var known: [Int: SourceReport]?
+        /// For each partition, the offset at which the source's first load was complete. nil if that is not known yet.
+        package var loadedAt: [Int64]?
+        /// The former version in the same dataflow, with whose state it begins. nil if it reads its records itself.
+        package var predecessor: RelationID?
+        /// How a table with a key borrows the rows of its predecessor. nil for other tables.
+        package var lease: StateLease?
+
+        private enum CodingKeys: String, CodingKey {
+            case schema, node, start, keepsDeadLetters, known, loadedAt, predecessor
+            case lease = "loan"
+        }
+
+        package init(schema: TableSchema, node: OperatorID, start: [Int: Int64], keepsDeadLetters: Bool) {
+            self.schema = schema
+            self.node = node
+            self.start = start
+            self.keepsDeadLetters = keepsDeadLetters
+        }
+    }
+
+    package init(nodes: [GraphNode], sources: [Source], _ kind: Kind = .live()) {
+        self.nodes = nodes
+        self.sources = sources
+        self.kind = kind
+    }
+}
+
+/// Each is nil for the kinds that lack it.
+extension DataflowSetup {
+    package var replay: Replay? {
+        get { if case .replay(let own) = kind { own } else { nil } }
+        set { if let newValue { kind = .replay(newValue) } }
+    }
+
+    package var handover: SinkHandover? { if case .handover(let own) = kind { own } else { nil } }
+    package var leaseChange: LeaseChange? { if case .leaseChange(let own) = kind { own } else { nil } }
+    package var inherited: [RelationID: DataflowID]? {
+        if case .live(let own) = kind { own } else { replay?.inherited }
+    }
+    package var copies: Copies? { replay?.copies }
+    package var baseline: Baseline? { if case .snapshot(let own)? = replay?.start { own } else { nil } }
+    package var imports: [ImportPlan.StateImport]? {
+        if case .state(let own, _, _)? = replay?.start { own } else { nil }
+    }
+    package var partialBackfill: PartialBackfill? { if case .rows(let own)? = replay?.slice { own } else { nil } }
+    var donors: [RelationID: Set<RelationID>]? { if case .state(_, let own, _)? = replay?.start { own } else { nil } }
+    var cut: VNodeSlice? { if case .vnodes(let own)? = replay?.slice { own } else { nil } }
+
+    package var rows: SnapshotRows? {
+        switch replay?.start {
+        case .log(let rows)?, .state(_, _, let rows)?: rows
+        case .snapshot?, nil: nil
+        }
+    }
+}
+
+extension DataflowSetup.Start {
+    /// The same imports, but with these rows in the place of any others, and of a snapshot.
+    package func with(rows: SnapshotRows?) -> DataflowSetup.Start {
+        if case .state(let imports, let donors, _) = self {
+            .state(imports, donors: donors, rows: rows)
+        } else {
+            .log(rows: rows)
+        }
+    }
+}

@@ -1,0 +1,293 @@
+package import Dataflow
+package import Log
+package import Reading
+
+/// A *dataflow* runs on all workers. The main dataflow runs all active relations. Each other dataflow replays
+/// the sources of relations that are being built, until the main dataflow takes them over.
+package struct DataflowID: Hashable, Sendable, Codable, Comparable {
+    package var rawValue: Int
+
+    package init(_ rawValue: Int) { self.rawValue = rawValue }
+
+    package static let main = DataflowID(0)
+
+    package static func < (first: DataflowID, second: DataflowID) -> Bool { first.rawValue < second.rawValue }
+}
+
+/// What all workers do in one step of a dataflow. It is the same for each.
+///
+/// A dataflow's steps are numbered from 1 without gaps. Every exchange message carries its step's number, so early messages
+/// can wait. In the main dataflow, a step is an epoch, or a slice of the replay before the first epoch.
+package struct StepPlan: Hashable, Sendable, Codable {
+    package var dataflow: DataflowID
+    package var step: Int64
+    /// The number under which view shards keep the step's rows.
+    package var epoch: Epoch
+    /// How far to read each partition. A worker reads the partitions that it owns. Partitions that are missing here are
+    /// not read.
+    package var bounds: [TopicPartition: SourceBound]
+    /// For each table, the lowest of its partitions' highest accepted event times at the end of the previous step.
+    /// Missing while a partition has none.
+    package var watermarks: [RelationID: Int64]
+    /// The last tick below the frontier, in microseconds since 1970. nil means no change.
+    package var clock: Int64?
+    package var seeds: [Seed]
+    /// Queries never ask for versions below this again.
+    package var forgetBefore: Epoch
+    /// Relations that leave the dataflow before the step. nil if there are none.
+    package var setAside: [SetAside]?
+    /// Microseconds that one view may work on the step on a worker. Then it is given up for the others' sake; nil: as long as it takes.
+    package var viewTime: Int64?
+    /// Whether that holds for views that sinks read, too. Older drivers do not say so.
+    package var resumesSinks: Bool?
+    /// In a replay: sinks whose changes up to the end of this step are kept apart from later ones, with the epoch that
+    /// ends there.
+    package var cuts: [RelationID: Epoch]?
+    /// By table and partition, the offset below which dead letters go. nil for none.
+    package var deadBelow: [RelationID: [Int: Int64]]?
+    /// By table, dead letters that were dismissed. nil for none.
+    package var dismissed: [RelationID: OffsetSet]?
+    /// By table, its ``TableSchema/timeRules``. The dataflow may have begun before the last of them. nil if it was told already.
+    package var timeRules: [RelationID: [TimeRule]]?
+    /// By table, its ``Succession/borders``, if the workers may not know all of them yet. nil for none.
+    package var borders: [RelationID: [[Int: Int64]]]?
+    /// What the workers keep at the end of the step goes to a snapshot; nil for no.
+    package var snapshot: SnapshotOrder?
+    /// The source nodes that have new records. nil if any may have.
+    package var changed: Set<OperatorID>?
+    /// The bytes that single views may keep on a node. nil if none has a limit of its own.
+    package var memoryLimits: [RelationID: Int]?
+    /// nil if no owner of a view has a limit.
+    package var shares: [RoleShare]?
+    /// Whether this is the last step of a ``DataflowSetup/Departure``. nil if not.
+    package var departs: Bool?
+    /// Whether rows of views are still to be fed in. Until then, watermarks say nothing about what is final. nil if not.
+    package var awaitsSeeds: Bool?
+    /// Views and tables whose names go to other versions with this epoch. nil for none.
+    package var superseded: Set<RelationID>?
+    /// The step takes what the dataflow's imports have up to the end of this committed epoch. nil if it has no imports.
+    package var importedUpTo: Epoch?
+    /// After so many microseconds, the rest of the imported tables' rows wait for the next step. nil to take all.
+    package var importTime: Int64?
+    /// Whether new views get the row errors of their donors (``DataflowSetup/Start``). nil if not.
+    package var copiesErrors: Bool?
+    /// The expectations that hold views. nil for none.
+    package var watched: Set<RelationID>?
+    /// The relations whose dead letters can hold a view or a sink: see ``FailureRule``. nil for none.
+    package var watchedLetters: Set<RelationID>?
+    /// Set if ``bounds`` and ``watermarks`` have only what has changed, with `Int64.min` for a watermark that is gone. The
+    /// reports then name only the partitions of ``bounds``, unless there is a ``snapshot``.
+    package var isBrief: Bool?
+    /// Set if all nodes know shared reads, and barriers between stages. Otherwise each exchange has its own.
+    package var hasStages: Bool?
+    /// Set if it has so few records that one thread should run all of a node's workers.
+    package var isSmall: Bool?
+    /// Microseconds until the next epoch is due. nil if it may begin at once.
+    package var nextIn: Int64?
+    /// nil unless vnodes are moving.
+    package var move: MoveOrder?
+    /// Set while a backfill may still write checkpoints.
+    package var hasCheckpoints: Bool?
+
+    private enum CodingKeys: String, CodingKey {
+        case dataflow = "lane"
+        case step, epoch, bounds, watermarks, clock, seeds, forgetBefore, setAside, viewTime, resumesSinks, cuts
+        case deadBelow, dismissed, timeRules, borders, snapshot, changed, memoryLimits, shares, departs, awaitsSeeds
+        case superseded
+        case importedUpTo = "tappedUpTo"
+        case importTime = "tapTime"
+        case copiesErrors, watched, watchedLetters, isBrief, hasStages, isSmall, nextIn, move, hasCheckpoints
+    }
+
+    /// Whether the state at its end outlives the generation. Then the reports say all that a start needs.
+    var keepsState: Bool { snapshot != nil || move?.pauses == true }
+
+    /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
+    package struct SetAside: Hashable, Sendable, Codable {
+        package var names: Set<RelationID>
+        package var nodes: Set<OperatorID>
+        /// The last epoch with correct rows. nil if there is none.
+        package var epoch: Epoch?
+
+        package init(names: Set<RelationID>, nodes: Set<OperatorID>, epoch: Epoch?) {
+            self.names = names
+            self.nodes = nodes
+            self.epoch = epoch
+        }
+    }
+
+    /// Feeds a view's rows to operators that were installed after it.
+    package struct Seed: Hashable, Sendable, Codable {
+        package var view: RelationID
+        package var output: OperatorID
+        package var consumers: Set<OperatorID>
+        /// The version of the view's rows.
+        package var epoch: Epoch
+        /// Whether the rows are taken back instead. nil if not.
+        package var isNegated: Bool?
+
+        package init(view: RelationID, output: OperatorID, consumers: Set<OperatorID>, epoch: Epoch) {
+            self.view = view
+            self.output = output
+            self.consumers = consumers
+            self.epoch = epoch
+        }
+    }
+
+    package init(
+        dataflow: DataflowID, step: Int64, epoch: Epoch, bounds: [TopicPartition: SourceBound],
+        watermarks: [RelationID: Int64] = [:], clock: Int64? = nil,
+        seeds: [Seed] = [], forgetBefore: Epoch = ViewShard.replayEpoch, setAside: [SetAside]? = nil
+    ) {
+        self.dataflow = dataflow
+        self.step = step
+        self.epoch = epoch
+        self.bounds = bounds
+        self.watermarks = watermarks
+        self.clock = clock
+        self.seeds = seeds
+        self.forgetBefore = forgetBefore
+        self.setAside = setAside
+    }
+}
+
+package struct SourceBound: Hashable, Sendable, Codable {
+    /// The step covers the partition's records below this offset.
+    package var end: Int64
+    /// Records below this offset are committed, so they may be read ahead.
+    package var readAheadEnd: Int64
+
+    package init(end: Int64, readAheadEnd: Int64) {
+        self.end = end
+        self.readAheadEnd = max(end, readAheadEnd)
+    }
+}
+
+/// A worker's report after a step.
+package struct StepReport: Hashable, Sendable, Codable {
+    package var worker: Int
+    /// The totals since the dataflow began, for each owned partition and each table that reads it. See
+    /// ``StepPlan/isBrief``.
+    package var sources: [SourceReport]
+    /// How many payload bytes this step read from each partition. They help to size the next step.
+    package var bytesRead: [TopicPartition: Int]
+    /// Sources that can no longer be read. This affects only their readers.
+    package var failures: [TopicPartition: SourceFailure]
+    /// Views that outgrew the node's memory, and the bytes that they kept there. nil if there are none. The step is not
+    /// correct for them.
+    package var overgrown: [RelationID: Int]?
+    /// For those of them whose function has given no answer, what has happened. nil if there are none.
+    package var faults: [RelationID: String]?
+    /// Views that have worked for longer than the step's plan allows; nil for none. Their rows are not the step's.
+    package var slow: Set<RelationID>?
+    /// Whether one of the dataflow's donors (``DataflowSetup/Start``) has row errors. nil if not.
+    package var donorsErr: Bool?
+    /// nil without a ``StepPlan/importTime``.
+    package var tapped: ImportedCount?
+    /// Those of ``StepPlan/watched`` that have rows or dead letters on this worker. nil for none.
+    package var violated: Set<RelationID>?
+    /// The views that have row errors, and lend their rows to a version whose errors would show other columns. nil for none.
+    package var lendersWithErrors: Set<RelationID>?
+    /// Those of ``StepPlan/watchedLetters`` that have dead letters on this worker. nil for none.
+    package var holdingLetters: HoldingLetters?
+
+    /// For each partition that the step has read, its first record. nil for none.
+    package var firstRead: [TopicPartition: ReadRecord]?
+
+    /// The ``CopyOutbox/needed`` of the worker's node after the step. nil while that node has no copy.
+    package var copied: Int64?
+
+    /// Only in the answer to a partial backfill.
+    package var spliced: PartialBackfillReport?
+    /// nil without a ``StepPlan/move``.
+    package var moved: MoveReport?
+
+    package init(
+        worker: Int, sources: [SourceReport], bytesRead: [TopicPartition: Int],
+        failures: [TopicPartition: SourceFailure] = [:]
+    ) {
+        self.worker = worker
+        self.sources = sources
+        self.bytesRead = bytesRead
+        self.failures = failures
+    }
+}
+
+/// The rows that a backfill takes from tables, and how many of these are still to come.
+package struct ImportedCount: Hashable, Sendable, Codable {
+    package var all: Int
+    package var left: Int
+
+    package init(all: Int = 0, left: Int = 0) {
+        self.all = all
+        self.left = left
+    }
+
+    package static func + (first: Self, second: Self) -> Self {
+        ImportedCount(all: first.all + second.all, left: first.left + second.left)
+    }
+}
+
+package struct ReadRecord: Hashable, Sendable, Codable {
+    package var offset: Int64
+    /// In microseconds since 1970.
+    package var appendTime: Int64
+}
+
+/// Why a partition is no longer read.
+package struct SourceFailure: Hashable, Sendable, Codable {
+    package var message: String
+    /// Whether records below the step's bound are missing. The partition's readers then have no correct rows.
+    package var isShort: Bool
+}
+
+package struct SourceReport: Hashable, Sendable, Codable {
+    package var table: RelationID
+    package var partition: TopicPartition
+    /// The offset of the next record.
+    package var position: Int64
+    package var counters: SourceCounters
+    /// The partition's watermark, in microseconds since 1970. nil without event time, or while any time may come.
+    package var highestEventTime: Int64?
+    /// nil while no record has had a mark.
+    package var origins: Origins?
+    /// Set if the table has no event time, and its source has completed the first load for which look-ups wait.
+    package var isLoaded: Bool?
+    /// Fields that match no column, and how many records had each. nil if there are none.
+    package var unknownFields: [String: Int64]?
+    /// It is among the unknown fields if some records were read from the archive's columns, which count no fields.
+    package static let uncountedMark: String = "\u{1}"
+    /// Only for a snapshot, and only of a table in which records can be late.
+    package var map: TimeMap?
+
+    package init(
+        table: RelationID, partition: TopicPartition, position: Int64, counters: SourceCounters,
+        highestEventTime: Int64?
+    ) {
+        self.table = table
+        self.partition = partition
+        self.position = position
+        self.counters = counters
+        self.highestEventTime = highestEventTime
+    }
+
+    /// The watermark by which gates open and operators drop state.
+    package var operatorWatermark: Int64? {
+        isLoaded == true ? origins?.heldWatermark ?? LoadWatermark.complete : highestEventTime
+    }
+
+    /// What decides which of the next records are late.
+    package var times: Origins { origins ?? Origins(highest: highestEventTime) }
+}
+
+/// Why a step could not finish: the failed source and its error, or, without a source, why the generation is over.
+package struct StepFailure: Error, Hashable, Sendable, Codable, CustomStringConvertible {
+    package var partition: TopicPartition?
+    package var message: String
+
+    package init(partition: TopicPartition?, message: String) {
+        self.partition = partition
+        self.message = message
+    }
+    package var description: String { partition.map { "\($0): \(message)" } ?? message }
+}

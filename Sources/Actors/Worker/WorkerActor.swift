@@ -1,0 +1,686 @@
+package import Dataflow
+internal import Glibc
+internal import Log
+internal import Synchronization
+
+/// One worker of a node. It runs all dataflows for its vnodes, on its own thread.
+///
+/// Control calls (dataflows, graphs) are actor calls between steps. Steps, exchanged rows and finished reads arrive in the
+/// mailbox. ``step()`` handles them, and the executor calls it without a hop. No batch causes a suspension.
+package actor WorkerActor {
+    package nonisolated let index: Int
+    private nonisolated let executor: WorkerExecutor
+    private let shared: SharedThread
+    private let fabric: ExchangeFabric
+    private let collector: StepCollector
+    private let service: ReadService
+    /// Takes what the main dataflow writes for snapshots.
+    nonisolated let snapshots: SnapshotQueue
+    /// How much the views of this node may keep. nil if nobody counts.
+    private let memory: ViewMemory?
+    private let former: PreviousWorkers.Slot?
+    /// The dataflow of the last generation that this one goes on with, until it has its state.
+    private var paused: WorkerDataflow?
+    /// Sorted by id, so the main dataflow comes first.
+    private var dataflows: [WorkerDataflow] = []
+    /// The changes of sinks that have left an input, until the next one is installed.
+    private var departed: [DataflowID: (sink: RelationID, shard: ViewShard)] = [:]
+    /// Messages for the main dataflow and for the others, the oldest last.
+    private var mail = Mail()
+    /// The spare array for the mailbox. It is empty between two looks.
+    private var arrived: [WorkerMessage] = []
+    /// When the current slice of work began, or when others last had a time slice.
+    private nonisolated let timeSlice = TimeSlice()
+    /// The main dataflow is at work further down on this thread's stack.
+    private var isMainWorking = false
+    /// The dataflows whose work is interrupted further down on this thread's stack.
+    private var interrupted: [DataflowID] = []
+    /// The dataflows that read a snapshot. Nothing may look at their state meanwhile.
+    private var restoring: Set<DataflowID> = []
+    private var readable: [WorkerDataflow] {
+        restoring.isEmpty ? dataflows : dataflows.filter { !restoring.contains($0.id) }
+    }
+    private var countsAgainAt: Int64 = 0
+    private var isSmallUntil: Int64 = 0
+    private var wakesAt: Int64 = 0
+    /// The generation is over: calls that were under way change nothing, and the next step fails.
+    private var isClosed = false
+    /// For the next generation's copies of views. After a failure, there is time to get it before that one begins.
+    private weak var spare: SpareMemory?
+    /// Tells the same to a restore, which takes no calls until it is done.
+    nonisolated let isEnding = Atomic(false)
+    nonisolated let activity: WorkerActivity = WorkerActivity()
+
+    package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
+
+    init(
+        index: Int, executor: WorkerExecutor, shared: SharedThread, fabric: ExchangeFabric, collector: StepCollector,
+        service: ReadService,
+        memory: ViewMemory?, former: PreviousWorkers.Slot?
+    ) {
+        self.former = former
+        self.memory = memory
+        self.index = index
+        self.executor = executor
+        self.shared = shared
+        self.fabric = fabric
+        self.collector = collector
+        self.service = service
+        snapshots = SnapshotQueue { [executor] in executor.wake() }
+    }
+
+    /// Handles the mailbox, then does one slice of every running dataflow. Returns whether there is more to do now.
+    ///
+    /// Dataflows take turns after each slice, so a view that is being built takes at most half of a busy worker. See also
+    /// ``interrupt(_:)``.
+    func step() -> Bool {
+        if isClosed { return spare?.advance() == true }
+        timeSlice.begin()
+        takeMail(isWithinStep: false)
+        handleMail(ofMain: true)
+        handleMail(ofMain: false)
+        var isBusy = false
+        for dataflow in dataflows where dataflows.contains(where: { $0 === dataflow }) {
+            dataflow.giveUpSlow()
+            if !rests(dataflow), advance(dataflow) { isBusy = true }
+        }
+        for dataflow in dataflows where dataflow.writeOn(besideWork: isBusy) { isBusy = true }
+        countMemory()
+        return isBusy
+    }
+
+    /// Whether a backfill is ahead of its roles' CPU time. The thread is woken when it may go on.
+    private func rests(_ dataflow: WorkerDataflow) -> Bool {
+        let end: Int64 = dataflow.limits.restsUntil
+        guard end > 0, case let now = MonotonicClock.nanoseconds, end > now else { return false }
+        guard wakesAt <= now || end < wakesAt else { return true }
+        wakesAt = end
+        Task { @concurrent [executor] in
+            await AsyncSignal().wait(atMost: .nanoseconds(end - now) + .milliseconds(1))
+            executor.wake()
+        }
+        return true
+    }
+
+    /// Runs work of a dataflow, so that its views answer for the memory, the time and the traps of it.
+    private func work<Value>(_ dataflow: WorkerDataflow, _ body: () -> Value) -> Value {
+        dataflow.limits.beginWork()
+        defer { dataflow.limits.chargeWork() }
+        return CrashFile.blaming(dataflow) { dataflow.worker.countingBatches(body) }
+    }
+
+    /// Does one slice of a dataflow's step. Returns whether there is more to do now.
+    private func advance(_ dataflow: WorkerDataflow) -> Bool {
+        switch work(dataflow, dataflow.advance) {
+        case .idle: return false
+        case .busy: return true
+        case .complete(let plan):
+            // A view's own limit holds however short the step was.
+            if dataflow.limits.countsBytes { countMemory(of: dataflow) }
+            let report = dataflow.finish(plan)
+            if plan.departs == true, let copies = dataflow.copies, let shard = dataflow.shards.sinks.values.first {
+                shard.assumeIsolated { $0.leaveInput() }
+                departed[dataflow.id] = (copies.payer, shard)
+            }
+            if let order = plan.snapshot { dataflow.beginSnapshot(order, to: snapshots) }
+            collector.report(dataflow.id, .success(report))
+        case .failed(let failure): collector.report(dataflow.id, .failure(failure))
+        }
+        return false
+    }
+
+    /// Gives others a time slice during a dataflow's long slice: queries, control calls, and all other dataflows unless it is the main one.
+    ///
+    /// So a view that is slow to build holds up nobody, even if one batch of its rows takes minutes. It also rests here for its
+    /// roles' share of the CPU.
+    private func interrupt(_ id: DataflowID) {
+        shared.releaseWorkers()
+        // Its work goes to its end, or nearly, after the dataflow was closed.
+        guard let dataflow = dataflows.first(where: { $0.id == id }), dataflow.isBesideMain || !restoring.contains(id)
+        else {
+            return
+        }
+        let wasMainWorking = isMainWorking
+        if id == .main { isMainWorking = true }
+        interrupted.append(id)
+        let isCharged: Bool = dataflow.limits.chargeWork()
+        var drained: (to: Int, at: Int64) = (.max, 0)
+        var waits: Bool = false
+        repeat {
+            dataflow.worker.interrupted {
+                if waits { poll(nil, 0, 1) }
+                // Other workers may be waiting for a barrier that came before this work.
+                dataflow.flush(isWhole: true)
+                dataflow.giveUpSlow()
+                CrashFile.blaming(nil, executor.runWaitingJobs)
+                takeMail(isWithinStep: true)
+                letMainWork()
+                if dataflow.isBesideMain { letOtherBuildsWork() }
+                countMemory()
+            }
+            timeSlice.begin()
+            receiveWithinWork(dataflow)
+            waits =
+                waitsForReceivers(dataflow, &drained)
+                || dataflow.limits.restsUntil > MonotonicClock.nanoseconds && !isClosed
+        } while waits
+        if isCharged { dataflow.limits.beginWork() }
+        interrupted.removeLast()
+        isMainWorking = wasMainWorking
+        timeSlice.begin()
+    }
+
+    /// Takes the rows for operators behind the one at work. Otherwise, workers that all multiply rows would pile them
+    /// up for each other.
+    private func receiveWithinWork(_ dataflow: WorkerDataflow) {
+        guard dataflow.isRunning, !dataflow.isReceiving, !isClosed, ProcessMemory.isShort else { return }
+        dataflow.isReceiving = true
+        defer { dataflow.isReceiving = false }
+        var due: [(sender: Int, message: ExchangeMessage, bytes: Int)] = []
+        let path: WritableKeyPath<Mail, [WorkerMessage]> = dataflow.id == .main ? \.main : \.aside
+        mail[keyPath: path].removeAll { entry in
+            guard case .exchange(let sender, dataflow.id, dataflow.step, let message, let bytes) = entry,
+                case .rows(let edge, _) = message, dataflow.worker.takesInPause(edge)
+            else { return false }
+            due.append((sender, message, bytes))
+            return true
+        }
+        // The mail has the oldest last.
+        while let (sender, message, bytes) = due.popLast() {
+            dataflow.receive(message, step: dataflow.step, bytes: bytes, from: sender)
+        }
+    }
+
+    /// While memory is short, an operator waits for the workers that get its rows. It goes on if they take none, because
+    /// they may be waiting for this one.
+    private func waitsForReceivers(_ dataflow: WorkerDataflow, _ drained: inout (to: Int, at: Int64)) -> Bool {
+        let bytes: Int = fabric.pendingBytes(from: index)
+        guard bytes > 2 * dataflow.limits.stuckBytes + 4 * fabric.edgeBytesMax, ProcessMemory.isShort, !isClosed else {
+            return false
+        }
+        if bytes < drained.to { drained = (bytes, MonotonicClock.nanoseconds) }
+        if MonotonicClock.nanoseconds - drained.at < Self.timeout { return true }
+        dataflow.limits.stuckBytes = bytes
+        return false
+    }
+
+    /// In nanoseconds.
+    private static let timeout: Int64 = 100_000_000
+
+    /// Lets the main dataflow go on within a job that takes long: a query, say, one of whose rows does.
+    func yieldTimeSlice() {
+        takeMail(isWithinStep: true)
+        letMainWork()
+        timeSlice.begin()
+    }
+
+    /// Has the main dataflow work for the time of a time slice, unless it is at it.
+    private func letMainWork() {
+        guard !isMainWorking, !isClosed else { return }
+        timeSlice.begin()
+        let end = MonotonicClock.nanoseconds + TimeSlice.length
+        var isBusy = true
+        while isBusy, MonotonicClock.nanoseconds < end, let main = dataflows.first, main.id == .main {
+            handleMail(ofMain: true)
+            isBusy = advance(main)
+            takeMail(isWithinStep: true)
+        }
+    }
+
+    /// Each interrupted dataflow keeps its frames on the stack.
+    private static let interruptedMax: Int = 4
+
+    /// Gives a short time slice to each dataflow beside the main one that is not interrupted, and to the writing of snapshots.
+    private func letOtherBuildsWork() {
+        guard !isMainWorking, interrupted.count < Self.interruptedMax else { return }
+        for dataflow in readable where !interrupted.contains(dataflow.id) {
+            timeSlice.begin()
+            let end: Int64 = MonotonicClock.nanoseconds + TimeSlice.length / 8
+            while dataflow.isBesideMain, isOpen(dataflow), MonotonicClock.nanoseconds < end {
+                if let place: Int = mail.aside.lastIndex(where: { $0.dataflow == dataflow.id }) {
+                    handle(mail.aside.remove(at: place))
+                } else if rests(dataflow) || !advance(dataflow) {
+                    break
+                }
+            }
+            if isOpen(dataflow) { _ = dataflow.writeOn(besideWork: true) }
+        }
+    }
+
+    private func isOpen(_ dataflow: WorkerDataflow) -> Bool { !isClosed && readable.contains { $0 === dataflow } }
+
+    /// Sorts new messages. If a dataflow is busy and cannot take a message yet, it must not hold up its sender's main dataflow.
+    private func takeMail(isWithinStep: Bool) {
+        fabric.mailbox(of: index).drain(into: &arrived)
+        guard !arrived.isEmpty else { return }
+        var messages: [WorkerMessage] = exchange(&arrived, with: [])
+        mail.main.insert(contentsOf: messages.reversed().lazy.filter { $0.dataflow == .main }, at: 0)
+        var aside: [WorkerMessage] = []
+        defer {
+            if !aside.isEmpty { mail.aside.insert(contentsOf: aside.reversed(), at: 0) }
+            messages.removeAll(keepingCapacity: messages.count <= 256)
+            arrived = messages
+        }
+        for message in messages where message.dataflow != .main {
+            if case .giveUp(let names, let nodes) = message {
+                // What a sink has written is still needed when the view that it came from goes.
+                for dataflow in readable where dataflow.copies?.departure == nil { dataflow.giveUp(names, only: nodes) }
+            } else if isWithinStep, case .exchange(let sender, let dataflow, let step, let content, let bytes) = message
+            {
+                fabric.processed(bytes, from: sender, to: index)
+                aside.append(.exchange(from: sender, dataflow: dataflow, step: step, message: content, bytes: 0))
+            } else {
+                aside.append(message)
+            }
+        }
+    }
+
+    private struct Mail {
+        var main: [WorkerMessage] = []
+        var aside: [WorkerMessage] = []
+    }
+
+    private func handleMail(ofMain isMain: Bool) {
+        for _ in isMain ? mail.main.indices : mail.aside.indices {
+            guard let message: WorkerMessage = isMain ? mail.main.popLast() : mail.aside.popLast() else { return }
+            handle(message)
+        }
+    }
+
+    /// Measures the views' memory once the process is large, and gives up views that have no room.
+    private func countMemory() {
+        guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
+        let isLarge = isProcessLarge(beyond: memory.hotBytesMax / 2)
+        guard isLarge || dataflows.contains(where: \.limits.countsBytes) else {
+            return countsAgainAt = MonotonicClock.nanoseconds + Self.countInterval
+        }
+        for dataflow in readable where isLarge && memory.disk != nil {
+            dataflow.cold.surplus = memory.surplus(
+                of: dataflow.bytes, at: ViewMemory.Slot(worker: index, dataflow: dataflow.id))
+            dataflow.spillSurplus { pauseSpill(of: dataflow) }
+        }
+        let began: Int64 = ThreadClock.nanoseconds
+        for dataflow in readable where isLarge || dataflow.isRunning && dataflow.limits.countsBytes {
+            countMemory(of: dataflow)
+        }
+        let took: Int64 = ThreadClock.nanoseconds - began
+        countsAgainAt = MonotonicClock.nanoseconds + max(Self.countInterval, Self.countShare * took)
+    }
+
+    /// Nothing but the spill reads the rows of a view that is being built. So queries and the main dataflow can go on meanwhile.
+    private func pauseSpill(of dataflow: WorkerDataflow) {
+        guard dataflow.isBesideMain, dataflow.isRunning, timeSlice.isOver(after: TimeSlice.length) else { return }
+        let before: Int64 = exchange(&countsAgainAt, with: .max)
+        interrupted.append(dataflow.id)
+        defer {
+            countsAgainAt = before
+            interrupted.removeLast()
+        }
+        shared.releaseWorkers()
+        CrashFile.blaming(nil, executor.runWaitingJobs)
+        yieldTimeSlice()
+    }
+
+    /// Asking the kernel costs a tenth of a small epoch. So it waits until the process could have grown that much, at a
+    /// few bytes a nanosecond.
+    private func isProcessLarge(beyond limit: Int) -> Bool {
+        let now = MonotonicClock.nanoseconds
+        guard now >= isSmallUntil else { return false }
+        let room = limit - ProcessMemory.residentBytes - ProcessMemory.overflowBytes
+        isSmallUntil = now + Int64(min(room / (4 * fabric.local.count), 500_000_000))
+        return room < 0
+    }
+
+    private func countMemory(of dataflow: WorkerDataflow) {
+        guard let memory else { return }
+        let place: ViewMemory.Slot = ViewMemory.Slot(worker: index, dataflow: dataflow.id)
+        // Between two steps, a limit may have been raised.
+        let verdict = memory.note(
+            dataflow.bytesByView, lastRows: dataflow.bytesOfLastRows,
+            onDisk: dataflow.limits.countsBytes ? dataflow.diskBytesByView : [:],
+            limits: dataflow.isRunning ? dataflow.limits.memory : [:],
+            shares: dataflow.isRunning ? dataflow.limits.shares : [],
+            at: place)
+        dataflow.releaseLastRows(of: verdict.lastRows)
+        // Another dataflow may be taken over without a further step, so nothing would report it.
+        if dataflow.id == .main || dataflow.isRunning { dataflow.outgrow(verdict.overgrown, reasons: verdict.reasons) }
+        dataflow.limitOverflow()
+        dataflow.limitDeadLetters(workers: fabric.local.count)
+    }
+
+    /// Nanoseconds between two counts; where there are many views, so many times what the last one took.
+    private static let (countInterval, countShare): (Int64, Int64) = (20_000_000, 50)
+
+    private func handle(_ message: WorkerMessage) {
+        switch message {
+        case .giveUp: break
+        case .begin(let plan):
+            let dataflow = dataflow(plan.dataflow)
+            work(dataflow) { dataflow.begin(plan) }
+        case .exchange(let sender, let id, let step, let message, let bytes):
+            // After a failure, messages for a closed dataflow may still arrive.
+            guard let dataflow = dataflows.first(where: { $0.id == id }) else {
+                fabric.processed(bytes, from: sender, to: index)
+                return
+            }
+            work(dataflow) { dataflow.receive(message, step: step, bytes: bytes, from: sender) }
+        case .fetched(let id, let partition, let result):
+            dataflows.first { $0.id == id }?.receive(result, of: partition)
+        }
+    }
+
+    private func dataflow(_ id: DataflowID) -> WorkerDataflow {
+        guard let dataflow = dataflows.first(where: { $0.id == id }) else {
+            preconditionFailure("no lane \(id.rawValue)")
+        }
+        return dataflow
+    }
+
+    // MARK: Control, between steps
+
+    func openDataflow(_ id: DataflowID) {
+        if isClosed { return }
+        precondition(!dataflows.contains { $0.id == id }, "lane \(id.rawValue) is open")
+        let dataflow = WorkerDataflow(
+            id: id, index: index, fabric: fabric, service: service,
+            owners: dataflows.first?.owners ?? fabric.placement.owners, activity: activity)
+        if id == .main { dataflow.former = former }
+        dataflow.cold.disk = memory?.disk
+        dataflow.worker.pause = { [unowned self, timeSlice] in
+            if timeSlice.isOver(after: id > .main ? TimeSlice.length / 8 : TimeSlice.length) {
+                self.assumeIsolated { $0.interrupt(id) }
+            }
+        }
+        dataflows.append(dataflow)
+        dataflows.sort { $0.id < $1.id }
+    }
+
+    func closeDataflow(_ id: DataflowID) {
+        // Its work may still be running further down on this thread's stack.
+        if let dataflow = dataflows.first(where: { $0.id == id }) {
+            dataflow.worker.end()
+            dataflow.dropEarly()
+            dataflows.first?.release(dataflow.imports)
+        }
+        dataflows.removeAll { $0.id == id }
+        memory?.forget(ViewMemory.Slot(worker: index, dataflow: id))
+    }
+
+    /// Begins no more work. Returns whether the main dataflow has come to rest, or need not.
+    func halt() -> Bool {
+        isClosed = true
+        return !isMainWorking || dataflows.first?.undos.isEmpty != false
+    }
+
+    /// Names the snapshot that has begun last.
+    func nameSnapshot(_ name: String) {
+        if let undo = dataflows.first?.undos.last, undo.name == nil { undo.name = name }
+    }
+
+    /// Ends all work for good, and releases the state or leaves it to the next generation. The shards can still answer.
+    func close() {
+        isClosed = true
+        for dataflow in dataflows {
+            dataflow.copyFeed.take()?.endSending()
+            if dataflow.move.unwritten != nil, !dataflow.isRunning {
+                former?.leave(PreviousWorkers.Paused(dataflow: dataflow))
+            } else if dataflow.id == .main, !isMainWorking {
+                spare = dataflow.leave()
+            } else {
+                dataflow.worker.end()
+            }
+        }
+        (dataflows, departed) = ([], [:])
+        paused = nil
+        snapshots.cut()
+    }
+
+    /// Installs operators and feeds. Returns the new shards.
+    func install(_ setup: DataflowSetup, into id: DataflowID) throws(GraphError) -> ShardSet {
+        if isClosed { return ShardSet() }
+        let dataflow = dataflow(id)
+        precondition(!dataflow.isRunning, "installing into lane \(id.rawValue) within a step")
+        var inherited: [RelationID: ViewShard] = [:]
+        for (sink, former) in setup.inherited ?? [:] {
+            inherited[sink] = departed.removeValue(forKey: former)?.shard
+            if inherited[sink] == nil { throw GraphError("no lane has left changes for sink \(sink.label)") }
+        }
+        // What is left of the same sinks comes from builds that were given up.
+        let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.id } else { nil } })
+        departed = departed.filter { !names.contains($0.value.sink) }
+        dataflow.copies = setup.copies
+        dataflow.worker.looksUpCountedRows = setup.looksUpCountedRows
+        dataflow.copyFeed?.needsReview = true
+        let rowOutputs = DataflowOutputs(
+            worker: index, executor: executor, copies: setup.copies?.views ?? [], inherited: inherited)
+        if id == .main, let left: WorkerDataflow = former?.takePaused()?.dataflow, setup.kind == .takeover {
+            paused = left
+            rowOutputs.paused = left.shards
+        }
+        if setup.replay?.hasCheckpoints == true { dataflow.placeStandIns(of: setup, asIn: self.dataflow(.main)) }
+        let install: () throws(GraphError) -> Void = { () throws(GraphError) in
+            try dataflow.worker.install(setup.nodes, spread: setup.spread ?? [], rowOutputs: rowOutputs)
+        }
+        switch setup.kind {
+        case .handover(let handover): try dataflow.handOver(handover, to: rowOutputs, install)
+        case .leaseChange(let leaseChange): try dataflow.lend(leaseChange, rowOutputs, install)
+        case .live, .takeover, .replay: try install()
+        }
+        if setup.imports != nil { try dataflow.importState(self.dataflow(.main), for: setup) }
+        if let cut: VNodeSlice = setup.cut { dataflow.worker.keep(only: cut) }
+        // Other dataflows also have copies of the main dataflow's tables.
+        let own: Set<RelationID> = Set(setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id))
+        // A sink that departs takes the rows of these copies back.
+        for node in setup.nodes where id == .main || own.contains(node.owner) || setup.copies?.departure != nil {
+            if let rows: TableRows = dataflow.worker.rows(ofUpsert: node.id) { rowOutputs.keep(rows, of: node.owner) }
+        }
+        for source in setup.sources {
+            // New feeds may have records to read that earlier epochs have covered.
+            dataflow.worker.wake(source.tables.map(\.node))
+            let dead = source.tables.map { $0.keepsDeadLetters ? rowOutputs.deadLetters(of: $0.schema.id) : nil }
+            if source.topic.origin.isStored {
+                dataflow.storedTables[source.name, default: []] += zip(source.tables, dead).map {
+                    SourceTable(schema: $0.schema, node: $0.node, start: 0, dead: $1)
+                }
+            }
+            for partition in 0..<source.partitionCount where dataflow.owns(partition) {
+                let key = TopicPartition(source.name, partition)
+                let tables = zip(source.tables, dead).map { dataflow.sourceTable($0, in: key, dead: $1) }
+                let feed = makeFeed(source, partition: partition, tables: tables, dataflow: id)
+                (feed as? StoredFeed)?.suspects = (setup.suspects ?? []).filter { $0.partition == key }.map(\.offsets)
+                if let existing = dataflow.feeds[key] {
+                    existing.adopt(Set(tables.map(\.schema.id)), from: feed)
+                } else {
+                    dataflow.feeds[key] = feed
+                }
+            }
+        }
+        let (shards, sinks) = rowOutputs.take()
+        if let partialBackfill: PartialBackfill = setup.partialBackfill {
+            let tables: [TableSchema] = setup.sources.flatMap(\.tables).map(\.schema)
+            try dataflow.narrow(to: partialBackfill, beside: self.dataflow(.main), new: shards, tables: tables)
+        }
+        if let copies = setup.copies, let departure = copies.departure {
+            if departure.remembersRows {
+                shards.sinks[departure.sink]?.assumeIsolated {
+                    $0.rememberRows(areNew: departure.onlyTakesBack != true)
+                }
+            }
+            memory?.admit([copies.account])
+        } else {
+            memory?.admit(Set(shards.views.keys).union(setup.copies.map { [$0.account] } ?? []))
+        }
+        dataflow.add(shards)
+        dataflow.succeed(with: setup.sources.flatMap(\.tables))
+        dataflow.sinks.merge(sinks) { $1 }
+        dataflow.routeErrors()
+        return shards
+    }
+
+    private func makeFeed(
+        _ source: DataflowSetup.Source, partition: Int, tables: [SourceTable], dataflow: DataflowID
+    ) -> any SourceFeed {
+        let key = TopicPartition(source.name, partition)
+        let start = tables.map(\.start).min() ?? 0
+        if let topic = source.topic.origin.computed {
+            return ComputedFeed(partition: key, start: start, topic: topic, tables: tables)
+        }
+        return StoredFeed(
+            dataflow: dataflow, partition: key, start: start, tables: tables, mailbox: fabric.mailbox(of: index),
+            service: service, outside: source.topic.origin.outside)
+    }
+
+    /// Before the first step of a dataflow, once everything is installed: takes back what former workers kept. Epochs go on
+    /// meanwhile, if it is not the main dataflow.
+    func restore(_ source: SnapshotSource, from fetched: SnapshotStore.Fetched, coldBytes: Int)
+        async throws(SnapshotError)
+    {
+        // The main dataflow cannot go on while it is further down on this thread's stack.
+        while isMainWorking { await Task.yield() }
+        let id: DataflowID = source.only?.dataflow ?? source.dataflow ?? .main
+        guard !isClosed, let dataflow: WorkerDataflow = dataflows.first(where: { $0.id == id }) else { return }
+        // In memory, state takes several times as much as in its files.
+        dataflow.cold.keepsFiles = dataflow.cold.disk != nil && coldBytes > (memory?.hotBytesMax ?? 0) / 8
+        restoring.insert(id)
+        defer { restoring.remove(id) }
+        do throws(SnapshotError) {
+            try dataflow.restore(source, from: fetched) {
+                self.isEnding.load(ordering: .relaxed)
+            }
+        } catch {
+            // That says nothing about the snapshot.
+            guard isEnding.load(ordering: .relaxed) else { throw error }
+            isClosed = true
+        }
+    }
+
+    /// The same for a source that ``SnapshotSource/isInMemory``.
+    func takeOver(_ source: SnapshotSource) throws(StateError) {
+        guard !isClosed else { return }
+        guard paused != nil || !dataflow(.main).owners.contains(Int32(index)) else {
+            throw StateError("worker \(index) has not kept its state")
+        }
+        restoring.insert(.main)
+        defer { restoring.remove(.main) }
+        try dataflow(.main).takeOver(paused.take(), source)
+    }
+
+    /// Removes the operators, shards and sinks of relations, and stops reading for removed tables.
+    func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from id: DataflowID) {
+        guard let dataflow = dataflows.first(where: { $0.id == id }) else { return }
+        precondition(!dataflow.isRunning, "removing from lane \(id.rawValue) within a step")
+        // The message that gives them up may still wait. Later, it would hit whatever has their ids by then.
+        takeMail(isWithinStep: true)
+        dataflow.remove(names, nodes: nodes)
+        departed = departed.filter { !names.contains($0.value.sink) }
+        dataflow.stopReading(for: names)
+    }
+
+    /// Moves operators with their state, shards and sinks from another dataflow to the main dataflow, and closes the other
+    /// dataflow. Both dataflows must have reached the same frontier. The feeds of `tables` continue in the main dataflow. Other
+    /// feeds end.
+    func adopt(_ nodes: Set<OperatorID>, tables: Set<RelationID>, from id: DataflowID) {
+        if isClosed { return }
+        let main = dataflow(.main)
+        let other = dataflow(id)
+        precondition(!main.isRunning && !other.isRunning, "adopting within a step")
+        // The main dataflow's snapshots do not have what this one's checkpoints have.
+        for table in other.stateTables { table.forgetSnapshots() }
+        main.worker.adopt(nodes, from: other.worker)
+        main.add(other.shards)
+        main.succeed(with: other.borrowingTables)
+        main.sinks.merge(other.sinks) { $1 }
+        main.routeErrors()
+        main.storedTables.merge(other.storedTables) { own, new in own + new.filter { tables.contains($0.schema.id) } }
+        for (partition, feed) in other.feeds {
+            if let existing = main.feeds[partition] {
+                existing.adopt(tables, from: feed)
+            } else {
+                feed.move(to: .main)
+                main.feeds[partition] = feed
+            }
+        }
+        closeDataflow(id)
+    }
+
+    /// Joins a slice with the rest. It was built in another dataflow, or by new versions in the main dataflow.
+    func mergeSlice(_ partialBackfill: PartialBackfill, from id: DataflowID) throws(GraphError) -> StepReport {
+        var report: StepReport = StepReport(worker: index, sources: [], bytesRead: [:])
+        guard !isClosed else { return report }
+        precondition(!dataflow(.main).isRunning && !dataflow(id).isRunning, "splicing within a step")
+        dataflow(.main).copyFeed?.dropAll()
+        report.spliced = try dataflow(.main).mergeSlice(partialBackfill, from: dataflow(id))
+        return report
+    }
+
+    /// How long one dataflow may work before others have a time slice.
+    private final class TimeSlice: Sendable {
+        /// In nanoseconds. While a view is being built, a query or a new row waits no longer than this.
+        static let length: Int64 = 4_000_000
+        private let began = Atomic<Int64>(0)
+
+        func isOver(after length: Int64) -> Bool {
+            MonotonicClock.nanoseconds - began.load(ordering: .relaxed) >= length
+        }
+
+        func begin() { began.store(MonotonicClock.nanoseconds, ordering: .relaxed) }
+    }
+
+    /// Sends a chunk of the rows that the node's copy lacks. From the first call on, steps send their changes. Returns false if
+    /// no chunk is due.
+    func copyMore(to outbox: CopyOutbox, room: Int) -> Bool {
+        guard !isClosed, let main: WorkerDataflow = readable.first, main.id == .main,
+            let epoch: Epoch = main.finishedEpoch
+        else {
+            return false
+        }
+        if main.copyFeed == nil { main.copyFeed = CopyFeed(outbox, worker: index) }
+        return main.copyFeed?.sendMore(of: main.shards, asOf: epoch, room: room) == true
+    }
+
+    // MARK: Status
+
+    package func sinkTotals() -> [RelationID: SinkTotals] {
+        guard let dataflow = dataflows.first(where: { $0.id == .main }) else { return [:] }
+        return dataflow.sinks.mapValues { SinkTotals(rows: $0.rowCount, checksum: $0.checksum) }
+    }
+
+    package func statistics(of id: DataflowID = .main) -> [OperatorStatistics] {
+        readable.first { $0.id == id }?.worker.statistics() ?? []
+    }
+
+    func sample() -> WorkerSample {
+        var sample: WorkerSample = WorkerSample(operators: statistics())
+        sample.aside = readable.filter { $0.id != .main }.flatMap { $0.worker.statistics() }
+        guard let set: ShardSet = dataflows.first(where: { $0.id == .main })?.shards else { return sample }
+        sample.views = set.views.mapValues { $0.assumeIsolated { $0.size } }
+        sample.tables = set.tables.mapValues { $0.assumeIsolated { $0.size } }
+        let any: ViewShard? = (set.views.first ?? set.deadLetters.first ?? set.sinks.first)?.value
+        sample.backlogs = any?.assumeIsolated { $0.backlogs(of: set) } ?? [:]
+        return sample
+    }
+
+    /// nil while a step runs. Ask again after its end.
+    func load() -> VNodeLoad? {
+        guard let main: WorkerDataflow = readable.first, main.id == .main else { return VNodeLoad() }
+        if !main.isRunning, main.move.load == nil { main.measureLoad() }
+        main.move.wantsLoad = main.move.load == nil
+        return main.move.load.take()
+    }
+
+    /// The memory and the disk that each view takes while it is being built. It has no rows yet.
+    func sizesOfBuilds() -> [RelationID: ViewShard.Size] {
+        var sizes: [RelationID: ViewShard.Size] = [:]
+        for dataflow in readable where dataflow.isBesideMain && dataflow.copies == nil {
+            let onDisk: [RelationID: Int] = dataflow.diskBytesByView
+            for (id, bytes) in dataflow.bytesByView {
+                sizes[id, default: ViewShard.Size()].bytes += bytes
+                sizes[id]?.diskBytes = onDisk[id]
+            }
+        }
+        return sizes
+    }
+
+    /// What all dataflows keep.
+    var viewBytes: Int { readable.reduce(0) { $0 + $1.bytes } }
+}

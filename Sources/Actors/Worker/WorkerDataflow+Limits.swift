@@ -1,0 +1,81 @@
+internal import Dataflow
+
+/// The limits of a dataflow's views, as its last step has them.
+struct DataflowLimits {
+    /// The bytes that single views may keep on a node.
+    var memory: [RelationID: Int] = [:]
+    var shares: [RoleShare] = []
+    /// Of a backfill: the roles whose CPU time it takes, and until when it rests for them.
+    var payers: [RoleShare] = []
+    var restsUntil: Int64 = 0
+    /// The thread's CPU time when the work began that is not charged yet. nil while none is under way, or nobody pays.
+    var workBegan: Int64?
+    /// So many bytes for other workers have not drained when it waited for them in this step.
+    var stuckBytes: Int = 0
+
+    mutating func beginWork() { workBegan = payers.isEmpty ? nil : ThreadClock.nanoseconds }
+
+    /// Charges the payers for the work since ``beginWork()``. Returns whether there was any.
+    @discardableResult
+    mutating func chargeWork() -> Bool {
+        guard let began: Int64 = workBegan.take() else { return false }
+        restsUntil = payers.charge(ThreadClock.nanoseconds - began)
+        return true
+    }
+
+    var countsBytes: Bool { !memory.isEmpty || shares.contains { $0.memory != nil || $0.disk != nil } }
+
+    /// The percent of CPU time that a view has, or the least that any has.
+    func cpu(of view: RelationID? = nil) -> Int64 {
+        Int64(shares.filter { view.map($0.views.contains) ?? true }.compactMap(\.cpu).min() ?? 100)
+    }
+
+    /// As if each view had only its share of the CPU.
+    func stretched(_ times: [RelationID: Int64]) -> [RelationID: Int64] {
+        Dictionary(uniqueKeysWithValues: times.map { ($0, $1 * 100 / cpu(of: $0)) })
+    }
+}
+
+extension WorkerDataflow {
+    /// Nanoseconds. Views beyond their share slow their role's queries and backfills down, but never stop them.
+    private static let restForViewsMax: Int64 = 100_000_000
+
+    func takeLimits(of plan: StepPlan) {
+        limits = DataflowLimits(memory: plan.memoryLimits ?? [:], shares: plan.shares ?? [])
+        guard isBesideMain, !limits.shares.isEmpty else { return }
+        let own: Set<RelationID> = Set(shards.views.keys).union(shards.sinks.keys)
+        limits.payers = limits.shares.filter { $0.cpu != nil && !$0.views.isDisjoint(with: own) }
+        limits.beginWork()
+    }
+
+    /// At the end of a step of the main dataflow, which never rests.
+    func chargeViews() {
+        guard id == .main, limits.cpu() < 100 else { return }
+        let times: [RelationID: Int64] = worker.timeByRelation
+        for share in limits.shares {
+            _ = [share].charge(share.views.reduce(0) { $0 + times[$1, default: 0] }, restMax: Self.restForViewsMax)
+        }
+    }
+
+    /// Dead letters may lie on disk, but each new one is looked up among them. Once that table exceeds the machine's
+    /// memory, the worker would do nothing but wait for pages.
+    func limitDeadLetters(workers: Int) {
+        let most: Int = ProcessMemory.machineBytes / 192
+        for (view, shard) in shards.errors where isRunning && shards.views[view] != nil {
+            guard shard.assumeIsolated({ $0.distinctSize.rows }) > most / workers else { continue }
+            suspend(
+                [view],
+                "more of its rows have failed than a node can keep, which is \(most / workers) for each worker; run its query to see why"
+            )
+        }
+    }
+
+    /// Gives up the view that fills the overflow file, before that is full.
+    func limitOverflow() {
+        let most: Int = ProcessMemory.overflowBytesMax / 2
+        guard ProcessMemory.overflowBytes > most, isRunning else { return }
+        let sizes: [RelationID: Int] = worker.overflowByRelation.filter { shards.views[$0.key] != nil || copies != nil }
+        guard let (view, bytes) = sizes.max(by: { $0.value < $1.value }), bytes > most else { return }
+        suspend([view], "one step needed \(bytes >> 20) MB beyond a node's --memory")
+    }
+}

@@ -1,0 +1,124 @@
+internal import Dataflow
+internal import Log
+
+/// Builds a slice of some views, and joins it with the rest: see ``PartialBackfill``.
+extension WorkerDataflow {
+    /// Rows that a view must lose and get, and the nodes behind it that get them too.
+    struct Correction {
+        let view: RelationID
+        let node: OperatorID
+        let rows: [Delta]
+        let followers: Set<OperatorID>
+    }
+
+    /// Before the first step. `new` are the dataflow's own shards.
+    func narrow(to partialBackfill: PartialBackfill, beside main: WorkerDataflow, new: ShardSet, tables: [TableSchema])
+        throws(GraphError)
+    {
+        try worker.narrow(partialBackfill.prefilters)
+        let successor: TableSchema? =
+            partialBackfill.times.isEmpty ? nil : tables.first { new.deadLetters[$0.id] != nil }
+        for (partition, feed) in feeds {
+            try (feed as? StoredFeed)?.narrow(
+                to: partialBackfill, beside: main.feeds[partition] as? StoredFeed, successor: successor?.id)
+        }
+        // A new version that reads only some records takes the open dead letters from the old one.
+        guard let successor, let last: Amendment = successor.amendments?.last,
+            let own: ViewShard = new.deadLetters[successor.id],
+            let former: ViewShard = partialBackfill.times.keys.first.flatMap({ main.shards.deadLetters[$0] })
+        else { return }
+        amended = successor.id
+        for rows in former.assumeIsolated({ $0.newestRows() }) { own.assumeIsolated { $0.adopt(rows) } }
+        let closed: OffsetSet = OffsetSet(joining: [successor.void, last.admitted])
+        own.assumeIsolated { $0.dismiss(closed, remembers: false) }
+    }
+
+    /// Of the main dataflow, between two steps. If it has built the slice itself, that was for new versions, which take the
+    /// rest from the old ones. Otherwise its own slice is replaced.
+    func mergeSlice(_ partialBackfill: PartialBackfill, from builder: WorkerDataflow) throws(GraphError)
+        -> PartialBackfillReport
+    {
+        // Neither can follow what happens now.
+        undos = []
+        while snapshot?.state.advance() == true {}
+        var report: PartialBackfillReport = PartialBackfillReport()
+        for (own, rest) in partialBackfill.rests.sorted(by: { $0.key < $1.key }) {
+            let slices: [RowSlice] = partialBackfill.prefilters[own] ?? []
+            guard let new = builder.worker.view(at: own), let old = worker.view(at: rest) else {
+                report += try worker.join(own, of: builder.worker, slices, with: rest, as: own)
+                continue
+            }
+            guard let built: ViewShard = builder.shards.views[new.id], let former: ViewShard = shards.views[old.id]
+            else {
+                throw GraphError("\"\(old.id.label)\" has no rows")
+            }
+            let prefilter: SlicePrefilter = try SlicePrefilter(slices.first ?? RowSlice())
+            let rows: [Delta] = Self.difference(built, former, prefilter, old.types, &report)
+            let sliced: Int = built.assumeIsolated { $0.size.rows }
+            if builder === self {
+                complete(built, from: former, prefilter, rows)
+                worker.retire(rest)
+                // What the former version still holds beside the new one.
+                report.entriesBuilt += max(sliced, former.assumeIsolated { $0.size.rows })
+            } else {
+                report.entriesBuilt += sliced
+                corrections.append(
+                    Correction(view: old.id, node: rest, rows: rows, followers: partialBackfill.followers[rest] ?? []))
+                worker.wake(Array(partialBackfill.followers[rest] ?? []))
+            }
+            report.entries += (builder === self ? built : former).assumeIsolated { $0.size.rows }
+        }
+        worker.widen(partialBackfill.prefilters.keys)
+        if cold.disk?.isUsed == true { noteSpill() }
+        for case let feed as StoredFeed in builder.feeds.values {
+            feed.count({ builder !== self || $0 == feed.amendedTable }, in: &report)
+        }
+        return report
+    }
+
+    private static func difference(
+        _ built: ViewShard, _ former: ViewShard, _ prefilter: SlicePrefilter, _ types: [DataType],
+        _ report: inout PartialBackfillReport
+    ) -> [Delta] {
+        // SAFETY: the dataflow and its shards share one thread.
+        nonisolated(unsafe) let prefilter: SlicePrefilter = prefilter
+        let before: [Delta] = former.assumeIsolated { $0.newestRows { prefilter.rows(of: $0).negated() } }
+        let rows: [Delta] = Consolidation.consolidate(before + built.assumeIsolated { $0.newestRows() }, types: types)
+        let totals = BlackholeOutput()
+        rows.forEach(totals.consume)
+        report.checksum? &+= totals.checksum
+        for delta in rows {
+            for weight in (0..<delta.count).lazy.map(delta.weight) {
+                if weight < 0 { report.rowsRemoved -= weight } else { report.rowsAdded += weight }
+            }
+        }
+        return rows
+    }
+
+    /// A new version gets the old one's table, and the errors that it has not met itself.
+    private func complete(
+        _ built: ViewShard, from former: ViewShard, _ prefilter: SlicePrefilter, _ difference: [Delta]
+    ) {
+        // SAFETY: the dataflow and its shards share one thread.
+        nonisolated(unsafe) let prefilter: SlicePrefilter = prefilter
+        built.assumeIsolated { $0.succeed(former, prefilter, difference: difference) }
+        if let epoch: Epoch = finishedEpoch { built.assumeIsolated { $0.begin(after: epoch - 1) } }
+        guard let own: ViewShard = shards.errors[built.id], let others: ViewShard = shards.errors[former.id] else {
+            return
+        }
+        let both: [Delta] =
+            others.assumeIsolated { $0.newestRows() } + own.assumeIsolated { $0.newestRows { $0.negated() } }
+        for rows in Consolidation.consolidate(both, types: TableSchema.rowErrorColumns.map(\.type)) {
+            own.assumeIsolated { $0.adopt(rows.kept { rows.weight(at: $0) > 0 }) }
+        }
+    }
+
+    /// When a step begins: makes the changes that the last partial backfill has found.
+    func correct() {
+        guard !corrections.isEmpty else { return }
+        for correction in exchange(&corrections, with: []) {
+            for rows in correction.rows { shards.views[correction.view]?.assumeIsolated { $0.apply(rows) } }
+            worker.seed(correction.rows, output: correction.node, into: worker.withExchanges(correction.followers))
+        }
+    }
+}

@@ -1,0 +1,75 @@
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// New versions of tables that keep the verdicts of their former versions: see ``Succession``.
+extension WorkerDataflow {
+    /// Before a step: these tables have begun or ceased to serve.
+    func catchUp(withBorders borders: [RelationID: [[Int: Int64]]]) {
+        for (topic, tables) in storedTables {
+            for (index, table) in tables.enumerated() {
+                guard let own: [[Int: Int64]] = borders[table.schema.id] else { continue }
+                storedTables[topic]?[index].schema.catchUp(withBorders: own)
+            }
+        }
+        for case let feed as StoredFeed in feeds.values {
+            for input in feed.inputs {
+                if let own: [[Int: Int64]] = borders[input.table.schema.id] { input.catchUp(withBorders: own) }
+            }
+        }
+    }
+
+    /// How a table that is being installed reads a partition. With a predecessor, it goes on where that one is now.
+    func sourceTable(_ table: DataflowSetup.Table, in partition: TopicPartition, dead: ViewShard?) -> SourceTable {
+        var start: Int64 = table.start[partition.partition] ?? 0
+        var known: SourceReport? = table.known?[partition.partition]
+        if let feed = feeds[partition] as? StoredFeed,
+            let index: Int = feed.inputs.firstIndex(where: { $0.table.schema.id == table.predecessor })
+        {
+            let former: TableInput = feed.inputs[index]
+            var report: SourceReport = feed.reports[index]
+            report.origins = former.decoder.origins
+            report.map = former.map
+            report.unknownFields = table.schema.unknown(among: former.unknownFields)
+            known = report
+            start = max(former.start, feed.position)
+        }
+        return SourceTable(
+            schema: table.schema, node: table.node, start: start, dead: dead, known: known,
+            loadedFrom: table.loadedAt?.dropFirst(partition.partition).first)
+    }
+
+    /// Gives the tables that have just come the dead letters of their predecessors, and those with a key their rows. A dataflow beside
+    /// the main one leaves that to its adoption.
+    func succeed(with tables: [DataflowSetup.Table]) {
+        guard id == .main else { return borrowingTables = tables.filter { $0.lease != nil } }
+        for table in tables {
+            guard let former: ViewShard = table.predecessor.flatMap({ shards.deadLetters[$0] }),
+                let own: ViewShard = shards.deadLetters[table.schema.id]
+            else { continue }
+            let letters: [Delta] =
+                own.assumeIsolated { $0.newestRows { $0.negated() } } + former.assumeIsolated { $0.newestRows() }
+            for rows in letters { own.assumeIsolated { $0.adopt(rows) } }
+            // If the lender has gone meanwhile, the driver ends the lease before anybody reads the borrower.
+            guard let lease: StateLease = table.lease, let columns: ColumnOrigins = lease.rows?.columns,
+                let node: OperatorID = lease.equivalents.keys.first, let lender: ViewShard = shards.tables[lease.lender]
+            else { continue }
+            shards.tables[table.schema.id]?.assumeIsolated { $0.borrow(from: lender, as: columns) }
+            worker.beginBorrowing(at: node, as: columns)
+        }
+    }
+
+    /// Between two steps: a table takes the rows that it has borrowed. It does nothing for the lease of a view.
+    func takeRows(for table: RelationID, by lease: StateLease) throws(GraphError) {
+        guard let rows: TableLease = lease.rows else { return }
+        guard let (node, equivalent) = lease.equivalents.first, let epoch: Epoch = finishedEpoch,
+            let own: ViewShard = shards.tables[table], let lender: ViewShard = shards.tables[lease.lender],
+            let borrowed: BorrowedRows = own.assumeIsolated({ $0.borrowed })
+        else { throw GraphError("\"\(lease.lender.label)\" has no rows to lend") }
+        let left: BorrowedRows = try worker.moveRows(
+            borrowed, from: equivalent, to: node, after: epoch.rawValue, hasOwnValues: rows.hasOwnValues)
+        own.assumeIsolated { $0.takeRows(of: lender, leaving: left) }
+        // The rows of earlier epochs have only the constants.
+        if rows.hasOwnValues { own.assumeIsolated { $0.begin(after: epoch - 1) } }
+    }
+}

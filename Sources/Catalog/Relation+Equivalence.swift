@@ -1,0 +1,28 @@
+extension Relation {
+    /// Whether it is a view or a sink that begins with all the state of its former version, and with that version's rows.
+    package var inheritsAllState: Bool {
+        schema == nil && node.map { inheritance?.operators[$0.rawValue] != nil } == true
+    }
+
+    /// Whether it is a view whose operators could take over those of its former version without a copy.
+    package var canBorrow: Bool {
+        guard inheritsAllState, kind != .sink, let successor: Inheritance = inheritance else { return false }
+        return successor.conversions == nil && successor.limits == nil
+    }
+
+    /// Whether it is a view of which only some operators begin with the state of former ones. The others are built from these.
+    package var inheritsSomeState: Bool { schema == nil && inheritance != nil && !inheritsAllState }
+}
+
+extension CatalogState {
+    /// The operators that take the state of former ones, and all that feed them. The catalog must have them.
+    package func nodes(upToSuccessorsOf successor: Inheritance) -> [GraphNode] {
+        nodes(upTo: Set(successor.operators.keys.map { OperatorID($0) }))
+    }
+
+    /// The other operators of a deployment that the catalog has.
+    package func nodes(of deployment: Deployment, builtAfter successor: Inheritance) -> [GraphNode] {
+        let first: Set<OperatorID> = Set(nodes(upToSuccessorsOf: successor).map(\.id))
+        return deployment.graph.nodes.filter { !first.contains($0.id) }
+    }
+}

@@ -1,0 +1,103 @@
+internal import Glibc
+internal import Synchronization
+
+/// Names a call, so that its repetition on another connection is recognised.
+package struct CallTicket: Sendable, Equatable {
+    package var number: Int64
+    package var isRepetition: Bool
+
+    /// It begins at the time in nanoseconds, so that a node's numbers still grow after a restart.
+    private static let last = Atomic<Int64>(Int64(time(nil)) * 1_000_000_000 + Int64.random(in: 0..<1_000_000_000))
+
+    package init(number: Int64, isRepetition: Bool) {
+        self.number = number
+        self.isRepetition = isRepetition
+    }
+
+    static func next() -> CallTicket {
+        CallTicket(number: last.add(1, ordering: .relaxed).newValue, isRepetition: false)
+    }
+
+    /// The number, with a minus for a repetition.
+    var header: String { String(isRepetition ? -number : number) }
+
+    init?(header: String) {
+        guard let number = Int64(header), number != .min else { return nil }
+        self.init(number: abs(number), isRepetition: number < 0)
+    }
+}
+
+/// The calls with a ticket that are running on this node, and the last ones that have ended.
+final class CallCache: Sendable {
+    private struct Key: Hashable {
+        var caller: NodeName
+        var number: Int64
+    }
+
+    private struct Ended {
+        var key: Key
+        var bytes: Int
+        /// In nanoseconds of the monotonic clock.
+        var time: Int64
+    }
+
+    /// The highest numbers among a caller's calls that are no longer kept.
+    private struct Forgotten {
+        var any: Int64 = 0
+        /// Of those that a repetition began. Their first try may still be on its way.
+        var overtaken: Int64 = 0
+    }
+
+    private struct State {
+        var calls: [Key: (call: IncomingCall, overtook: Bool)] = [:]
+        /// The oldest first.
+        var ended: ArraySlice<Ended> = []
+        var bytes: Int = 0
+        var forgotten: [NodeName: Forgotten] = [:]
+    }
+
+    private let limits: TransportLimits
+    private let state = Mutex(State())
+
+    init(_ limits: TransportLimits) { self.limits = limits }
+
+    /// The call that answers this ticket: the one that came before, or else `new`.
+    ///
+    /// - Throws: `unavailable` if it may have run and its answer is no longer kept.
+    func call(for ticket: CallTicket, of caller: NodeName, _ new: IncomingCall) throws(CallError) -> IncomingCall {
+        let key = Key(caller: caller, number: ticket.number)
+        let found: IncomingCall? = state.withLock { state in
+            if let known = state.calls[key] { return known.call }
+            let forgotten: Forgotten = state.forgotten[caller] ?? Forgotten()
+            guard ticket.number > (ticket.isRepetition ? forgotten.any : forgotten.overtaken) else { return nil }
+            state.calls[key] = (new, ticket.isRepetition)
+            return new
+        }
+        guard let found else {
+            throw CallError(.unavailable, "the call may have run, and its answer is no longer kept")
+        }
+        return found
+    }
+
+    /// The call has ended with an answer of so many bytes. Older answers make room for it.
+    func ended(_ ticket: CallTicket, of caller: NodeName, bytes: Int) {
+        let now: Int64 = HTTP2Handler.now
+        state.withLock { state in
+            while let first: Ended = state.ended.first,
+                state.ended.count >= limits.keptAnswersMax || state.bytes + bytes > limits.keptAnswerBytesMax
+                    || now - first.time > limits.keptAnswerTime.nanoseconds
+            {
+                state.ended.removeFirst()
+                state.bytes -= first.bytes
+                var forgotten: Forgotten = state.forgotten[first.key.caller] ?? Forgotten()
+                forgotten.any = max(forgotten.any, first.key.number)
+                if state.calls.removeValue(forKey: first.key)?.overtook == true {
+                    forgotten.overtaken = max(forgotten.overtaken, first.key.number)
+                }
+                state.forgotten[first.key.caller] = forgotten
+            }
+            state.ended.append(Ended(key: Key(caller: caller, number: ticket.number), bytes: bytes, time: now))
+            state.bytes += bytes
+        }
+    }
+}

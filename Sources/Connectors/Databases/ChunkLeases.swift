@@ -1,0 +1,153 @@
+internal import Actors
+internal import Dataflow
+internal import Synchronization
+
+/// A chunk of a first copy that another node reads and appends (decision 42).
+final class ChunkLease: Sendable {
+    /// What the helper is to read.
+    struct Order: Sendable, Codable {
+        let ticket: UInt64
+        let server: String
+        let schema: TableSchema
+        let binding: TableBinding
+        let conditions: [String]
+    }
+
+    /// It is appended together with the rows. A helper offers itself with the ticket 0.
+    struct Answer: Sendable, Codable {
+        var ticket: UInt64 = 0
+        var rowCount: Int = 0
+        /// The stream has all that the helper has seen when it gets here.
+        var offset: UInt64 = 0
+        var failure: String?
+        /// See ``RefusedKeys/hashes``.
+        var refused: Set<UInt64>?
+    }
+
+    enum Stage: Sendable {
+        case cutting
+        case cut(Order)
+        case ordered(ticket: UInt64, at: ContinuousClock.Instant)
+        case answered(Answer)
+        /// The changes that its rows may have overwritten were appended again, or it was never ordered.
+        case settled
+        case abandoned
+    }
+
+    let topic: String
+    let server: String
+    private let state: Mutex<Stage> = Mutex(.cutting)
+
+    init(topic: String, server: String) { (self.topic, self.server) = (topic, server) }
+
+    var stage: Stage { state.withLock { $0 } }
+
+    /// Nothing follows its last two stages.
+    func advance(to next: Stage) {
+        state.withLock { stage in
+            switch stage {
+            case .settled, .abandoned: break
+            default: stage = next
+            }
+        }
+    }
+
+    /// The names of the positions: that help is wanted, and before a helper's name, its order and its answer.
+    static let (wanted, orderPrefix, answerPrefix): (String, String, String) = ("help", "order/", "answer/")
+}
+
+/// The stream's side of all leases.
+final class ChunkLeases {
+    private let task: SourceTask
+    /// By helper.
+    private var leases: [String: ChunkLease] = [:]
+    private var offers: Set<String> = []
+    private var failed: Set<String> = []
+    private var isAsking: Bool = false
+    private var due: ContinuousClock.Instant = .now
+
+    /// A helper that takes longer for a chunk gets no more.
+    private static let timeout: Duration = .seconds(20)
+    static let pollInterval: Duration = .milliseconds(10)
+
+    init(_ task: SourceTask) { self.task = task }
+
+    /// nil if no helper is free, or if the others have their share of so many readers.
+    func lend(_ table: CapturedTable, readers: Int) -> ChunkLease? {
+        guard leases.count < readers - 1, let server: String = table.state?.server,
+            let helper: String = offers.subtracting(failed).subtracting(leases.keys).randomElement()
+        else { return nil }
+        leases[helper] = ChunkLease(topic: table.fed.schema.topic, server: server)
+        return leases[helper]
+    }
+
+    /// Shuts out the helpers of an earlier task. Afterwards no chunk of theirs can reach the log.
+    func recallAll() async throws(ConnectorError) {
+        try await recall(Self.helpers(ChunkLease.orderPrefix, in: await task.positions()))
+        try await forget()
+    }
+
+    /// Call it before a batch is submitted, and before a copy begins.
+    func recallAbandoned(of tables: CapturedTables) async throws(ConnectorError) {
+        while let (helper, lease) = leases.first(where: { if case .abandoned = $0.value.stage { true } else { false } })
+        {
+            try await recall([helper])
+            leases[helper] = nil
+            tables.all.first { $0.fed.schema.topic == lease.topic }?.repairAfterLeases()
+        }
+    }
+
+    /// Adds new orders to a batch, and takes the answers.
+    func exchange(_ batch: inout TaskBatch, _ tables: CapturedTables) async throws(ConnectorError) {
+        let wants: Bool = !leases.isEmpty || tables.all.contains(where: \.wantsHelp)
+        if wants, !isAsking { batch.set(ChunkLease.wanted, to: []) }
+        if !wants, isAsking { try await forget() }
+        isAsking = wants
+        guard wants else { return }
+        var positions: [String: [UInt8]] = [:]
+        if .now >= due {
+            positions = try await task.positions()
+            offers = Set(Self.helpers(ChunkLease.answerPrefix, in: positions))
+            due = .now + Self.pollInterval * (offers.isEmpty ? 20 : 1)
+        }
+        for (helper, lease) in leases {
+            switch lease.stage {
+            case .cut(let order):
+                batch.set(ChunkLease.orderPrefix + helper, to: try StoredJSON.bytes(order))
+                lease.advance(to: .ordered(ticket: order.ticket, at: .now))
+            case .ordered(let ticket, let time) where !positions.isEmpty:
+                var answer: ChunkLease.Answer =
+                    try StoredJSON.value(positions[ChunkLease.answerPrefix + helper]) ?? .init()
+                guard answer.ticket == ticket || .now > time + Self.timeout else { continue }
+                if answer.ticket != ticket { answer.failure = "no answer in \(Self.timeout)" }
+                if let failure: String = answer.failure {
+                    failed.insert(helper)
+                    task.note("a node no longer helps with copies: \(failure)")
+                }
+                lease.advance(to: .answered(answer))
+            case .settled: leases[helper] = nil
+            default: break
+            }
+        }
+    }
+
+    /// An empty order stays, so that the next task fences its helper if this one ends before it has.
+    private func recall(_ helpers: [String]) async throws(ConnectorError) {
+        var batch: TaskBatch = TaskBatch()
+        for helper in helpers { batch.set(ChunkLease.orderPrefix + helper, to: []) }
+        try await task.append(batch)
+        for helper in helpers { try await task.fence(helper: helper) }
+    }
+
+    private func forget() async throws(ConnectorError) {
+        (offers, failed) = ([], [])
+        try await task.flush()
+        try await task.removePositions {
+            $0 == ChunkLease.wanted || $0.hasPrefix(ChunkLease.orderPrefix) || $0.hasPrefix(ChunkLease.answerPrefix)
+        }
+    }
+
+    private static func helpers(_ prefix: String, in positions: [String: [UInt8]]) -> [String] {
+        positions.keys.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
+    }
+}

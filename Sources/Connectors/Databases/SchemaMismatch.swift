@@ -1,0 +1,43 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Reading
+
+/// A row of a new copy that our columns refuse, where they differ from the database's. Such a copy must remove no rows,
+/// because other columns may take them. This is a stored format.
+struct SchemaMismatch: Sendable, Equatable, Codable {
+    /// The message of its dead letter.
+    let message: String
+    /// Our columns at that time. Other ones may take the row.
+    let columns: [String]
+
+    static func signature(of schema: TableSchema) -> [String] {
+        schema.columns.map { "\($0.name) \($0.typeName) \($0.isNullable)" }
+    }
+
+    /// Rows that are too large do not count, because no type would take them.
+    static func first(in rows: RowEncoder, for schema: TableSchema) -> SchemaMismatch? {
+        first(among: rows.records(from: (0, 0)), hasKey: rows.hasKey, for: schema)
+    }
+
+    static func first(among records: RecordSet, hasKey: Bool, for schema: TableSchema) -> SchemaMismatch? {
+        // Numbered rows get their keys later.
+        let decoder: SourceDecoder =
+            hasKey
+            ? SourceDecoder(timeless: schema)
+            : SourceDecoder(ofJSON: schema.columns.filter { $0.name != TableSchema.numberColumn })
+        guard let dead: Delta = decoder.decode(records)?.dead else { return nil }
+        for row in 0..<dead.count {
+            let reason: String = TextFormat.string(dead.columns[4].datum(at: row))
+            let message: String = TextFormat.string(dead.columns[5].datum(at: row))
+            if reason == "too_large" || message.hasSuffix(RowEncoder.sizeAdvice) { continue }
+            return SchemaMismatch(message: String(message.prefix(500)), columns: signature(of: schema))
+        }
+        return nil
+    }
+
+    func text(for schema: TableSchema) -> String {
+        "rows of \(schema.remoteName) do not fit the source (\(message)), so it keeps its old rows, which may be out of date. "
+            + "Alter the source's column to fit, or run ALTER SOURCE \(schema.currentName) RESET to keep only the rows that fit"
+    }
+}

@@ -1,0 +1,267 @@
+internal import Cluster
+internal import Dataflow
+
+/// A ``CompactedState`` as several records of the control log, so that none grows with the catalog. This is a stored format.
+///
+/// First comes a small ``Marker``, which the fold judges like a whole state. If it counts, its maker appends the chunks, and
+/// other records may come between them. Together the chunks are lines of JSON: the state without its relations, nodes
+/// and topics, and then these in parts. Only a node that starts reads them. It goes on with the record behind the mark.
+package enum StateChunks {
+    package static let chunkKind: String = "piece"
+    /// The most bytes of the state in one chunk. Kafka's usual limit for a record is twice as much.
+    package static let bytesMax: Int = 512 << 10
+    /// The most relations, nodes or topics in one line.
+    private static let partMax: Int = 256
+
+    package struct Marker: Hashable, Sendable, Codable {
+        /// Of the state before it.
+        package var version: Int64
+        package var hash: UInt64
+    }
+
+    /// As a record, it is ``start``, a line with the header, and the bytes.
+    package struct Chunk: Hashable, Sendable {
+        struct Header: Hashable, Sendable, Codable {
+            /// The offset of the mark.
+            var mark: Int64
+            /// From 0.
+            var number: Int
+            var count: Int
+        }
+
+        fileprivate static let start: [UInt8] = Array("\(StateChunks.chunkKind) ".utf8)
+
+        let header: Header
+        let bytes: ArraySlice<UInt8>
+
+        var isLast: Bool { header.number == header.count - 1 }
+
+        /// nil if the record is no chunk.
+        init?(record: [UInt8]) {
+            guard record.starts(with: Self.start), let end: Int = record.firstIndex(of: StateChunks.newline) else {
+                return nil
+            }
+            do throws(CoordinationError) {
+                header = try ControlCodec.decodeValue(Array(record[Self.start.count..<end]))
+            } catch {
+                return nil
+            }
+            bytes = record[(end + 1)...]
+        }
+    }
+
+    /// Like other control records, so that an earlier build says that it is of a later release.
+    private struct MarkerRecord: Codable {
+        var version: Int = WireVersions.stateChunks
+        var kind: String = "mark"
+        var body: Marker
+    }
+
+    /// Keys are sorted, so this ends every mark.
+    private static let markEnd: [UInt8] = Array(#""kind":"mark","version":\#(WireVersions.stateChunks)}"#.utf8)
+
+    private struct Part: Codable {
+        var relations: [Relation]?
+        var nodes: [GraphNode]?
+        var topics: [CompactedState.Topic]?
+    }
+
+    private static let newline: UInt8 = UInt8(ascii: "\n")
+
+    // MARK: Writing
+
+    /// The lines of a state. Each is read back, because the records that it stands for will be deleted.
+    @concurrent package static func text(of state: ControlState) async throws(CoordinationError) -> [UInt8] {
+        let (head, parts): (CompactedState, [Part]) = split(state.folded)
+        var text: [UInt8] = try line(head)
+        for part in parts {
+            guard !Task.isCancelled else { throw CoordinationError(.stopped, "the node is stopping") }
+            await Task.yield()
+            text += try line(part)
+        }
+        return text
+    }
+
+    /// The mark and the chunks with which a new log begins at this offset.
+    package static func records(of folded: CompactedState, at offset: Int64) throws(CoordinationError) -> [[UInt8]] {
+        let (head, parts): (CompactedState, [Part]) = split(folded)
+        var text: [UInt8] = try line(head)
+        for part in parts { text += try line(part) }
+        let mark: [UInt8] = try record(of: Marker(version: folded.version, hash: folded.hash))
+        return try [mark] + records(of: text, mark: offset)
+    }
+
+    private static func split(_ folded: CompactedState) -> (head: CompactedState, parts: [Part]) {
+        var head: CompactedState = folded
+        head.catalog = folded.catalog.bare
+        head.nodes = []
+        head.topics = []
+        // As its mark will have it.
+        head.wire = max(folded.wire ?? 1, WireVersions.stateChunks)
+        var parts: [Part] = cut(folded.catalog.ordered, partMax).map { Part(relations: Array($0)) }
+        parts += cut(folded.nodes, partMax).map { Part(nodes: Array($0)) }
+        parts += cut(folded.topics, partMax).map { Part(topics: Array($0)) }
+        return (head, parts)
+    }
+
+    private static func cut<Item>(_ items: [Item], _ most: Int) -> [ArraySlice<Item>] {
+        stride(from: 0, to: items.count, by: most).map { items[$0...].prefix(most) }
+    }
+
+    private static func line<Value: Codable>(_ value: Value) throws(CoordinationError) -> [UInt8] {
+        let bytes: [UInt8] = try ControlCodec.encodeValue(value)
+        let _: Value = try read(bytes)
+        return bytes + [newline]
+    }
+
+    package static func record(of mark: Marker) throws(CoordinationError) -> [UInt8] {
+        try ControlCodec.encodeValue(MarkerRecord(body: mark))
+    }
+
+    /// The records that follow the mark at this offset.
+    package static func records(of text: [UInt8], mark: Int64) throws(CoordinationError) -> [[UInt8]] {
+        let slices: [ArraySlice<UInt8>] = cut(text, bytesMax)
+        var records: [[UInt8]] = []
+        for (number, slice) in slices.enumerated() {
+            var record: [UInt8] = Chunk.start
+            record += try ControlCodec.encodeValue(Chunk.Header(mark: mark, number: number, count: slices.count))
+            record.append(newline)
+            record += slice
+            records.append(record)
+        }
+        return records
+    }
+
+    // MARK: Reading
+
+    /// nil if the record is neither a mark nor a chunk.
+    static func entry(_ record: [UInt8]) -> ControlEntry? {
+        if let chunk: Chunk = Chunk(record: record) { return .chunk(chunk) }
+        guard record.suffix(markEnd.count) == markEnd[...] else { return nil }
+        do throws(CoordinationError) {
+            let mark: MarkerRecord = try read(record)
+            return .mark(mark.body)
+        } catch {
+            return nil
+        }
+    }
+
+    /// - Throws: if this build does not understand the line in full.
+    private static func read<Value: Codable>(_ bytes: [UInt8]) throws(CoordinationError) -> Value {
+        let value: Value = try ControlCodec.decodeValue(bytes)
+        let again: [UInt8] = try ControlCodec.encodeValue(value)
+        guard again == bytes || JSONKeys(bytes).isCovered(by: JSONKeys(again)) else {
+            throw CoordinationError(.log, "a folded state has fields that this build does not know")
+        }
+        return value
+    }
+
+    /// A state that was put together, and the offset and append time of its mark.
+    package struct Found: Sendable {
+        package let state: CompactedState
+        package let offset: Int64
+        package let time: Int64
+    }
+
+    /// Finds the newest state that has all its chunks. It decodes no other record.
+    package struct Search: Sendable {
+        private struct Text: Sendable {
+            let offset: Int64
+            let time: Int64
+            var bytes: [UInt8] = []
+            var count: Int = 0
+        }
+
+        private var open: [Int64: Text] = [:]
+        private var whole: Text?
+
+        package init() {}
+
+        /// The offset of the mark of that state.
+        package var offset: Int64? { whole?.offset }
+
+        package mutating func add(_ record: [UInt8], offset: Int64, time: Int64) {
+            let entry: ControlEntry? = StateChunks.entry(record)
+            if case .mark? = entry { open[offset] = Text(offset: offset, time: time) }
+            guard case .chunk(let chunk)? = entry else { return }
+            let mark: Int64 = chunk.header.mark
+            guard open[mark]?.count == chunk.header.number else { return }
+            open[mark]?.bytes += chunk.bytes
+            open[mark]?.count += 1
+            guard chunk.isLast else { return }
+            whole = open[mark]
+            open = open.filter { $0.key > mark }
+        }
+
+        /// nil if there is none, or if a later release has written what this build cannot read.
+        package func found() -> Found? {
+            guard let whole else { return nil }
+            let lines: [ArraySlice<UInt8>] = whole.bytes.split(separator: StateChunks.newline)
+            do throws(CoordinationError) {
+                var state: CompactedState = try StateChunks.read(Array(lines.first ?? []))
+                guard state.wire ?? 1 <= WireVersions.current.highest else { return nil }
+                for line in lines.dropFirst() {
+                    let part: Part = try StateChunks.read(Array(line))
+                    state.catalog.restore(relations: part.relations ?? [])
+                    state.nodes += part.nodes ?? []
+                    state.topics += part.topics ?? []
+                }
+                return Found(state: state, offset: whole.offset, time: whole.time)
+            } catch {
+                return nil
+            }
+        }
+    }
+
+    // MARK: When the next one is due
+
+    /// What a fold knows of states in chunks. It decides nothing about other records.
+    package struct Tally: Sendable {
+        package struct State: Sendable {
+            /// Of its mark.
+            package let offset: Int64
+            package let time: Int64
+            let relations: Int
+            /// The bytes of all records before it, without chunks.
+            fileprivate let before: Int
+            fileprivate var bytes: Int = 0
+        }
+
+        /// The newest one that has all its chunks. Records before it are no longer needed.
+        package private(set) var whole: State?
+        private var open: State?
+        private var bytes: Int = 0
+
+        mutating func begin(at offset: Int64, time: Int64, relations: Int) {
+            open = State(offset: offset, time: time, relations: relations, before: bytes)
+        }
+
+        mutating func count(_ entry: ControlEntry, size: Int) {
+            guard case .chunk(let chunk) = entry, chunk.header.mark == open?.offset else {
+                bytes += size
+                return
+            }
+            open?.bytes += size
+            if chunk.isLast { whole = open.take() }
+        }
+
+        /// How many bytes the log has from the newest state on, beyond one and a half times what a new state may take.
+        func excess(relations: Int) -> Int {
+            guard let whole else { return bytes }
+            let next: Int = relations < whole.relations ? whole.bytes * relations / whole.relations : whole.bytes
+            return whole.bytes + bytes - whole.before - next * 3 / 2
+        }
+    }
+}
+
+extension ControlState {
+    /// Whether a compacted state in chunks would spare the log so many bytes, and all members can read one.
+    package func isFoldDue(after bytes: Int) -> Bool {
+        isComplete && chunks.excess(relations: catalog.relations.count) >= bytes
+            && member(below: WireVersions.schemaChanges) == nil
+    }
+}
+
+extension StateChunks.Marker {
+    package init(_ state: ControlState) { self.init(version: state.version, hash: state.hash) }
+}

@@ -1,0 +1,99 @@
+internal import Actors
+package import Dataflow
+package import Log
+package import Synchronization
+
+/// An earlier point that a client names.
+package enum AsOf: Hashable, Sendable {
+    case epoch(Epoch)
+    /// Microseconds since 1970. It covers the records that were appended up to then.
+    case time(Int64)
+}
+
+extension AsOf {
+    /// Reads an epoch, a time, or `-5 minutes` or `5 minutes ago`.
+    package init?(_ text: String) {
+        if let number: Int64 = Int64(text) {
+            guard number > 0 else { return nil }
+            self = .epoch(Epoch(number))
+        } else if text.hasPrefix("-") || text.hasSuffix(" ago") {
+            let length: Substring = text.hasPrefix("-") ? text.dropFirst() : text.dropLast(4)
+            guard let age: Int64 = OptionType.microseconds(String(length)) else { return nil }
+            self = .time(max(WallClock.microseconds - age, 0))
+        } else {
+            do throws(RowError) {
+                guard case .timestamptz(let time) = try TextFormat.parse(text, as: .timestamptz), time < 1 << 60 else {
+                    return nil
+                }
+                self = .time(max(time, 0))
+            } catch { return nil }
+        }
+    }
+
+    package static let forms: String = "It is an epoch, a time such as '2026-01-31 12:00:00+00', or '-5 minutes'."
+
+    /// What SHOW answers.
+    package var text: String {
+        switch self {
+        case .epoch(let epoch): epoch.description
+        case .time(let time): TextFormat.string(.timestamptz(time))
+        }
+    }
+}
+
+/// Where a read takes its rows from, if not from the newest epoch.
+package enum ReadPoint: Sendable {
+    case past(AsOf)
+    case pinned(PinnedEpoch)
+}
+
+/// A prefix of the log. By the law, it determines the rows of all relations.
+package struct LogPosition: Hashable, Sendable {
+    /// `.min` for a prefix that was found by its time.
+    package var epoch: Epoch
+    package var frontier: Frontier
+    /// The last tick below the frontier, in microseconds since 1970. nil if there is none.
+    package var clock: Int64?
+
+    package init(epoch: Epoch, frontier: Frontier, clock: Int64? = nil) {
+        self.epoch = epoch
+        self.frontier = frontier
+        self.clock = clock
+    }
+
+    /// Whether the rows are the same, if both log positions are parts for the same relations.
+    package func hasInput(of other: LogPosition) -> Bool { frontier == other.frontier && clock == other.clock }
+}
+
+/// An epoch that stays readable while somebody has this.
+package final class PinnedEpoch: Sendable {
+    /// Outlives the pin, and tells the node that it has gone.
+    package final class Lease: Sendable {
+        package let isOver: Atomic<Bool> = Atomic(false)
+    }
+
+    package let logPosition: LogPosition
+    /// What `now()` is in queries.
+    package let time: Int64
+    package let lease = Lease()
+
+    /// The expectations that held views then.
+    package let holds: [ViewHold]
+    /// The relations that lacked the rows of their transaction then.
+    package let incomplete: [RelationID]
+
+    /// Whether a read may compute the rows from a snapshot and the log, once the shards have forgotten the epoch.
+    package let allowsReplay: Bool
+
+    package init(
+        _ logPosition: LogPosition, time: Int64, holds: [ViewHold] = [], incomplete: [RelationID] = [],
+        allowsReplay: Bool = true
+    ) {
+        self.allowsReplay = allowsReplay
+        (self.logPosition, self.time, self.holds, self.incomplete) = (logPosition, time, holds, incomplete)
+    }
+
+    deinit { lease.isOver.store(true, ordering: .relaxed) }
+
+    package var frontier: Frontier { logPosition.frontier }
+}

@@ -1,0 +1,109 @@
+internal import Actors
+internal import Dataflow
+internal import Lake
+internal import Log
+internal import Reading
+
+/// Writes records of one partition to the archive. They come from the log or from the archive itself, so the same work
+/// adds new records, merges files, follows a new version of the table, erases, and takes over the files of another log.
+struct SegmentArchiver: Sendable {
+    private let log: ArchivedLog
+    private let reader: ArchiveReader
+    private let head: ArchivedTopic.Head
+    let partition: TopicPartition
+    /// The control log has let go of the records below it.
+    let trimmed: Int64
+    /// nil if no table reads the topic.
+    private let table: TableSchema?
+    /// Where its records have once begun, and where they begin now.
+    private let first, start: Int64
+    /// Records below it show no rows, because the table was truncated.
+    private let swept: Int64
+    /// What came of the records below `start`.
+    private let origins: Origins
+    /// Besides those that the table names.
+    var erased: OffsetSet = OffsetSet()
+
+    init(
+        _ partition: TopicPartition, _ head: ArchivedTopic.Head, _ state: ControlState, _ log: ArchivedLog,
+        _ reader: ArchiveReader
+    ) {
+        let (topic, own) = (state.topics[partition.topic], state.archivingTable(of: partition.topic))
+        (self.log, self.reader, self.head, self.partition, table) = (log, reader, head, partition, own?.schema)
+        // Each new version begins behind the deleted records, which changes no row.
+        let begin: Int64 = own?.first[partition.partition] ?? 0
+        trimmed = topic?.trimmed[partition.partition] ?? 0
+        first = begin > trimmed ? begin : 0
+        swept = log.index.state.all[head.folder]?.segments[partition.partition]?.compactMap(\.swept).max() ?? 0
+        start = own.flatMap { topic?.start(of: $0)[partition.partition] } ?? 0
+        origins = own.flatMap { topic?.known(of: $0)?[partition.partition]?.times } ?? Origins()
+    }
+
+    var segments: [ArchiveSegment] { log.index.state.all[head.folder]?.segments[partition.partition] ?? [] }
+
+    /// nil without a table.
+    private var editions: ((Range<Int64>) -> UInt64)? {
+        guard let own = table?.editions(in: partition.partition, start: first) else { return nil }
+        return { [fields = StableJSON.hash(head.fields)] in own($0) ^ fields ^ UInt64($0.clamped(to: 0..<swept).count) }
+    }
+
+    /// The first segment that is another log's, or that does not have the table's present rows.
+    var outdated: ArchiveSegment? {
+        let edition: ((Range<Int64>) -> UInt64)? = editions
+        return segments.first { $0.home != reader.place.home || edition?($0.offsets) ?? $0.edition != $0.edition }
+    }
+
+    /// Writes files, and returns what makes them count. Unless it takes `all` offsets, it ends after the first file.
+    func write(_ offsets: Range<Int64>, all: Bool) async throws -> ArchiveIndex.Change {
+        var (made, before): ([ArchiveSegment], ArchiveSegment?) = (
+            [], segments.last { $0.offsets.upperBound == offsets.lowerBound }
+        )
+        let blanked: OffsetSet = OffsetSet(joining: [
+            erased, OffsetSet(head.erased ?? [:]), table?.erased ?? OffsetSet(),
+        ])
+        var next: Int64 = offsets.lowerBound
+        repeat {
+            // This also shows that `--archive` still names the place that has the earlier files.
+            var known: Origins = origins
+            if let before, next > start { known = try await reader.file(before, in: head.folder).summary.origins }
+            let writer = try SegmentWriter(
+                table, fields: head.fields, partition: partition.partition, from: next, start: max(start, swept),
+                origins: known)
+            while writer.end < offsets.upperBound, !writer.isFull {
+                try Task.checkCancellation()
+                let batches: [RecordBatch] = try await log.read(partition, from: writer.end, bytesMax: 2 << 20)
+                guard batches.last?.end ?? 0 > writer.end else {
+                    throw LogError(.busy, "\(partition) has no record at offset \(writer.end) yet")
+                }
+                for batch in batches {
+                    try writer.add(
+                        batch.erasing(blanked, in: partition.partition, readBy: table), below: offsets.upperBound)
+                }
+            }
+            var (segment, bytes): (ArchiveSegment, [UInt8]) = try writer.finish()
+            (segment.home, segment.edition) = (reader.place.home, editions?(segment.offsets) ?? 0)
+            try await reader.place.files.write(bytes, as: segment.path(in: head.folder), isNew: false)
+            made.append(segment)
+            (before, next) = (segment, writer.end)
+        } while all && next < offsets.upperBound
+        return .put(folder: head.folder, stretches: made)
+    }
+}
+
+extension ArchivedTopic.Head {
+    /// With the columns of a table. Those that have kept their name and type keep their numbers.
+    func following(_ table: TableSchema) -> ArchivedTopic.Head {
+        var new: ArchivedTopic.Head = self
+        new.fields = table.archivedColumns.map { column in
+            if let same: LakeField = fields.first(where: {
+                $0.name == column.name && $0 == LakeField(column, id: $0.id)
+            }) {
+                return same
+            }
+            let field: LakeField = LakeField(column, id: new.lastID + 1)
+            new.lastID = max(field.id, field.elementID)
+            return field
+        }
+        return new
+    }
+}

@@ -1,0 +1,67 @@
+internal import Actors
+internal import Dataflow
+internal import Log
+internal import Logging
+
+/// Keeps the control log short: a compacted state in chunks takes the place of all records before it.
+@NodeActor struct ControlLogCompaction: Job {
+    let control: ControlLog
+    /// The compacted state that has been given its time, and the one before which nothing is left.
+    var awaited: Int64?
+    var trimmed: Int64?
+
+    @NodeActor mutating func step() async throws -> Wake {
+        let context: NodeContext = control.context
+        if let whole: StateChunks.Tally.State = control.state.chunks.whole, whole.offset != trimmed {
+            // Other nodes may not have read up to the mark yet.
+            if context.cluster != nil, exchange(&awaited, with: whole.offset) != whole.offset {
+                return .after(
+                    context.configuration.foldGrace - .microseconds(max(0, WallClock.microseconds - whole.time)))
+            }
+            await control.trim(below: whole.offset)
+            trimmed = whole.offset
+        }
+        guard control.state.isFoldDue(after: context.configuration.foldBytes) else {
+            return .on(.catalog, after: .milliseconds(100))
+        }
+        try await control.appendState()
+        return .now
+    }
+}
+
+extension ControlLog {
+    /// Other changes go on meanwhile.
+    fileprivate func appendState() async throws(CoordinationError) {
+        let taken: ControlState = state
+        let mark: Int64 = try await decide(bytes: try StateChunks.record(of: StateChunks.Marker(taken)))
+        for record in try StateChunks.records(of: try await StateChunks.text(of: taken), mark: mark) {
+            _ = try await append(record, to: SystemTopic.control)
+        }
+        try await readOn()
+    }
+
+    /// The state in chunks whose mark is at this offset, or else the newest one.
+    func findState(at mark: Int64? = nil) async throws(CoordinationError) -> StateChunks.Found? {
+        var search: StateChunks.Search = StateChunks.Search()
+        var next: Int64 = try await beginning()
+        while true {
+            guard let batches: [RecordBatch] = try await records(from: next) else {
+                // It was trimmed meanwhile.
+                return mark == nil ? try await findState() : nil
+            }
+            for batch in batches {
+                for (index, record) in batch.records.records.enumerated() {
+                    search.add(record.value ?? [], offset: batch.firstOffset + Int64(index), time: batch.appendTime)
+                    if mark != nil, search.offset == mark { return await Self.decode(search) }
+                }
+            }
+            guard let end: Int64 = batches.last?.end, end > next else { break }
+            next = end
+        }
+        return mark == nil ? await Self.decode(search) : nil
+    }
+
+    @concurrent private nonisolated static func decode(_ search: StateChunks.Search) async -> StateChunks.Found? {
+        search.found()
+    }
+}

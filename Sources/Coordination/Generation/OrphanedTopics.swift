@@ -1,0 +1,77 @@
+internal import Actors
+internal import Cluster
+internal import Dataflow
+internal import Log
+internal import Logging
+
+/// Deletes the topics that Dataprism kept for sinks and virtual topics which were dropped, and the writers that are gone.
+@NodeActor struct OrphanedTopics: Job {
+    let context: NodeContext
+    let control: ControlLog
+    let generation: CurrentGeneration
+    /// That of the catalog at the last deletion.
+    var version: Int64?
+
+    private static let prefixes: [String] = [SinkLog.topicPrefix, ExternalTopics.memoPrefix]
+
+    @NodeActor mutating func step() async throws -> Wake {
+        let state: ControlState = control.state
+        guard state.catalogVersion != version else { return .on(.catalog, after: .seconds(1)) }
+        // The driver lets go of a sink a moment after the control log has.
+        if Set(generation.progress.sinks.sinks.map(\.id)).isSubset(of: state.sinks.map(\.id)) {
+            do { try await delete() } catch { throw CoordinationError(error) }
+            version = state.catalogVersion
+        }
+        return .after(.seconds(1))
+    }
+
+    private func delete() async throws(LogError) {
+        let found: [String] = try await context.log.topics().map(\.name).filter { name in
+            Self.prefixes.contains { name.hasPrefix($0) }
+        }
+        let writers: [String] = try await context.stored?.writers() ?? []
+        guard !needed.isSuperset(of: found) || !gone(among: writers).isEmpty else { return }
+        // A topic is made after its relation. So a control log that is read later knows all that are still needed.
+        try await context.log.confirmEnd(of: SystemTopic.control)
+        do throws(CoordinationError) {
+            try await control.readOn()
+        } catch {
+            throw LogError(.busy, error.message)
+        }
+        let needed: Set<String> = needed
+        for name in found where !needed.contains(name) {
+            try await context.log.release(writers: name, except: needed)
+            try await context.log.deleteTopic(name)
+        }
+        try await context.stored?.forget(writers: gone(among: writers))
+    }
+
+    /// The writers of dropped sinks and of former nodes.
+    private func gone(among writers: [String]) -> [String] {
+        let needed: Set<String> = needed
+        let living: Set<Substring> = Set(control.state.cluster.registrations.map { Substring($0.directory) })
+        // A node of an earlier build opens its writers before it joins, and cannot go on once they are forgotten.
+        let forgetsNodes: Bool = context.cluster != nil && control.state.wire >= WireVersions.unreadTopics
+        let ofNodes: [String] = forgetsNodes ? ["ingest.", "control."].map { SystemTopic.prefix + $0 } : []
+        return writers.filter { id in
+            if let prefix: String = ofNodes.first(where: id.hasPrefix) {
+                return !living.contains(id.dropFirst(prefix.count))
+            }
+            return id.hasPrefix(SinkLog.topicPrefix) && !needed.contains(id)
+        }
+    }
+
+    private var needed: Set<String> {
+        let state: ControlState = control.state
+        var names = Set(state.orderedTopics.map { ExternalTopics.memoTopic(of: $0, in: context.log) })
+        // A rollback may bring these back.
+        let stopped: [SinkDefinition] = state.catalog.releases.kept.flatMap(\.stoppedSinks).compactMap { sink in
+            state.catalog.with(stopped: sink).flatMap { SinkDefinition(sink.relation, $0) }
+        }
+        for sink in state.sinks + generation.progress.sinks.sinks + stopped {
+            let topics = SinkLog.topics(of: sink, in: context.log)
+            names.formUnion([topics.batches, topics.deadLetters])
+        }
+        return names
+    }
+}

@@ -1,0 +1,66 @@
+internal import Actors
+internal import Cluster
+package import Dataflow
+internal import Log
+
+/// The topics that the driver reads no further on behalf of the current task. See ``InputHolds``.
+struct HeldInput: Sendable {
+    @TaskLocal static var current: HeldInput?
+
+    let holder: UInt64
+    let topics: [String]
+    /// Where epochs stand still in those topics.
+    let limit: Frontier
+}
+
+extension NodeRuntime {
+    /// Whether a table may get records while the pushes and statements of all nodes wait.
+    package func hasOtherWriters(_ table: TableSchema) -> Bool {
+        control.state.topics[table.topic].map(changes.hasOtherWriters) == true
+    }
+
+    /// Runs `body` while no epoch reads further in the topics of these tables.
+    ///
+    /// Within `body`, ``end(of:)`` gives the limit of the hold. A change of the catalog ends the hold when it takes effect, and
+    /// is a conflict if the hold has ended before.
+    package nonisolated func holdingInput<Failure: Error>(
+        of tables: [TableSchema], _ body: () async throws(Failure) -> Void
+    ) async throws(CoordinationError) -> Result<Void, Failure> {
+        let held: HeldInput? = try await beginHold(of: tables.map(\.topic))
+        let renewal: Task<Void, Never>? = held.map { held in Task { await renew(held.holder) } }
+        let result: Result<Void, Failure> = await HeldInput.$current.withValue(held) {
+            do throws(Failure) { return .success(try await body()) } catch { return .failure(error) }
+        }
+        renewal?.cancel()
+        // A task of its own, because this one may have been cancelled. If the driver does not answer, the lease ends the hold.
+        if let held { _ = await Task { try await ask(.end, of: held.holder) }.result }
+        return result
+    }
+
+    /// nil if no epochs run, or if a member is too old to hold its input.
+    private func beginHold(of topics: [String]) async throws(CoordinationError) -> HeldInput? {
+        guard !topics.isEmpty, membership.pause == nil, control.state.member(below: WireVersions.safeDefaults) == nil
+        else {
+            return nil
+        }
+        let holder: UInt64 = .random(in: .min ... .max)
+        try await changes.ask(.holdInput(InputHoldRequest(.begin, holder: holder, topics: topics)))
+        // The driver has answered with an epoch that stands at the limit.
+        let names: [String] = topics.compactMap { control.state.topics[$0]?.frontierName }
+        return HeldInput(
+            holder: holder, topics: topics, limit: (served.serving?.frontier ?? Frontier()).part(of: names))
+    }
+
+    /// Goes on until its task is cancelled. A renewal that fails is followed by the next one.
+    private func renew(_ holder: UInt64) async {
+        while true {
+            await AsyncSignal().wait(atMost: InputHolds.lease / 5)
+            if Task.isCancelled { return }
+            do { try await ask(.renew, of: holder) } catch { continue }
+        }
+    }
+
+    private func ask(_ step: InputHoldRequest.Step, of holder: UInt64) async throws(CoordinationError) {
+        try await changes.ask(.holdInput(InputHoldRequest(step, holder: holder)))
+    }
+}

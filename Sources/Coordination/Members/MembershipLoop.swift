@@ -1,0 +1,33 @@
+internal import Actors
+internal import Cluster
+internal import Log
+
+/// Keeps a node in its cluster: appends what the membership has decided, and reads the log back.
+@NodeActor struct MembershipLoop {
+    let control: ControlLog
+    let membership: NodeMembership
+    let served: Served
+    let move: MovePreparation
+
+    /// The log is read at least this often. This renews the node's lease, and shows when the coordinator is silent.
+    private static let readInterval: Duration = .milliseconds(1_000)
+
+    /// Runs until the node has left or the task is cancelled.
+    func run() async {
+        defer { move.cancel() }
+        do throws(CoordinationError) {
+            while !Task.isCancelled, !membership.hasLeft {
+                for write in membership.takeWrites() {
+                    if case .record(.assign(let assign)) = write, !move.allows(assign.assignment) { continue }
+                    try await membership.write(write)
+                }
+                let began = try await membership.read()
+                membership.feed(.read(began: began, committed: served.serving?.epoch ?? 0))
+                if !membership.hasWrites { await control.signal.wait(atMost: Self.readInterval) }
+            }
+            membership.close(nil)
+        } catch {
+            membership.close(error)
+        }
+    }
+}

@@ -1,0 +1,171 @@
+/// Which worker takes a row of a snapshot back, so that it lies where what comes later will look for it.
+package enum StatePlacement: Sendable, Equatable {
+    /// The owner of the vnode of these columns, as an exchange by them says; no columns: the owner of the empty key.
+    case columns([Int])
+    /// The owner of the vnode that the row has in this column.
+    case vnode(column: Int)
+    /// Any one: nothing takes it back.
+    case anywhere
+    /// All of them: each worker had the same rows.
+    case everywhere
+    /// The one with the same vnodes as before, if there is one: nothing says which of them the row is of.
+    case unmovable
+    /// None: what is told of it stays right if it begins anew.
+    case nowhere
+}
+
+/// Where the rows of a graph's nodes lie, and whether any of them is ever taken back: what the planner knew when it
+/// placed the exchanges.
+struct RowDistribution {
+    /// What is known of a node's output.
+    struct Output: Equatable {
+        /// Lists of columns, the vnode of each of which says where a row is.
+        var lists: [[Int]] = []
+        /// Every worker has all rows.
+        var isEverywhere = false
+        /// No weight is ever negative.
+        var isAppendOnly = false
+    }
+
+    private var outputs: [OperatorID: Output] = [:]
+    /// For nodes that stand in for those of another graph.
+    var given: [OperatorID: Output] = [:]
+    private(set) var types: [OperatorID: [DataType]] = [:]
+
+    subscript(id: OperatorID) -> Output { outputs[id] ?? Output() }
+
+    /// Adds a node whose inputs have been added.
+    mutating func add(_ node: GraphNode) {
+        let width = node.inputs.first.flatMap { types[$0]?.count } ?? 0
+        outputs[node.id] = given[node.id] ?? output(node.kind, node.inputs.map { self[$0] }, leftWidth: width)
+        types[node.id] = node.types
+    }
+
+    /// Removes a node that no other one reads.
+    mutating func remove(_ id: OperatorID) { (outputs[id], types[id]) = (nil, nil) }
+
+    /// Adds a node as if it left its input's rows where they are.
+    mutating func pass(_ node: GraphNode) { (outputs[node.id], types[node.id]) = (self[node.inputs[0]], node.types) }
+
+    private func output(_ kind: OperatorKind, _ inputs: [Output], leftWidth: Int) -> Output {
+        var output = inputs.first ?? Output(isAppendOnly: true)
+        switch kind {
+        case .source, .scan, .values, .filter, .expand, .view, .sink, .watermark, .records, .index: return output
+        case .project(let expressions):
+            var places: [Int: Int] = [:]
+            for (place, expression) in expressions.enumerated() {
+                if case .column(let column, _) = expression, places[column] == nil { places[column] = place }
+            }
+            output.lists = Self.moved(output.lists) { places[$0] }
+        case .recursion: return Output(lists: [[]])
+        case .lookup(let lookup): return Self.joined(lookup.join.kind, inputs[0], inputs[1], leftWidth: leftWidth)
+        case .unionAll, .paths:
+            for input in inputs.dropFirst() {
+                output.lists.removeAll { !input.lists.contains($0) }
+                output.isAppendOnly = output.isAppendOnly && input.isAppendOnly
+            }
+        case .join(let join): return Self.joined(join.kind, inputs[0], inputs[1], leftWidth: leftWidth)
+        case .aggregate(let aggregate):
+            output.lists = Self.moved(output.lists) { aggregate.groupBy.firstIndex(of: $0) }
+            output.isAppendOnly = output.isAppendOnly && aggregate.calls.isEmpty
+        case .upsert, .topN, .session, .over: output.isAppendOnly = false
+        case .temporal(let temporal):
+            if temporal.bounds.contains(where: { $0.kind == .before || $0.kind == .until }) {
+                output.isAppendOnly = false
+            }
+        case .process(let process):
+            output.lists = output.lists.filter { $0.allSatisfy(process.partitionBy.contains) }
+            output.isAppendOnly = true
+        case .versions: output.isAppendOnly = true
+        case .asOf(let join): output.isAppendOnly = output.isAppendOnly && join.waits
+        case .gate(let gate): output.isAppendOnly = gate.kind == .closes || gate.kind == .waits && output.isAppendOnly
+        case .exchange(let key, _): (output.lists, output.isEverywhere) = ([key], false)
+        case .broadcast: (output.lists, output.isEverywhere) = ([], true)
+        case .repeated(let count):
+            output.lists = Self.moved(output.lists) { $0 == count ? nil : $0 < count ? $0 : $0 - 1 }
+        }
+        return output
+    }
+
+    private static func joined(
+        _ kind: OperatorKind.Join.Kind, _ left: Output, _ right: Output, leftWidth: Int
+    ) -> Output {
+        var output = Output(isAppendOnly: left.isAppendOnly && right.isAppendOnly && (kind == .inner || kind == .semi))
+        // Columns of a side that may be missing do not say where a row is.
+        if kind != .full { output.lists = left.lists }
+        if kind == .inner { output.lists += right.lists.map { $0.map { $0 + leftWidth } } }
+        if kind == .full, left.lists.contains([]), right.lists.contains([]) { output.lists = [[]] }
+        return output
+    }
+
+    private static func moved(_ lists: [[Int]], _ place: (Int) -> Int?) -> [[Int]] {
+        lists.compactMap { list in
+            let moved = list.compactMap(place)
+            return moved.count == list.count ? moved : nil
+        }
+    }
+
+    /// The place of rows that were made of an output's: `column` says where a column went.
+    func place(of id: OperatorID, column: (Int) -> Int? = { $0 }) -> StatePlacement {
+        let output = self[id]
+        if output.isEverywhere { return .everywhere }
+        if let list = Self.moved(output.lists, column).first { return .columns(list) }
+        return output.isAppendOnly ? .anywhere : .unmovable
+    }
+
+    /// The place of a table that a node keeps.
+    func place(ofTable table: Int, _ node: GraphNode) -> StatePlacement {
+        if case .recursion = node.kind { return .columns([]) }
+        if case .process = node.kind { return place(of: node.id) }
+        guard case .aggregate(let aggregate) = node.kind else { return place(of: node.inputs[table]) }
+        if aggregate.apart != nil { return .vnode(column: aggregate.groupBy.count) }
+        let place = place(of: node.inputs[0]) { aggregate.groupBy.firstIndex(of: $0) }
+        // Groups that lie on several workers are put together behind it: new ones add to what the old ones gave.
+        return place == .anywhere ? .nowhere : place
+    }
+}
+
+/// What it takes for the state of a graph to go to other workers.
+package struct StateMove: Sendable, Equatable {
+    /// Nodes that keep rows which may be taken back, though nothing says where they lie. From then on an exchange by
+    /// all columns, in front of each, brings its rows to where their contents say.
+    package private(set) var spread: Set<OperatorID> = []
+    /// Nodes whose state cannot go elsewhere: what reads them begins anew.
+    package private(set) var bound: Set<OperatorID> = []
+
+    /// Whether spreading one of these nodes moves the rows that another one gets. The changes of sinks may lie anywhere.
+    package static func isNested(_ spread: Set<OperatorID>, in nodes: [GraphNode]) -> Bool {
+        var behind: Set<OperatorID> = []
+        for node in nodes where !node.kind.isExchange {
+            if case .sink = node.kind { continue }
+            let isBehind: Bool = node.inputs.contains(where: behind.contains)
+            if isBehind, spread.contains(node.id) { return true }
+            if isBehind || spread.contains(node.id) { behind.insert(node.id) }
+        }
+        return false
+    }
+
+    /// Whether the rows of these nodes say which vnode they are of.
+    package static func namesVNodes(_ ids: [OperatorID], in nodes: [GraphNode]) -> Bool {
+        var places = RowDistribution()
+        for node in ids.isEmpty ? [] : nodes { places.add(node) }
+        return ids.allSatisfy { places.place(of: $0).isByVNode }
+    }
+
+    /// Of all nodes in topological order.
+    package init(_ nodes: [GraphNode]) {
+        var places = RowDistribution()
+        for node in nodes {
+            places.add(node)
+            switch node.kind {
+            case .sink(let sink) where sink.deadLetters != nil: break
+            case .view, .sink, .temporal, .gate, .join:
+                if node.inputs.indices.contains(where: { places.place(ofTable: $0, node) == .unmovable }) {
+                    spread.insert(node.id)
+                }
+            case .aggregate: if places.place(ofTable: 0, node) == .unmovable { bound.insert(node.id) }
+            default: break
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+/// State that moves to the operators of a view's other version, as it is.
+extension Worker {
+    /// Between two epochs: newly installed operators take the place of their equivalents, which must be removed next.
+    ///
+    /// - Parameters:
+    ///   - equivalents: for each new operator with state, the running one that does the same. Pairs of views are left to their shards.
+    ///   - reshapings: see ``EquivalenceTerms/Reshaping/columns``, by new operator.
+    ///   - tables: for each table that only the equivalents read, the version that the new operators read.
+    ///   - owners: the relations of all new operators.
+    package func moveState(
+        from equivalents: [OperatorID: OperatorID], reshapings: [OperatorID: [Int?]], tables: [RelationID: RelationID],
+        into owners: Set<RelationID>
+    ) throws(GraphError) {
+        for node in owners.flatMap({ owned[$0] ?? [] }).sorted(by: { $0.rank < $1.rank }) {
+            // The equivalents have got the constant rows long ago.
+            if case .values = node.spec.kind { node.operation.flush { _ in } }
+            guard node.spec.kind.keepsState, let id: OperatorID = equivalents[node.id] else { continue }
+            guard let equivalent: Node = nodes[id], !equivalent.stop.isSet else {
+                throw GraphError("operator \(id.rawValue), whose state was to move, has stopped")
+            }
+            var operation: Operator = exchange(&equivalent.operation, with: PassOperator())
+            if let columns: [Int?] = reshapings[node.id] {
+                guard case .versions(let spec) = node.spec.kind, let versions = operation as? VersionsOperator else {
+                    throw GraphError("the state of operator \(id.rawValue) cannot get other columns")
+                }
+                operation = versions.handOver(to: spec, as: ColumnOrigins(columns, types: node.spec.types))
+            }
+            let known: [RelationID: RelationID] =
+                operation.presentTables
+                ?? Dictionary(uniqueKeysWithValues: equivalent.spec.kind.expiryTables.map { ($0, $0) })
+            if !known.isEmpty { operation.presentTables = known.mapValues { tables[$0] ?? $0 } }
+            replace(node.id, by: operation)
+            node.clock = equivalent.clock
+        }
+    }
+}
+
+extension Operator {
+    /// Tells it the watermarks under the names by which it knows the tables.
+    @inline(__always)
+    final func beginEpoch(ofTables watermarks: [RelationID: Int64]) {
+        beginEpoch(watermarks: presentTables?.compactMapValues { watermarks[$0] } ?? watermarks)
+    }
+}

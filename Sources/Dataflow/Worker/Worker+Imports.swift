@@ -1,0 +1,143 @@
+/// Rows on their way from a running operator to new ones that are built beside it: first all that have passed, and then
+/// the changes of each epoch. See ``ImportPlan``.
+package final class ImportedRows {
+    /// Of the changes that come now.
+    package var epoch: Int64 = .min
+    /// The bytes of the changes that wait.
+    package private(set) var backlogBytes: Int = 0
+    /// Whether the operator has them on disk.
+    package fileprivate(set) var isCold: Bool = false
+    /// The node whose output it gets.
+    fileprivate weak var source: Worker.Node?
+    private var waiting: [(epoch: Int64, rows: Delta?)] = []
+    /// The rows of a table are read only when their turn comes.
+    fileprivate var table: TableCursor?
+    /// How many of these there were.
+    package fileprivate(set) var tableRows: Int = 0
+    private var taken: Int = 0
+    private var isTableRead: Bool = false
+    /// Whether checkpoints get the rows that it has passed on. A later backfill then passes on only what differs from them.
+    package var isSaved: Bool = false {
+        didSet { if !isSaved { unsaved = [] } }
+    }
+    /// What the last checkpoint lacks of these, besides the table's rows.
+    private var unsaved: [Delta] = []
+    /// While a checkpoint is read: its rows, unless the table takes them. Then: what comes first, to make up for them.
+    private var earlier: [Delta] = []
+
+    func add(_ rows: Delta) {
+        guard rows.count > 0 else { return }
+        if epoch > .min { backlogBytes += rows.byteCount }
+        waiting.append((epoch, rows))
+    }
+
+    /// How many of a table's rows it has still to pass on. It is 0 only when the changes come next.
+    package var tableRowsLeft: Int { isTableRead ? 0 : table.map { max($0.rowCount - $0.rowsRead, 1) } ?? 0 }
+
+    /// Pushes the next batch. Returns false if there is none, or if it is of a later epoch.
+    package func push(upTo last: Int64, into worker: Worker, source: OperatorID) -> Bool {
+        if table?.push(into: worker, source: source) == true { return true }
+        isTableRead = true
+        if !isSaved { table = nil }
+        guard let rows = next(upTo: last) else { return false }
+        if isSaved { unsaved.append(rows) }
+        worker.push(rows, source: source)
+        return true
+    }
+
+    /// Passes on more rows for a checkpoint. Returns false if it has all.
+    package func saveMore(_ body: (Delta) -> Void) -> Bool {
+        if table?.saveMore(body) == true { return true }
+        if isTableRead { table = nil }
+        return unsaved.popLast().map(body) != nil
+    }
+
+    /// Takes the rows of a checkpoint.
+    package func noteEarlier(_ rows: Delta) { if let table { table.noteEarlier(rows) } else { earlier.append(rows) } }
+
+    /// It has got all of them.
+    package func skipEarlier() {
+        if let table { return earlier = table.skipEarlier() }
+        guard let types: [DataType] = earlier.first?.columns.map(\.type) else { return }
+        unsaved = waiting.prefix { $0.epoch == .min }.compactMap(\.rows)
+        waiting.removeFirst(unsaved.count)
+        earlier = Consolidation.consolidate(unsaved + earlier.map { $0.negated() }, types: types)
+    }
+
+    /// Pushes the next batch of what makes up for a checkpoint. Returns false if there is none.
+    package func pushDifference(into worker: Worker, source: OperatorID) -> Bool {
+        earlier.popLast().map { worker.push($0, source: source) } != nil
+    }
+
+    /// The next batch after a table's rows, unless it is of a later epoch.
+    package func next(upTo last: Int64) -> Delta? {
+        guard taken < waiting.count, waiting[taken].epoch <= last, let rows: Delta = waiting[taken].rows.take() else {
+            waiting.removeFirst(exchange(&taken, with: 0))
+            return nil
+        }
+        if waiting[taken].epoch > .min { backlogBytes -= rows.byteCount }
+        taken += 1
+        return rows
+    }
+}
+
+extension Worker {
+    /// Between two epochs. `rows` are those of the import's view, if it has one. nil if the operator was given up.
+    package func open(_ stateImport: ImportPlan.StateImport, rows: [Delta]?) -> ImportedRows? {
+        guard let node: Node = nodes[stateImport.node], !node.stop.isSet else { return nil }
+        let imported: ImportedRows = ImportedRows()
+        let lookup: TableLookup? = node.operation.lookup.flatMap { $0.port == stateImport.port ? $0 : nil }
+        imported.isCold = isCold((lookup?.node ?? node).spec.id)
+        var held: HeldRows = HeldRows(isLimited: imported.isCold)
+        if rows == nil, let lookup {
+            lookup.showAll { held.append($0) }
+        } else if rows == nil, let port: Int = stateImport.port {
+            let table: StateTable = node.operation.tables[port]
+            table.showAll {
+                held.append(
+                    Delta(columns: Array($0.columns[..<stateImport.types.count]), weights: $0.weights, count: $0.count))
+            }
+        } else if rows == nil, let table = TableCursor(node.operation) {
+            imported.table = table
+            imported.tableRows = table.rowCount
+        } else if rows == nil {
+            node.operation.showAll { held.append($0) }
+        }
+        (rows ?? held.all).forEach(imported.add)
+        imported.source = nodes[stateImport.port.map { node.spec.inputs[$0] } ?? stateImport.node]
+        imported.source?.imports.append(imported)
+        forgetDemands()
+        return imported
+    }
+
+    /// The rows of a stand-in lie where those of its original do in another dataflow. Call it before the nodes are installed.
+    package func place(_ standIn: OperatorID, like node: OperatorID, port: Int?, of other: Worker) {
+        givenPlaces[standIn] = other.places[port.flatMap { other.nodes[node]?.spec.inputs[$0] } ?? node]
+        knownPlaces = nil
+    }
+
+    package func place(ofRowsOf id: OperatorID) -> StatePlacement { places.place(of: id) }
+
+    package func close(_ imported: [ImportedRows]) {
+        for rows in imported { rows.source?.imports.removeAll { $0 === rows } }
+        forgetDemands()
+    }
+}
+
+extension StateTable {
+    /// Passes on the rows of all keys.
+    func showAll(_ emit: (Delta) -> Void) { forEachList { emit($1) } }
+
+    /// The same, each batch with the number of its list.
+    func forEachList(_ body: (_ list: Int, Delta) -> Void) {
+        if let cold { return cold.version.forEachList(on: cold.disk, body) }
+        guard let keys else { return }
+        withoutActuallyEscaping(body) { body in
+            for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
+                keys.liveSlots(in: start..<start + Int32(Delta.rowsMax)).withUnsafeBufferPointer { slots in
+                    if !slots.isEmpty { DecimalScratch.scoped { write(slots, body) } }
+                }
+            }
+        }
+    }
+}

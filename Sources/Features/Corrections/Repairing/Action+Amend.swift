@@ -1,0 +1,145 @@
+internal import Coordination
+internal import Dataflow
+internal import Log
+internal import SQL
+internal import Session
+
+/// Amendments: a new version of a table that has them, and new versions of all that reads it.
+extension Action.Context {
+    /// With more changed records, views are built whole.
+    private static let narrowedMax: Int64 = 200_000
+
+    /// Gives tables their amendments, all or none. Returns what to tell the client, once queries see it.
+    func amend(_ tables: [AmendedTable], acceptsLoss: Bool) async throws(SessionError) -> String {
+        let (draft, told): (ReleaseDraft, String) = try await draft(
+            of: tables, await services.catalog().0, narrows: tables.count == 1, acceptsLoss: acceptsLoss)
+        return ([told] + (try await drafts.rebuild(draft, self))).filter { !$0.isEmpty }.joined(separator: " ")
+    }
+
+    /// The table with one more amendment, if there is room for it.
+    func numbered(_ given: Amendment, of table: Relation) async throws(SessionError) -> AmendedTable {
+        var new: Amendment = given
+        (new.time, new.user) = (WallClock.microseconds, given.user ?? rights?.user)
+        // Up to the number that earlier releases allowed, all stay apart and can be undone.
+        let earlier: [Amendment] = table.schema?.amendments ?? []
+        if earlier.count >= Amendment.countMax || earlier.contains(where: \.isMerged) {
+            new.count = 1
+        }
+        let all: [Amendment] = table.schema?.amended(by: new).amendments ?? [new]
+        let ranges: Int = all.reduce(0) { $0 + $1.void.rangeCount + $1.admitted.rangeCount }
+        guard ranges <= Amendment.rangesMax, all.count <= Amendment.countMax else {
+            throw SessionError(
+                .statement, .programLimitExceeded,
+                "\"\(table.name)\" would have \(all.count) amendments with \(ranges) runs of records; the limits are \(Amendment.countMax) and \(Amendment.rangesMax)",
+                hint: "Copy the rows to keep into a new table, or give the table a primary key.")
+        }
+        let last: Amendment = all[all.count - 1]
+        let source: String = "\(last.kind.rawValue.uppercased()) \(table.name), amendment \(last.number)"
+        return AmendedTable(table: table, all: all, changed: last, source: source)
+    }
+
+    /// The release that makes the amendments, and what to tell the client. With `narrows`, views build only the keys that
+    /// can differ.
+    func draft(of tables: [AmendedTable], _ catalog: Catalog, narrows: Bool, acceptsLoss: Bool)
+        async throws(SessionError) -> (ReleaseDraft, String)
+    {
+        var draft: ReleaseDraft = ReleaseDraft(source: tables.map(\.source).joined(separator: "; "), tag: "ALTER TABLE")
+        var (told, partialBackfill): ([String], PartialBackfill?) = ([], nil)
+        let emptied: [RelationID] = tables.filter { $0.changed.kind == .truncate }.map(\.table.id)
+        for own in tables {
+            let table: Relation = own.table
+            guard catalog.entry(table.id)?.kind == table.kind else {
+                throw SessionError.changedMeanwhile("\"\(table.name)\"")
+            }
+            try checkLosses(below: [table.id], catalog, accepted: acceptsLoss, emptied: emptied)
+            let isNew: Bool = own.all.last == own.changed
+            let plan: SlicePlan = SlicePlan(
+                amending: table, rows: narrows ? try await rows(of: own.changed, table, catalog) : nil, isNew: isNew,
+                catalog)
+            partialBackfill = narrows ? plan.partialBackfill : nil
+            if isNew { told.append("This is amendment \(own.changed.number) of \"\(table.name)\".") }
+            told += built(by: plan, catalog)
+            if isNew, own.changed.kind != .erase {
+                told.append("UNDO AMENDMENT \(own.changed.number) OF \(SQLText.typed(table)) takes it back.")
+            }
+        }
+        draft.rebuilt = Set(tables.map(\.table.id))
+        draft.acceptsLoss = acceptsLoss || !emptied.isEmpty
+        // Old versions may give their state to the new ones, so nothing can go back to them.
+        draft.keep = 0
+        // No new version may begin with state that the void records are part of.
+        draft.prepare = { _, catalog in
+            catalog.sharing = tables.allSatisfy { $0.table.cut == nil } ? .ordinary : .nothing
+        }
+        let readers: [[RelationID]] = tables.map { catalog.dependents(of: $0.table.id).map(\.id) }
+        draft.adjust = { [partialBackfill] new, old, newest in
+            guard let place: Int = tables.firstIndex(where: { $0.table.id == old?.id }) else { return }
+            new.set(amendments: tables[place].all)
+            // A view that has come since may need more.
+            if newest.dependents(of: tables[place].table.id).map(\.id) == readers[place] {
+                new.partialBackfill = partialBackfill
+            }
+        }
+        return (draft, told.joined(separator: " "))
+    }
+
+    private func built(by plan: SlicePlan, _ catalog: Catalog) -> [String] {
+        let lists: [(String, [RelationID])] = [
+            ("Built again in the changed keys", plan.narrowed),
+            ("Built again whole", plan.whole.filter { catalog[$0]?.kind != .sink }),
+            ("Sinks that get the difference", plan.whole.filter { catalog[$0]?.kind == .sink }),
+        ]
+        return lists.compactMap { title, ids in
+            let serving: [RelationID] = ids.filter { !catalog.standsBy($0) }
+            return serving.isEmpty
+                ? nil : "\(title): \(catalog.limited(to: rights).names(of: serving).joined(separator: ", "))."
+        }
+    }
+
+    /// The rows that come or go. nil if the views must be built whole.
+    private func rows(of changed: Amendment, _ table: Relation, _ catalog: Catalog) async throws(SessionError)
+        -> [Delta]?
+    {
+        let offsets: OffsetSet = OffsetSet(joining: [changed.void, changed.admitted])
+        let views: [Relation] = catalog.dependents(of: table.id).filter(\.isQueryable)
+        guard changed.kind != .truncate, changed.kind != .erase, table.cut == nil, !views.isEmpty,
+            offsets.count <= Self.narrowedMax
+        else { return nil }
+        // Nothing says to which key a view's dead letter belongs, or a row that waits.
+        guard catalog.recordedFunctions(over: table.schema?.topic ?? "").isEmpty, table.recorded == nil else {
+            return nil
+        }
+        for view in views {
+            var query: RowQuery = RowQuery(relation: view.name + RelationID.deadSuffix)
+            query.limit = 1
+            do { guard try await sessions.open().execute(query).rows.count == 0 else { return nil } } catch {
+                return nil
+            }
+        }
+        var rows: [Delta] = []
+        do throws(CoordinationError) {
+            try await services.forEachRow(of: table.id, at: offsets) { rows.append($0) }
+        } catch { throw SessionError(error) }
+        return rows
+    }
+
+    /// Refuses if views would lose what came of deleted records when these relations are built again. The rows of
+    /// `emptied` tables are meant to go.
+    func checkLosses(below ids: Set<RelationID>, _ catalog: Catalog, accepted: Bool, emptied: [RelationID] = [])
+        throws(SessionError)
+    {
+        let all: [Relation] = ids.flatMap { [catalog[$0]].compactMap { $0 } + catalog.dependents(of: $0) }
+        let losing: Set<RelationID> = Set(
+            all.filter { $0.node != nil && $0.inactive == nil && catalog.readsDeletedRecords($0, besides: emptied) }
+                .map(
+                    \.id))
+        guard accepted || losing.isEmpty else {
+            throw SessionError(
+                .statement, .objectNotInPrerequisiteState,
+                "\(catalog.limited(to: rights).names(of: losing).joined(separator: ", ")) would be built again, and lose what came of records that were deleted",
+                hint:
+                    "SET accept_loss = on allows that for an amendment, and ACCEPT LOSS for an erasure. A replay of a later range of time needs no such records."
+            )
+        }
+    }
+}

@@ -1,0 +1,61 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// The session of a partial replay takes its steps. If that session fails, this takes the rest, with the slice from the journal.
+struct ReplayWorkflow: Workflow {
+    /// So long a record may be without a replay, before its client has asked for that or after it is done.
+    private static let timeout: Duration = .seconds(5)
+    private static let interval: Duration = .seconds(1)
+
+    static var record: (JobRecord) -> ReplayRecord? { \.replay }
+    let sessions: Sessions
+    let number: Int
+    /// Only the time between steps that have found no replay counts. There are no steps during a recovery.
+    var idle: Duration = .zero
+
+    mutating func advance(_ record: ReplayRecord, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {
+        let services: CorrectionServices = sessions.services
+        var mayReplay: Bool = await services.mayReplay
+        for id in record.ids where !mayReplay {
+            // If the view has stopped, the next try ends the record with that reason.
+            do { mayReplay = try await services.isBeingBuilt(id) } catch { break }
+        }
+        idle = mayReplay ? .zero : idle + Self.interval
+        guard record.state == .replaying, idle >= Self.timeout else { return .after(Self.interval) }
+        idle = .zero
+        do {
+            if let work: SliceWork = try await services.journaledWork(of: record) {
+                // The end of the record ends this job, and more steps follow it. A failure goes into the record.
+                Task { [sessions] in await Self.takeOver(work, of: record, Action.Context(ofNode: sessions)) }
+                return .after(Self.interval)
+            }
+            var ended: ReplayRecord = record
+            ended.state = .discarded
+            ended.head.note = "it was cut off before it began; run it again"
+            try await services.change([.job(.replay(ended))], after: version)
+        } catch { throw SessionError(any: error) }
+        return .on(.catalog)
+    }
+
+    private static func takeOver(_ work: SliceWork, of record: ReplayRecord, _ context: Action.Context) async {
+        let services: CorrectionServices = context.services
+        do {
+            _ = try await context.end(record) {
+                while true {
+                    let (catalog, version): (Catalog, Int64) = await services.catalog()
+                    do {
+                        return try await context.replay(work.partialBackfill, of: record, catalog, after: version)
+                    } catch {
+                        guard (error as? CoordinationError)?.code == .conflict else { throw error }
+                    }
+                    try await services.readControlLog()
+                }
+            }
+            _ = try await context.replay(whole: work.whole, record.head.source)
+        } catch {
+            await services.noteFailure(of: record, SessionError(any: error).message)
+        }
+    }
+}

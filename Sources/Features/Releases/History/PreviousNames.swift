@@ -1,0 +1,62 @@
+internal import Coordination
+internal import Dataflow
+internal import SQL
+internal import Session
+
+/// Rewrites SQL of the history with the names that its relations have now.
+///
+/// The SQL is compiled for a catalog in which the relations have their former names again. The result gets the present names, and
+/// is printed. So the binder decides which words are names.
+struct PreviousNames {
+    /// Today's catalog, but with the former names.
+    let catalog: Catalog
+    /// For each relation that has another name in ``catalog``, that name and its present one.
+    private let renames: [(former: String, present: Relation)]
+
+    /// nil if no relation has another name by now.
+    ///
+    /// - Parameter names: for former names of relations, their present ones.
+    init?(_ names: [String: String], _ present: Catalog) {
+        let renamed: [(former: String, present: Relation)] = names.sorted(by: <).compactMap { former, name in
+            former == name ? nil : present[named: name].map { (former, $0) }
+        }
+        guard !renamed.isEmpty else { return nil }
+        // Later relations that have taken the former names must make room.
+        let later: [Relation] = renamed.compactMap { present[named: $0.former] }.filter { other in
+            !renamed.contains { $0.present.id == other.id }
+        }
+        renames = renamed + later.map { ("later_\($0.id.rawValue)".filter { $0 != "." }, $0) }
+        catalog = present.applying(
+            Self.moves(renames.map { ($0.present, Self.place(of: $0.former, like: $0.present, present)) }))
+    }
+
+    /// The present name of what has this name in ``catalog``.
+    func presentName(of former: String) -> String { renames.first { $0.former == former }?.present.name ?? former }
+
+    /// The change that gives the relations of `former` their present names. That catalog may have new versions.
+    func renaming(_ former: Catalog) -> [CatalogOperation] {
+        Self.moves(
+            renames.compactMap { name, present in
+                former[named: name].map { ($0, (present.schemaName, present.localName)) }
+            })
+    }
+
+    private typealias QualifiedName = (schema: String, name: String)
+
+    /// The history has only full names, and both a schema's name and a relation's may hold dots.
+    private static func place(of fullName: String, like present: Relation, _ catalog: Catalog) -> QualifiedName {
+        let schemas: [String] = [present.schemaName] + catalog.namespaces.keys.sorted()
+        guard let schema: String = schemas.first(where: { $0 != Namespace.standard && fullName.hasPrefix($0 + ".") })
+        else { return (Namespace.standard, fullName) }
+        return (schema, String(fullName.dropFirst(schema.count + 1)))
+    }
+
+    private static func moves(_ all: [(relation: Relation, place: QualifiedName)]) -> [CatalogOperation] {
+        all.map(\.relation.freeingName)
+            + all.map { relation, place in
+                .move(
+                    relation.id, schema: place.schema, name: place.name,
+                    statement: SQLText.definition(relation.statement, named: place.name, in: place.schema))
+            }
+    }
+}

@@ -1,0 +1,190 @@
+package import Dataflow
+package import Log
+package import Reading
+
+/// What a reader wants of archived records, if it can do with columns.
+package struct WantedColumns: Sendable {
+    let form: UInt64
+    let types: [DataType]
+    private(set) var needs: [Need]
+
+    /// - Parameter form: the table's ``TableSchema/form``.
+    /// - Parameter needs: nil for all.
+    package init(_ table: TableSchema, form: UInt64, needs: [Need]?) {
+        (self.form, types) = (form, table.columns.map(\.type))
+        self.needs = table.columns.indices.map { $0 == table.eventTime?.column ? .whole : needs?[$0] ?? .whole }
+    }
+
+    /// What serves both. nil if their tables differ in form.
+    package func union(_ other: WantedColumns) -> WantedColumns? {
+        guard form == other.form else { return nil }
+        var both: WantedColumns = self
+        both.needs = zip(needs, other.needs).map { $0.union($1) }
+        return both
+    }
+}
+
+/// Reads the file of an ``ArchiveSegment``, one group at a time. Nothing is used before its hash was checked.
+package struct SegmentFile: Sendable {
+    /// The note in the footer. This is a stored format.
+    package struct Summary: Sendable, Codable {
+        var version: Int = 1
+        /// No two files have the same hash, and so the same name.
+        var salt: UInt64 = .random(in: 0 ... .max)
+        let form: UInt64
+        let fields: [LakeField]
+        /// What came of its records and all before them.
+        package var origins: Origins
+        /// Files of earlier releases have only the bounds of whole numbers and times.
+        var bounds: [Int: ClosedRange<Int64>] = [:]
+        var statistics: FileStatistics?
+        package var groups: [Group] = []
+    }
+
+    package struct Group: Sendable, Codable {
+        package let offsets: Range<Int64>
+        /// The latest append time.
+        package let newest: Int64
+        /// Its records, their bytes, and how many of their runs are not plain.
+        let records, bytes, oddRuns: Int
+        /// Its ``Frame`` is in one of these two.
+        let smallFrame: [UInt8]
+        let frame: Chunk?
+        /// Empty if it has no rows. Then it is no row group of Parquet's.
+        let columns: [Chunk]
+        /// Its ``Remainders``.
+        let rest: Chunk
+        /// By the place of a column: the texts of its least and its greatest value, and the parts of its documents.
+        var extremes: [Int: [String]]?
+        var documents: [Int: DocumentParts]?
+    }
+
+    private let footer: ParquetFooter
+    package let summary: Summary
+
+    /// A run that is not plain costs as much as parsing so many records.
+    private static let oddRunRecords: Int = 16
+
+    /// - Parameter tail: the last ``ArchiveSegment/footerBytes``.
+    package init(_ segment: ArchiveSegment, tail: [UInt8]) throws {
+        guard tail.withUnsafeBytes({ Chunk($0, at: 0).hash }) == segment.hash else {
+            throw LakeError(.lasting, "its footer is damaged")
+        }
+        footer = try ParquetFooter(FileChunk(offset: segment.bytes - tail.count, bytes: tail))
+        summary = try StableJSON.decode(footer.outline.note.utf8)
+        guard summary.version == 1 else { throw LakeError(.lasting, "a later release has written it") }
+    }
+
+    package var statistics: FileStatistics { summary.statistics ?? FileStatistics(summary.bounds, of: summary.fields) }
+
+    /// Checks the whole file.
+    package func check(_ bytes: [UInt8]) throws {
+        for group in summary.groups {
+            for chunk in group.columns + [group.rest, group.frame].compactMap(\.self)
+                + (group.documents ?? [:]).values.flatMap(\.allChunks)
+            {
+                try chunk.checked(in: [FileChunk(offset: 0, bytes: bytes)])
+            }
+        }
+    }
+
+    /// Whether a group's columns serve this reader better than its records.
+    package func serves(_ wanted: WantedColumns?, group number: Int) -> Bool {
+        let group: Group = summary.groups[number]
+        return wanted?.form == summary.form && !group.columns.isEmpty
+            && group.oddRuns <= max(group.records / Self.oddRunRecords, 256)
+    }
+
+    /// The offsets of the groups that give this table no row within the ranges.
+    package func offsets(outside ranges: [Int: ColumnRange], form: UInt64) throws -> [Range<Int64>] {
+        try summary.groups.filter { group in
+            try form == summary.form && group.oddRuns == 0
+                && ranges.contains { place, range in
+                    try zip([range.high, range.low], group.extremes?[place] ?? []).enumerated().contains { side, pair in
+                        guard let bound: Column = pair.0?.value, bound.type == summary.fields[place].type else {
+                            return false
+                        }
+                        let own: Column = .repeating(
+                            try TextFormat.parse(pair.1, as: bound.type), type: bound.type, count: 1)
+                        return RowOrder.compare(bound, 0, own, 0).signum() == 2 * side - 1
+                    }
+                }
+        }.map(\.offsets)
+    }
+
+    /// The bytes that this reader needs of a group.
+    package func ranges(for wanted: WantedColumns?, group number: Int) -> [Range<Int>] {
+        let (group, needs): (Group, [Need]?) = (
+            summary.groups[number], serves(wanted, group: number) ? wanted?.needs : nil
+        )
+        let places: [Int] = needs.map { needs in needs.indices.filter { needs[$0] != .nothing } } ?? texts(of: group)
+        return places.flatMap { place in
+            needs.flatMap { group.documents?[place]?.chunks(for: $0[place]) } ?? [group.columns[place]]
+        }.map(\.range) + [group.frame, needs == nil ? group.rest : nil].compactMap { $0?.range }
+    }
+
+    private func texts(of group: Group) -> [Int] { group.columns.indices.filter { summary.fields[$0].type == .text } }
+
+    private func frame(of group: Group, _ chunks: [FileChunk]) throws -> Frame {
+        try Frame(packed: try group.frame?.checked(in: chunks) ?? group.smallFrame[...])
+    }
+
+    private func column(_ place: Int, group number: Int, _ chunks: [FileChunk]) throws -> Column {
+        try summary.groups[number].columns[place].checked(in: chunks)
+        return try footer.column(
+            place, as: summary.fields[place], group: summary.groups[..<number].count { !$0.columns.isEmpty }, chunks)
+    }
+
+    package func parsed(_ wanted: WantedColumns, group number: Int, offsets: Range<Int64>, _ chunks: [FileChunk]) throws
+        -> ParsedRecords
+    {
+        let group: Group = summary.groups[number]
+        let columns: [Column?] = try wanted.needs.enumerated().map { place, need in
+            need == .nothing
+                ? nil
+                : try group.documents?[place]?.column(for: need, chunks)
+                    ?? LakeField.restored(column(place, group: number, chunks), as: wanted.types[place], need: need)
+        }
+        return ParsedRecords(
+            offsets: offsets, recordBytes: group.bytes / group.records, wanted: wanted,
+            frame: try frame(of: group, chunks), columns: columns)
+    }
+
+    /// A group's records as they came.
+    package func records(group number: Int, _ chunks: [FileChunk]) throws -> [RecordBatch] {
+        let group: Group = summary.groups[number]
+        let (frame, columns): (Frame, [Column]) = (
+            try frame(of: group, chunks), try texts(of: group).map { try column($0, group: number, chunks) }
+        )
+        defer { withExtendedLifetime(columns) {} }
+        let remainders: Remainders = Remainders(columns)
+        var (batches, lengths, out): ([RecordBatch], [RecordSet.Lengths], ByteWriter) = (
+            [], [], ByteWriter(capacity: group.bytes)
+        )
+        try Zstd.unpack(group.rest.checked(in: chunks)).withUnsafeBytes { rest in
+            var next: UnsafeRawPointer = rest.baseAddress ?? UnsafeRawPointer(out.buffer.base)
+            for (place, run) in frame.runs.enumerated() {
+                if run.kind == .plain {
+                    for row in run.before.rows..<run.before.rows + run.count {
+                        lengths.append(remainders.restore(&next, row: row, to: &out))
+                    }
+                } else {
+                    frame.bytes[run.bytes].withUnsafeBytes { out.append(bytes: $0) }
+                    lengths += frame.lengths[run.before.whole..<run.before.whole + run.count]
+                }
+                if place + 1 < frame.runs.count, frame.runs[place + 1].offset == run.end,
+                    frame.runs[place + 1].time == run.time
+                {
+                    continue
+                }
+                let places: [Int32] = Array(
+                    frame.places.prefix(run.before.records + run.count).suffix(lengths.count) as ArraySlice<Int32>)
+                let records: RecordSet = RecordSet(bytes: out.array, lengths: lengths, places: places)
+                batches.append(
+                    RecordBatch(firstOffset: run.end - Int64(lengths.count), appendTime: run.time, records: records))
+                (lengths, out.count) = ([], 0)
+            }
+        }
+        return batches
+    }
+}

@@ -1,0 +1,65 @@
+/// An embedded log at one moment, without the records of users. Records never change, so these can be copied before
+/// or after that moment.
+package struct LogImage: Sendable {
+    /// Topics, offsets, writers, and all records of Dataprism's own topics.
+    package let head: LogChunk
+    package private(set) var outline = LogOutline()
+    /// The records and answers that the head leaves out.
+    private(set) var spans: [LogSpan] = []
+    /// 0 if the log has none yet.
+    private(set) var identityNumber: Int64 = 0
+    private(set) var names: [Int64: String] = [:]
+
+    package var identity: String { EmbeddedLog.text(ofIdentity: identityNumber) }
+
+    /// How many records all topics have.
+    package var records: Int64 { outline.bounds.values.reduce(0) { $0 + $1.end - $1.earliest } }
+
+    /// - Throws: `corrupt`.
+    package init(head: LogChunk) throws(LogError) {
+        self.head = head
+        try head.forEachRow { table, values throws(LogError) in
+            switch table {
+            case .head:
+                identityNumber = values[0].integer
+                spans.append(LogSpan(topic: 0, partition: 0, first: values[1].integer, end: values[2].integer))
+            case .topics: if case .text(let name) = values[1] { names[values[0].integer] = name }
+            // A row without a topic holds the number of the last commit.
+            case .partitions where names[values[0].integer] != nil:
+                let span = LogSpan(
+                    topic: values[0].integer, partition: values[1].integer, first: values[2].integer,
+                    end: values[3].integer)
+                outline.bounds[partition(of: span)] = PartitionBounds(earliest: span.first, end: span.end)
+                if !partition(of: span).topic.hasPrefix(LogCopy.ownPrefix) { spans.append(span) }
+            case .batches:
+                let partition = TopicPartition(names[values[0].integer] ?? "", Int(values[1].integer))
+                guard let batch = LogScan.Batch(values),
+                    let records = batch.content.withUnsafeBytes({ BatchCodec.decode($0, batch.place) })
+                else { throw LogSource.damage(partition, values[2].integer) }
+                outline.batches[partition, default: []].append(
+                    RecordBatch(
+                        firstOffset: batch.place.firstOffset, appendTime: batch.place.appendTime, records: records))
+            case .partitions, .writers, .sequence, .answers: break
+            }
+        }
+    }
+
+    package func partition(of span: LogSpan) -> TopicPartition {
+        TopicPartition(names[span.topic] ?? "stored answers", Int(span.partition))
+    }
+
+    /// Sorts out the spans of a copy: those that belong to this moment, in order, and what it still lacks.
+    package func compare(_ copied: some Sequence<LogSpan>) -> (needed: [LogSpan], lacking: [LogSpan]) {
+        let copied = Dictionary(grouping: copied, by: \.key)
+        var (needed, lacking): ([LogSpan], [LogSpan]) = ([], [])
+        for var rest in spans {
+            for span in (copied[rest.key] ?? []).sorted(by: { $0.first < $1.first })
+            where span.first <= rest.first && rest.first < min(span.end, rest.end) {
+                needed.append(span)
+                rest.first = span.end
+            }
+            if rest.first < rest.end { lacking.append(rest) }
+        }
+        return (needed, lacking)
+    }
+}

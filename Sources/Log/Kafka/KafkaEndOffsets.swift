@@ -1,0 +1,115 @@
+/// The ends of tables' partitions that a log knows without asking the brokers. It is a value without I/O.
+///
+/// A transaction of this process moves them if it follows them without a gap: then nothing undecided lies below its records, and no other
+/// append is cut. Any other news is a *doubt*, after which the driver asks. See docs/decisions/0107-topic-to-topic.md.
+package struct KafkaEndOffsets {
+    private struct Commit {
+        let producer: String
+        let end: Int64
+        /// Until then, the next commit is expected.
+        let expiry: ContinuousClock.Instant
+    }
+
+    package private(set) var ends: [TopicPartition: Int64] = [:]
+    /// Whether the brokers were seen to end transactions with a marker, which takes an offset. Not every kind of broker does.
+    package var hasMarkers: Bool = false
+    var hasSeenEpoch: Bool = false
+    private var commits: [TopicPartition: Commit] = [:]
+    /// Where the first commits have ended.
+    private var firstEnds: [TopicPartition: Int64] = [:]
+    /// The ends that have moved since the last mark. nil until a mark is given out.
+    private var moved: [TopicPartition: Int64]?
+    /// The ends of ordered appends that ``ends`` has not reached. No later ordered append may overtake them.
+    private var unreached: [TopicPartition: Int64] = [:]
+    /// It grows with each doubt and each mark.
+    private var version: Int = 1
+
+    /// The brokers confirm a commit before its partitions show it, and the next one often follows within this time.
+    package static let freshTime: Duration = .milliseconds(250)
+    /// Transactions with so many records follow each other more slowly.
+    private static let backlogRecordsMin: Int64 = 5_000
+
+    package init() {}
+
+    /// Whether another node drives the epochs, and so finds the ends of tables.
+    var isFollower: Bool { hasSeenEpoch && moved == nil }
+
+    package mutating func doubt() { version += 1 }
+
+    package mutating func forget(_ topic: String) {
+        ends = ends.filter { $0.key.topic != topic }
+        commits = commits.filter { $0.key.topic != topic }
+        firstEnds = firstEnds.filter { $0.key.topic != topic }
+        unreached = unreached.filter { $0.key.topic != topic }
+        doubt()
+    }
+
+    /// Takes what a read has found from an offset on. A gap right behind a commit shows that there are markers.
+    package mutating func note(_ batches: [RecordBatch], of partition: TopicPartition, from offset: Int64) {
+        guard !hasMarkers else { return }
+        hasMarkers = zip([offset] + batches.map(\.end), batches).contains { end, next in
+            next.firstOffset == end + 1 && (end == firstEnds[partition] || end == commits[partition]?.end)
+        }
+    }
+
+    /// Takes an end that cuts no append, from the brokers or from an epoch.
+    package mutating func learn(_ end: Int64, of partition: TopicPartition) {
+        guard end > ends[partition] ?? -1 else { return }
+        ends[partition] = end
+        doubt()
+    }
+
+    /// An end from the brokers, without the marker of a recent commit. That alone is not worth an epoch.
+    package func withoutMarker(_ end: Int64, of partition: TopicPartition, now: ContinuousClock.Instant) -> Int64 {
+        guard hasMarkers, let last: Commit = commits[partition], end == last.end + 1, ends[partition] == last.end,
+            now < last.expiry
+        else { return end }
+        return last.end
+    }
+
+    /// Takes all records of an atomic append, in order. Returns the offsets before them that are known to be markers.
+    ///
+    /// - Parameter isOrdered: whether the append has a ``PartitionAppend/orderedAt``.
+    package mutating func commit(
+        _ runs: [(partition: TopicPartition, run: OffsetRun)], by producer: String, isOrdered: Bool = false,
+        now: ContinuousClock.Instant
+    )
+        -> [(partition: TopicPartition, offset: Int64)]
+    {
+        var markers: [(partition: TopicPartition, offset: Int64)] = []
+        var reached: [TopicPartition: Int64] = [:]
+        if isOrdered { unreached = unreached.filter { ends[$0.key] ?? 0 < $0.value } }
+        var follows: Bool = moved != nil && (!isOrdered || unreached.isEmpty)
+        for (partition, run) in runs {
+            // A producer's marker comes before its next transaction.
+            let last: Commit? = hasMarkers && reached[partition] == nil ? commits[partition] : nil
+            let isBehindMarker: Bool = last?.producer == producer && last?.end == run.offset - 1
+            if isBehindMarker { markers.append((partition, run.offset - 1)) }
+            let end: Int64? = reached[partition] ?? ends[partition]
+            follows = follows && (end == run.offset || isBehindMarker && end == run.offset - 1)
+            reached[partition] = run.end
+        }
+        let isBacklog: Bool = runs.reduce(0) { $0 + $1.run.count } >= Self.backlogRecordsMin
+        let expiry: ContinuousClock.Instant = now + Self.freshTime * (isBacklog ? 4 : 1)
+        if !hasMarkers { firstEnds.merge(reached) { first, _ in first } }
+        for (partition, end) in reached { commits[partition] = Commit(producer: producer, end: end, expiry: expiry) }
+        guard follows else {
+            if isOrdered { unreached.merge(reached) { $1 } }
+            doubt()
+            return markers
+        }
+        ends.merge(reached) { $1 }
+        moved?.merge(reached) { $1 }
+        return markers
+    }
+
+    /// See ``EventLog/ends(since:)``. Only the newest mark counts.
+    package mutating func take(since mark: AppendCursor) -> (ends: [TopicPartition: Int64]?, mark: AppendCursor) {
+        let found: [TopicPartition: Int64]? = mark.signals == version ? moved : nil
+        moved = [:]
+        version += 1
+        var next = AppendCursor()
+        next.signals = version
+        return (found, next)
+    }
+}

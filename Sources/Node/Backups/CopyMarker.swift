@@ -1,0 +1,38 @@
+internal import Actors
+internal import Foundation
+
+/// The file `copy` beside a log that was made of another one. The first node that starts there acts on it
+/// (``LogOpening``).
+struct CopyMarker {
+    enum Kind: String {
+        /// It takes the place of the original, on which no node runs any more.
+        case moved
+        /// No node used the original during the copy, but one may do so again.
+        case copied
+        /// The original may have gone on since.
+        case restored
+        /// It is only for trying a backup.
+        case drill
+        /// It was made of a snapshot alone.
+        case founded
+    }
+
+    private static let name = "copy"
+
+    let kind: Kind
+    /// No two marks have the same.
+    let token: String
+
+    init(_ kind: Kind) { (self.kind, token) = (kind, String(UInt64.random(in: .min ... .max), radix: 36)) }
+
+    /// nil if the log has none. A mark of a later release counts as a drill, which harms nothing.
+    init?(in directory: String) {
+        guard let data = FileManager.default.contents(atPath: "\(directory)/\(Self.name)") else { return nil }
+        let words = String(decoding: data, as: UTF8.self).split(whereSeparator: \.isWhitespace).map(String.init)
+        (kind, token) = (words.first.flatMap(Kind.init) ?? .drill, words.last ?? "")
+    }
+
+    func write(in directory: String) async throws {
+        try await SnapshotStore(folder: directory).write(Array("\(kind) \(token)\n".utf8), as: Self.name)
+    }
+}

@@ -1,0 +1,61 @@
+package import Coordination
+package import NIOCore
+package import NIOSSL
+package import Session
+
+/// Decides who comes in. The node has one for all its ports, so the same rules hold on each.
+package protocol Authenticator: Sendable {
+    /// nil if the node has no certificate.
+    var tls: ServerTLS? { get }
+
+    /// What a connecting client has to show. It throws if the node is not ready, or if the connecting client cannot come in this way.
+    func challenge(_ connectingClient: ConnectingClient) async throws(SessionError) -> Challenge
+
+    func admit(_ connectingClient: ConnectingClient, _ proof: Proof) async throws(SessionError) -> Entry
+}
+
+package struct ServerTLS: Sendable {
+    package let context: NIOSSLContext
+    /// The hash of the certificate that binds SCRAM to a connection (RFC 5929). nil if its signature names no hash.
+    package let binding: [UInt8]?
+
+    package init(context: NIOSSLContext, binding: [UInt8]?) { (self.context, self.binding) = (context, binding) }
+}
+
+/// A client that has not logged in yet.
+package struct ConnectingClient: Sendable {
+    package let user: String
+    package let address: SocketAddress?
+    package let isEncrypted: Bool
+    /// Set if the clients' authority has signed it.
+    package let certificate: NIOSSLCertificate?
+}
+
+package enum Challenge: Sendable {
+    case nothing(Entry)
+    /// A name without a password has a made-up verifier, so that the exchange looks the same.
+    case password(PasswordVerifier)
+    case token
+}
+
+package enum Proof: Sendable {
+    /// The verifier that the client's proof fits. nil if it was wrong.
+    case password(fits: PasswordVerifier?)
+    case token(String)
+}
+
+/// A client that was let in.
+package struct Entry: Sendable {
+    package let client: Client
+    package let user: String
+    /// What the connection takes of its roles' limit.
+    package let share: RoleUse.Share?
+    /// Asked before each statement. Returns the reason if the log-in no longer counts. Sessions check users themselves.
+    package let lapse: @Sendable () -> SessionError?
+
+    package init(
+        _ client: Client, user: String, share: RoleUse.Share?, lapse: @escaping @Sendable () -> SessionError?
+    ) {
+        (self.client, self.user, self.share, self.lapse) = (client, user, share, lapse)
+    }
+}

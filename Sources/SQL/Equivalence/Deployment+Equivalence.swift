@@ -1,0 +1,91 @@
+package import Dataflow
+
+/// What the new version of a view or a sink takes from the former one.
+extension Deployment {
+    /// Whether it has the same plan as the former version, over versions of the same tables.
+    package func hasPlan(of old: Relation, _ catalog: Catalog) -> Bool {
+        guard let own: OperatorID = relation.node, let former: OperatorID = old.node else { return false }
+        return OperatorEquivalence(of: own, after: former, added: graph.nodes, catalog).isSamePlan(own, as: former)
+    }
+
+    /// For a view: the state of all operators that have equivalents, as far as its build can use that. nil if there is none.
+    func inheritance(from given: Relation, _ catalog: Catalog) -> Inheritance? {
+        // A version of the same transaction never runs.
+        guard let old: Relation = given.sequence == 0 ? given.inheritance.flatMap({ catalog[$0.from] }) : given,
+            old.isQueryable, let own: OperatorID = relation.node, let former: OperatorID = old.node
+        else { return nil }
+        let equivalents = OperatorEquivalence(of: own, after: former, added: graph.nodes, catalog)
+        var successors: [GraphNode] = graph.nodes.filter { equivalents.equivalents[$0.id] != nil }
+        // An operator can only go on from a snapshot if all operators before it can.
+        successors = without(
+            graph.nodes.filter { $0.kind.inheritable != .nothing && equivalents.equivalents[$0.id] == nil }, successors)
+        while !successors.isEmpty {
+            var successor: Inheritance = inheritance(from: old, for: successors, equivalents)
+            // This state is taken only for want of records, so nothing may stand in the way.
+            if !catalog.keepsState { successor.terms?.needsNoRowErrors = false }
+            let useful: [GraphNode] =
+                successors.last?.id == own ? successors : useful(successors, successor, catalog.state)
+            if useful.count == successors.count { return successor }
+            successors = useful
+        }
+        return nil
+    }
+
+    /// For a sink that follows another one: all of its state, if both get the same rows. Otherwise nil.
+    package func inheritance(fromSink old: Relation, _ catalog: Catalog) -> Inheritance? {
+        guard let input: SinkInput = relation.history?.inputs.last, input.sequence == old.sequence,
+            let own: OperatorID = relation.node, let former: OperatorID = old.node,
+            case .sink(let sink)? = graph.nodes.last?.kind, sink.deadLetters == nil
+        else { return nil }
+        let equivalents = OperatorEquivalence(
+            of: own, after: former, added: input.nodes + graph.nodes, catalog, needsProof: true)
+        let successors: [GraphNode] = graph.nodes.filter { $0.kind.inheritable != .nothing }
+        return successors.allSatisfy { equivalents.equivalents[$0.id] != nil }
+            ? inheritance(from: old, for: successors, equivalents) : nil
+    }
+
+    private func inheritance(from old: Relation, for successors: [GraphNode], _ equivalents: OperatorEquivalence)
+        -> Inheritance
+    {
+        var successor = Inheritance(from: old.id, sequence: old.sequence)
+        for node in successors { successor.operators[node.id.rawValue] = equivalents.equivalents[node.id]?.id.rawValue }
+        successor.terms = equivalents.terms(for: successors)
+        return successor
+    }
+
+    /// Some operators of the view have no equivalents. These are built from the rows of the successors, as if the view shared them
+    /// (``ImportPlan``). Returns the successors whose state is of use for that.
+    private func useful(_ successors: [GraphNode], _ successor: Inheritance, _ catalog: CatalogState) -> [GraphNode] {
+        var deployment: Deployment = self
+        deployment.relation.inheritance = successor
+        var after: CatalogState = catalog
+        after.apply(deployment)
+        let rest: [GraphNode] = after.nodes(of: deployment, builtAfter: successor)
+        let importPlan = ImportPlan(for: rest, after)
+        // No new operator may read what only records bring, or what a copy would not give again.
+        let unfit: [GraphNode] = importPlan.copies.filter { importPlan.lost.contains($0.id) || $0.kind.needsRecords }
+        // A lookup must get its rows in the order of their records.
+        let looked: Set<OperatorID> = Set(after.nodes(upTo: Set(rest.filter(\.kind.isLookup).map(\.id))).map(\.id))
+        let imported: Set<OperatorID> = Set(after.nodes(upTo: Set(importPlan.imports.map(\.node))).map(\.id))
+        return without(unfit + successors.filter { looked.contains($0.id) }, successors).filter {
+            imported.contains($0.id)
+        }
+    }
+
+    /// The successors that are neither among the `others` nor behind them.
+    private func without(_ others: [GraphNode], _ successors: [GraphNode]) -> [GraphNode] {
+        var behind: Set<OperatorID> = Set(others.map(\.id))
+        for node in graph.nodes where node.inputs.contains(where: behind.contains) { behind.insert(node.id) }
+        return successors.filter { !behind.contains($0.id) }
+    }
+}
+
+extension OperatorKind {
+    /// Whether it gives rows only while a table's records are read.
+    fileprivate var needsRecords: Bool {
+        switch self {
+        case .records, .watermark: true
+        default: false
+        }
+    }
+}

@@ -1,0 +1,44 @@
+internal import Actors
+internal import Synchronization
+
+/// Lets a few subscriptions begin at a time, in the order in which they came. So thousands that come at once leave room for
+/// the node's other work. One that takes long loses its place, and goes on beside the others.
+final class AdmissionQueue: Sendable {
+    private struct AdmissionQueueState {
+        var waiting: ArraySlice<AsyncSignal> = []
+        var inside: [ObjectIdentifier: ContinuousClock.Instant] = [:]
+    }
+
+    private static let width: Int = 4
+    private static let placeTime: Duration = .milliseconds(100)
+
+    private let state: Mutex<AdmissionQueueState> = Mutex(AdmissionQueueState())
+
+    /// Give the result to ``leave(_:)``.
+    func enter() async throws(SessionError) -> AsyncSignal {
+        let signal = AsyncSignal()
+        state.withLock { $0.waiting.append(signal) }
+        defer { state.withLock { $0.waiting.first }?.notify() }
+        while !Task.isCancelled {
+            let (isFirst, isInside): (Bool, Bool) = state.withLock { state in
+                guard state.waiting.first === signal else { return (false, false) }
+                state.inside = state.inside.filter { .now - $0.value < Self.placeTime }
+                guard state.inside.count < Self.width else { return (true, false) }
+                state.waiting.removeFirst()
+                state.inside[ObjectIdentifier(signal)] = .now
+                return (true, true)
+            }
+            if isInside { return signal }
+            if isFirst { await signal.wait(atMost: Self.placeTime) } else { await signal.wait() }
+        }
+        state.withLock { $0.waiting.removeAll { $0 === signal } }
+        throw .cancelled
+    }
+
+    func leave(_ signal: AsyncSignal) {
+        state.withLock { state in
+            state.inside[ObjectIdentifier(signal)] = nil
+            return state.waiting.first
+        }?.notify()
+    }
+}

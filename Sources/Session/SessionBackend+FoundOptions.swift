@@ -1,0 +1,72 @@
+internal import Actors
+internal import Coordination
+internal import Dataflow
+internal import SQL
+
+extension SessionBackend {
+    /// The same operations, but each source of a new topic has the ``FoundOptions`` that its statement leaves out.
+    ///
+    /// A copy is also created if its other side does not tell yet, because it can decide at its first records. A source that is
+    /// read in place has nowhere to keep such a decision, so it is refused.
+    func withFoundOptions(_ operations: [CatalogOperation], _ before: Catalog) async throws(SessionError)
+        -> [CatalogOperation]
+    {
+        guard operations.deployments.contains(where: { $0.relation.schema?.connector == "kafka" }) else {
+            return operations
+        }
+        var catalog: Catalog = before
+        for case .connection(let name, let connection) in operations { catalog.apply(.connection(name, connection)) }
+        var completed: [CatalogOperation] = operations
+        var foundByTopic: [String: [String: String]] = [:]
+        var silentServers: Set<[String?]> = []
+        for case (let index, .create(var deployment)) in operations.enumerated() {
+            guard var table: TableSchema = deployment.relation.schema else { continue }
+            table.options.merge(foundByTopic[table.topic] ?? [:]) { written, _ in written }
+            let connected: TableSchema = catalog.state.connected(table)
+            let others: [TableSchema] = before.relations(with: .topic(table.topic)).compactMap(\.schema)
+            for option in runtime.connectors.openOptions(of: connected) {
+                // The other tables keep the way in which they read the topic. A copy can still decide by itself.
+                let isNew: Bool = others.allSatisfy {
+                    table.isExternal
+                        && !runtime.connectors.openOptions(of: catalog.state.connected($0)).contains(option)
+                }
+                guard isNew, option == FoundOptions.keyFormat || !before.hasFormerNodes else { continue }
+                let server: [String?] = [option, connected.options["brokers"], connected.options["schema_registry"]]
+                var problem: String = "its topic has no keys to look at"
+                do throws(ConnectorError) {
+                    if !silentServers.contains(server) || table.isExternal {
+                        table.options[option] = try await runtime.connectors.find(option, of: connected)
+                    }
+                } catch {
+                    guard !Task.isCancelled else { throw .cancelled }
+                    silentServers.insert(server)
+                    problem = error.message
+                }
+                foundByTopic[table.topic, default: [:]][option] = table.options[option]
+                guard table.isExternal, table.options[option] == nil else { continue }
+                throw SessionError(
+                    .statement, .invalidTableDefinition,
+                    "the option \"\(option)\" of \"\(table.name)\" cannot be found: \(problem)",
+                    hint: "Give \(option) in the statement, or leave out storage = 'virtual'.")
+            }
+            deployment.relation.set(schema: table)
+            completed[index] = .create(deployment)
+        }
+        return completed
+    }
+
+    /// Tells the client who has created a source how the keys of its topic are read, unless the statement has said that.
+    func noticeOfKeyFormat(ofNew relation: Relation) async -> String? {
+        guard let written: TableSchema = relation.schema, written.connector == "kafka", relation.inheritance == nil
+        else { return nil }
+        let catalog: Catalog = await catalog().0
+        guard runtime.connectors.openOptions(of: catalog.state.connected(written)).contains(FoundOptions.keyFormat)
+        else { return nil }
+        guard let found: String = catalog[relation.id]?.schema?.options[FoundOptions.keyFormat] else {
+            return "\"\(relation.name)\" has no key_format, so the first keys that it reads decide their format. "
+                + "dataprism.tasks will show it"
+        }
+        return "\"\(relation.name)\" reads the keys of its topic with key_format = '\(found)'. "
+            + "If they are written otherwise, create it with that option"
+    }
+}
