@@ -52,7 +52,7 @@ extension CatalogState {
     /// The same if no operator of a view takes the state of a former one.
     package func estimate(ofBuilding deployment: Deployment) -> BuildEstimate {
         let (relation, own): (Relation, [GraphNode]) = (deployment.relation, deployment.graph.nodes)
-        var estimate: BuildEstimate = BuildEstimate()
+        var estimate = BuildEstimate()
         estimate.built = own.filter(\.kind.keepsState)
         if relation.schema != nil {
             estimate.lacksBefore = relation.since ?? relation.lostRows?.time
@@ -64,7 +64,7 @@ extension CatalogState {
             return estimate
         }
         estimate.kept = sharedState(of: own)
-        let importPlan: ImportPlan = ImportPlan(for: own, self)
+        let importPlan = ImportPlan(for: own, self)
         let imported: Set<OperatorID> = Set(importPlan.imports.map(\.node))
         estimate.fromState = Set(nodes.filter { imported.contains($0.id) }.map(\.owner))
         estimate.tablesRead = importPlan.tables

@@ -74,7 +74,7 @@ package struct ImportPlan: Sendable {
     }
 
     private mutating func plan(_ node: GraphNode, _ wanted: inout Set<OperatorID>) {
-        var whole: StateImport = StateImport(node: node.id, types: node.types)
+        var whole = StateImport(node: node.id, types: node.types)
         if case .view(let view) = node.kind {
             whole.view = view.id
             return imports.append(whole)

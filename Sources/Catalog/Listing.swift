@@ -70,7 +70,7 @@ package struct Listing<Item: Listed>: Sendable {
     /// Puts it behind all others whose rank is not higher.
     mutating func add(_ item: Item, rank: Int64 = 0) {
         remove(item.id)
-        let place: Position = Position(rank: rank, number: nextNumber)
+        let place = Position(rank: rank, number: nextNumber)
         nextNumber += 1
         places[item.id] = place
         set(item, at: place)

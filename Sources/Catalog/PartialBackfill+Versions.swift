@@ -15,7 +15,7 @@ extension PartialBackfill {
             else { return nil }
             open += zip(first.inputs, second.inputs).map { ($0, $1) }
         }
-        var partialBackfill: PartialBackfill = PartialBackfill()
+        var partialBackfill = PartialBackfill()
         for (new, old) in olds {
             partialBackfill.prefilters[new] = prefilters[old]
             if rests[old] != nil { partialBackfill.rests[new] = old }

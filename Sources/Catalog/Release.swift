@@ -199,6 +199,7 @@ extension Relation {
     /// Gives a new relation the name under which it is inactive. What other systems know it by stays.
     package mutating func setInactive(_ inactive: InactiveVersion, in schema: String) {
         rename(to: Namespace.fullName(name, in: schema), statement: statement)
-        (schemaName, self.inactive) = (schema, inactive)
+        schemaName = schema
+        self.inactive = inactive
     }
 }

@@ -17,7 +17,7 @@ extension ConnectorRegistry {
         targets: PostTargets = .standard
     ) -> ConnectorRegistry {
         let secrets = Secrets(folders: folders)
-        let outbound: OutboundAccess = OutboundAccess(secrets: secrets, targets: targets)
+        let outbound = OutboundAccess(secrets: secrets, targets: targets)
         let added: [any ConnectorKind] = PluginRegistry.all.compactMap {
             ($0.body as? any ConnectorMaker)?.connector(secrets: secrets)
         }

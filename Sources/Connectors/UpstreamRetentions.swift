@@ -8,10 +8,8 @@ extension KafkaConnector: RetentionReportingConnector {
     func upstreamRetention(_ probe: Probe) async throws(ConnectorError) -> UpstreamRetention {
         let (topic, metadataClient): (String, KafkaConsumer)
         do {
-            (topic, metadataClient) = (
-                probe.table?.topic ?? "",
-                try await KafkaConsumer(KafkaAccess(probe.options, outbound, of: probe.table).settings())
-            )
+            topic = probe.table?.topic ?? ""
+            metadataClient = try await KafkaConsumer(KafkaAccess(probe.options, outbound, of: probe.table).settings())
         } catch {
             throw ConnectorError("\(error)")
         }
@@ -33,7 +31,7 @@ extension KafkaConnector: RetentionReportingConnector {
         guard age >= 0 || bytes >= 0 else {
             return UpstreamRetention(subject, "The topic keeps all records.", isEndless: true)
         }
-        var upstreamRetention: UpstreamRetention = UpstreamRetention(
+        var upstreamRetention = UpstreamRetention(
             subject, "From then on, Kafka may delete records that were not read. They are lost.")
         upstreamRetention.microseconds = age < 0 ? nil : Int64(clamping: Int128(age) * 1_000)
         upstreamRetention.bytes = bytes < 0 ? nil : Int64(clamping: Int128(bytes) * Int128(partitions))
@@ -67,7 +65,7 @@ extension DatabaseConnector: RetentionReportingConnector {
                 return UpstreamRetention(
                     "the server's binary log", "The server keeps it until somebody purges it.", isEndless: true)
             }
-            var upstreamRetention: UpstreamRetention = UpstreamRetention(
+            var upstreamRetention = UpstreamRetention(
                 "the server's binary log", "The server may purge it. \(loss)")
             upstreamRetention.microseconds = seconds.map { Int64(min($0, 1e12) * 1e6) }
             return upstreamRetention
@@ -77,7 +75,7 @@ extension DatabaseConnector: RetentionReportingConnector {
         try await ConnectorError.sleep(for: Self.watchTime)
         let grown: Double? = try number(end).flatMap { after in before.map { after - $0 } }
         let limit: Double = try number("SELECT setting FROM pg_settings WHERE name = 'max_slot_wal_keep_size'") ?? -1
-        var upstreamRetention: UpstreamRetention = UpstreamRetention(
+        var upstreamRetention = UpstreamRetention(
             "the replication slot",
             limit < 0
                 ? "The server has no max_slot_wal_keep_size. It keeps its write-ahead log until its disk is full, and then stops."
@@ -100,14 +98,14 @@ extension NATSConnector: RetentionReportingConnector {
         }
         let subject: String = "the NATS stream \"\(name)\""
         guard !info.isEmpty else { return UpstreamRetention(subject, "The server does not have it.") }
-        var upstreamRetention: UpstreamRetention = UpstreamRetention(
+        var upstreamRetention = UpstreamRetention(
             subject,
             JSONPath.text("config.discard", in: info) == "new"
                 ? "Then the stream refuses new messages, or drops those that are too old."
                 : "Then the stream drops messages that were not read. They are lost.")
-        (upstreamRetention.microseconds, upstreamRetention.records, upstreamRetention.bytes) = (
-            limit("max_age").map { $0 / 1_000 }, limit("max_msgs"), limit("max_bytes")
-        )
+        upstreamRetention.microseconds = limit("max_age").map { $0 / 1_000 }
+        upstreamRetention.records = limit("max_msgs")
+        upstreamRetention.bytes = limit("max_bytes")
         guard upstreamRetention.microseconds ?? upstreamRetention.records ?? upstreamRetention.bytes == nil else {
             return upstreamRetention
         }
@@ -121,7 +119,7 @@ extension NATSConnector: RetentionReportingConnector {
 
 extension MQTTConnector: RetentionReportingConnector {
     func upstreamRetention(_ probe: Probe) -> UpstreamRetention {
-        var upstreamRetention: UpstreamRetention = UpstreamRetention(
+        var upstreamRetention = UpstreamRetention(
             "the MQTT session",
             "The broker forgets the session and its messages. It drops messages earlier if its queue is full, and does not tell how long that is."
         )

@@ -39,7 +39,7 @@ struct PostgresService: Service {
         async throws
     {
         guard let wanted: PostgresAddress = settings.postgres else { return nil }
-        let authenticator: PostgresAuthenticator = PostgresAuthenticator(
+        let authenticator = PostgresAuthenticator(
             gate: gate, runtime: runtime, settings: settings)
         server = PostgresServer(sessions, memory: runtime.memory, authenticator: authenticator)
         // The node's other ports are not taken yet.

@@ -95,7 +95,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
                     rows: try reader.columns(rowTypes, &invalid), failures: note.failures ?? [], invalid: invalid)
             }
         }
-        let told: CallOutput = CallOutput(keys: input[0].count)
+        let told = CallOutput(keys: input[0].count)
         let output: ArrowArray = invoke(local, input, until: until, told)
         let made: ArrowImport = ArrowImport(output)
         if let whole = told.failures.first(where: { !(0..<input[0].count).contains($0.key) || $0.row >= input[2].count }

@@ -13,7 +13,7 @@ actor PluginSink: SinkTarget {
     private let transport: PluginTransport
     private let secrets: Secrets
     private let rowsMax: Int
-    private let thread: DedicatedThread = DedicatedThread()
+    private let thread = DedicatedThread()
     private var link: PluginLink?
     /// The batch that is on its way, and how many of its slices have arrived.
     private var begun: (epoch: Epoch, slices: Int) = (0, 0)

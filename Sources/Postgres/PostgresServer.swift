@@ -44,7 +44,9 @@ package final class PostgresServer: Sendable {
     private let state: Mutex<State> = Mutex(State())
 
     package init(_ sessions: Sessions, memory: MemoryBudget, authenticator: any Authenticator) {
-        (self.sessions, self.memory, self.authenticator) = (sessions, memory, authenticator)
+        self.sessions = sessions
+        self.memory = memory
+        self.authenticator = authenticator
         // The log and the other ports need files, too.
         let files: Int = sysconf(Int32(_SC_OPEN_MAX))
         (sessionsMax, startingMax) = (min(4096, files / 2), min(1024, files / 8))

@@ -145,7 +145,7 @@ package struct AppendValidation: Sendable {
     package func estimate(_ forecast: LateForecast, _ receipt: AppendReceipt, _ requests: [AppendRequest])
         -> LatenessEstimate
     {
-        var estimate: LatenessEstimate = LatenessEstimate()
+        var estimate = LatenessEstimate()
         for (table, isFirst, times) in times {
             forecast.judge(times, of: table, receipt, requests) { record, disposition, message in
                 guard disposition == .late else { return estimate.doubtful.append(record) }

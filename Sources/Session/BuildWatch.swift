@@ -67,7 +67,7 @@ extension SessionBackend {
             return nil
         }
         let watch: Task<Void, Never> = Task {
-            var watch: BuildWatch = BuildWatch(created.filter(\.isQueryable), runtime, connection)
+            var watch = BuildWatch(created.filter(\.isQueryable), runtime, connection)
             while await watch.pause() {}
         }
         let undo: Task<Bool, Never> = Task {

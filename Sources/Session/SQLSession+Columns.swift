@@ -32,7 +32,8 @@ extension SQLSession {
                 key: old.primaryKey.map { old.columns[$0].name }, of: draft)
         } else {
             // The look at the other side needs the same rights as the source.
-            let (caller, rights): (Caller, Rights?) = (backend.caller, try await backend.caller.rights())
+            let caller: Caller = backend.caller
+            let rights: Rights? = try await backend.caller.rights()
             try await caller.require(
                 caller.reach(draft.connector, draft.options), rights, in: catalog, for: "create \(draft.name)")
             do throws(ConnectorError) {

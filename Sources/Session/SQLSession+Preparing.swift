@@ -149,7 +149,7 @@ extension SQLSession {
             }
             parameters.append(type)
         }
-        let plan: CachedPlan = CachedPlan(parameters: parameters, columns: bound.columns)
+        let plan = CachedPlan(parameters: parameters, columns: bound.columns)
         if let fixed: [Int: Datum] = found.fixed, bound.given([]) != nil {
             plan.entry = CachedPlan.Entry(bound, generation: generation(of: catalog), fixed: fixed)
         }

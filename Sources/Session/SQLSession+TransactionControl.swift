@@ -203,7 +203,8 @@ extension SQLSession {
     }
 
     private func close(_ ended: Transaction, isCommitted: Bool) {
-        (transaction, ended.lock) = (nil, nil)
+        transaction = nil
+        ended.lock = nil
         while let ending: Transaction.Ending = ended.endings.popLast() { ending(self, isCommitted) }
     }
 }

@@ -11,8 +11,10 @@ package struct SessionBackend: Sendable {
     package let connection: OpenSession?
 
     package init(_ sessions: Sessions, for client: Client, on connection: OpenSession? = nil) {
-        (self.sessions, runtime) = (sessions, sessions.runtime)
-        (caller, self.connection) = (Caller(client, runtime), connection)
+        self.sessions = sessions
+        runtime = sessions.runtime
+        caller = Caller(client, runtime)
+        self.connection = connection
     }
 
     /// The relations that statements can name, and the version to expect when changing them.

@@ -107,7 +107,8 @@ import Testing
     }
 
     private static func randomLog(_ random: inout SeededRandom) -> RecordSet {
-        var (log, marks) = (RecordSet(), OriginMarkers(table()))
+        var log = RecordSet()
+        var marks = OriginMarkers(table())
         for step in 0..<Int64(40) {
             let origin = Origin(id: .random(in: 1...4, using: &random))
             var some = records(

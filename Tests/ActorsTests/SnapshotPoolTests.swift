@@ -144,7 +144,8 @@ import Testing
         let files = try await run.pool.writeSnapshot(to: store, run: "r", epoch: 1).map { [$0.file] }
         var (epoch, hasOverlapped): (Epoch, Bool) = (1, false)
         while !hasOverlapped {
-            let (pool, dataflow) = (run.pool, DataflowID(Int(epoch.rawValue)))
+            let pool = run.pool
+            let dataflow = DataflowID(Int(epoch.rawValue))
             await pool.openDataflow(dataflow)
             let shards = try await pool.install(DataflowSetup(nodes: Self.nodes, sources: []), into: dataflow)
             var source = SnapshotSource(epoch: 1, clock: nil, owners: pool.placement.owners, files: files)

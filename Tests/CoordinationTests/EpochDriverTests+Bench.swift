@@ -37,7 +37,8 @@ extension EpochDriverTests {
         }
 
         mutating func change(_ record: ControlRecord) {
-            let (before, offset) = (controlState, controlState.nextOffset)
+            let before = controlState
+            let offset = controlState.nextOffset
             #expect(controlState.apply(.record(record), offset: offset, appendTime: 0) == .accepted)
             if let change = Activation(version: offset, record: record, before: before, after: controlState) {
                 handle(.accepted(change))

@@ -277,7 +277,8 @@ enum Golden {
         let incarnation = Incarnation(1)
         var (join, deploy, assignment) = (join, deploy, assignment)
         join.after = nil
-        (deploy.after, deploy.author) = (-1, incarnation)
+        deploy.after = -1
+        deploy.author = incarnation
         let node = NodeID(join.name, incarnation)
         assignment = AssignmentPlanner.plan(
             candidates: [.init(node: node, workers: 2)], tasks: [], previous: nil, start: .beginning)

@@ -58,7 +58,8 @@ import Testing
 
     @Test(arguments: [false, true]) func aQueryKeepsTheRecordsThatItReads(inCluster: Bool) async throws {
         let isArmed = Atomic(false)
-        let (hasBegun, goesOn) = (AsyncSignal(), AsyncSignal())
+        let hasBegun = AsyncSignal()
+        let goesOn = AsyncSignal()
         let tampered = TamperedLog(log: log) { [place] partition, _ in
             guard partition == place, isArmed.exchange(false, ordering: .relaxed) else { return }
             hasBegun.notify()

@@ -41,7 +41,7 @@ struct LargeCatalogTests {
 
         /// What a node comes to that starts now, and the offset of the state that it begins with.
         func started() throws -> (state: ControlState, from: Int64) {
-            var search: StateChunks.Search = StateChunks.Search()
+            var search = StateChunks.Search()
             for (offset, record) in zip(Int64(0)..., records) { search.add(record, offset: offset, time: 0) }
             let found: StateChunks.Found = try #require(search.found())
             var later: Journal = Journal()
@@ -142,7 +142,7 @@ struct LargeCatalogTests {
     @Test func aMarkOfAnotherStateDoesNotCount() throws {
         var log: Journal = Journal()
         try log.change([.create(Self.table)])
-        var mark: StateChunks.Marker = StateChunks.Marker(log.state)
+        var mark = StateChunks.Marker(log.state)
         mark.hash += 1
         let differs: ControlState.Verdict = log.append(try StateChunks.record(of: mark))
         #expect(differs == .rejected("its hash differs from this node's at that version"))

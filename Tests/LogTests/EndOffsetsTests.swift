@@ -11,7 +11,9 @@ struct EndOffsetsTests {
         let log = try EmbeddedLog(directory: directory.path)
         for name in ["kept", "passing"] { try await log.createTopic(name, TopicConfiguration(partitions: 8)) }
         let writer = try await log.openWriter("w")
-        var (random, mark, told) = (seed, AppendCursor(), 0)
+        var random = seed
+        var mark = AppendCursor()
+        var told = 0
         var appended: [TopicPartition: Int64] = [:]
         func below(_ count: Int) -> Int {
             random = random &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
@@ -39,7 +41,8 @@ struct EndOffsetsTests {
                     #expect(ends.filter { $0.key.topic == "kept" } == appended)
                     told += 1
                 }
-                (mark, appended) = (endOffsets.mark, [:])
+                mark = endOffsets.mark
+                appended = [:]
             }
         }
         #expect(told > 20)

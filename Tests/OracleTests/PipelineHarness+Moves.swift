@@ -97,7 +97,8 @@ extension PipelineHarness {
     }
 
     private func views(of worker: Worker, _ index: Int, changingIn epoch: Int64? = nil) -> [StateTable] {
-        let (places, derived) = (worker.outputPlaces, worker.derivedViews.map(\.id))
+        let places = worker.outputPlaces
+        let derived = worker.derivedViews.map(\.id)
         return rowOutputs[index].views.sorted { $0.key < $1.key }.map { name, view in
             var table = view.stateTable(
                 name: "view \(name)", place: places[RelationID(name)] ?? .unmovable, epoch: epoch)

@@ -57,7 +57,7 @@ package final class ArchiveReader: Sendable {
         for next in segments.prefix(Self.window.files) where readsAhead { _ = footer(next, folder) }
         let file: SegmentFile = try await file(segment, in: folder)
         let number: Int = file.summary.groups.count { $0.offsets.upperBound <= offsets.lowerBound }
-        let fetch: Fetch = Fetch(path: segment.path(in: folder), ranges: file.ranges(for: wanted, group: number))
+        let fetch = Fetch(path: segment.path(in: folder), ranges: file.ranges(for: wanted, group: number))
         let (task, thread): (Task<[FileChunk], any Error>, DedicatedThread) = state.withLock { state in
             if state.threads.count < threadsMax { state.threads.append(DedicatedThread()) }
             state.nextThread += 1
@@ -69,7 +69,8 @@ package final class ArchiveReader: Sendable {
         }
         let own: Range<Int64> = offsets.clamped(to: file.summary.groups[number].offsets)
         if readsAhead { fetchAhead(own.upperBound..<offsets.upperBound, of: segments, folder, wanted) }
-        let (chunks, name): ([FileChunk], String) = (try await Self.value(of: task), place.files.address + fetch.path)
+        let chunks: [FileChunk] = try await Self.value(of: task)
+        let name: String = place.files.address + fetch.path
         return try await thread.perform {
             try LakeError.naming(name) {
                 if let wanted, file.serves(wanted, group: number) {

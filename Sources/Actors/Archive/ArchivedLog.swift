@@ -107,9 +107,8 @@ package final class ArchivedLog: EventLog {
     ) async throws(LogError) -> Value? {
         var hasFailed: Bool = false
         while let topic: ArchivedTopic = index.state[partition.topic] {
-            let (segments, folder): (ArraySlice<ArchiveSegment>, String) = (
-                topic.segments(of: partition.partition, from: offset), topic.head.folder
-            )
+            let segments: ArraySlice<ArchiveSegment> = topic.segments(of: partition.partition, from: offset)
+            let folder: String = topic.head.folder
             guard let first: ArchiveSegment = segments.first else { break }
             guard let reader else {
                 throw LogError(

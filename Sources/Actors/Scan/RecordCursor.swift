@@ -37,7 +37,11 @@ package struct TableLog: Sendable {
         _ schema: TableSchema, node: OperatorID, topic name: String, _ origin: TopicPlan.Origin, log: any EventLog,
         dataflow: DataflowID
     ) {
-        (self.schema, self.name, self.origin, self.log, self.dataflow) = (schema, name, origin, log, dataflow)
+        self.schema = schema
+        self.name = name
+        self.origin = origin
+        self.log = log
+        self.dataflow = dataflow
         (self.node, reader) = (node, origin.outside?.reader(name: name))
     }
 
@@ -168,7 +172,7 @@ final class RecordCursor {
             return nil
         }
         pass(min(Int(position - batch.firstOffset), batch.records.count) - done.records, of: batch)
-        let inSchemaVersion: Int = Int(table.schema.endOfSchemaVersion(at: position, in: part.partition) - position)
+        let inSchemaVersion = Int(table.schema.endOfSchemaVersion(at: position, in: part.partition) - position)
         let count: Int = min(most, inSchemaVersion, batch.records.count - done.records)
         let rows: Delta? = count > 0 ? decode(count, of: batch, with: decoder) : nil
         if count > 0, firstTime == nil { firstTime = batch.appendTime }

@@ -151,7 +151,8 @@ private actor Scanner {
     /// What the thread itself counts as. So the budget also limits how many there are.
     private static let threadBytes: Int = 1 << 20
     /// A call returns after so many nanoseconds, or with so many bytes.
-    private static let (timeSliceLength, timeSliceBytes): (Int64, Int) = (50_000_000, 2 << 20)
+    private static let timeSliceLength: Int64 = 50_000_000
+    private static let timeSliceBytes: Int = 2 << 20
 
     nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -164,7 +165,7 @@ private actor Scanner {
         // This affects only the calling thread.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
         reservation = scan.memory.share(.queries)
-        let made: FragmentRunner = try FragmentRunner(scan.fragment, in: reservation) { Task.isCancelled }
+        let made = try FragmentRunner(scan.fragment, in: reservation) { Task.isCancelled }
         runner = made
         return made
     }
@@ -196,7 +197,7 @@ private actor Scanner {
                     defer { end() }
                     return found + (try runner.finish())
                 }
-                let reader: ChunkReader = ChunkReader(
+                let reader = ChunkReader(
                     part, of: scan.table, needed: scan.fragment.needed, memory: scan.memory, began: scan.began)
                 chunk = (reader, runner.passed)
                 continue

@@ -45,7 +45,9 @@ package struct SnapshotRows: Hashable, Sendable, Codable {
     }
 
     package init(epoch: Epoch, tables: Set<RelationID>, dataflow: DataflowID) {
-        (self.epoch, self.tables, self.dataflow) = (epoch, tables, dataflow)
+        self.epoch = epoch
+        self.tables = tables
+        self.dataflow = dataflow
     }
 }
 

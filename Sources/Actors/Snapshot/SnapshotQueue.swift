@@ -111,7 +111,8 @@ final class SnapshotQueue: Sendable {
         while true {
             let (blocks, isEnded) = state.withLock { state -> ([SnapshotFileWriter.Chunk], Bool) in
                 guard state.number == number else { return ([], true) }
-                var (chunks, bytes): ([SnapshotFileWriter.Chunk], Int) = ([], 0)
+                var chunks: [SnapshotFileWriter.Chunk] = []
+                var bytes: Int = 0
                 for (chunk, kept) in state.blocks where bytes < Self.bytesMax / 4 {
                     var chunk: SnapshotFileWriter.Chunk = chunk
                     if let kept { chunk.bytes = Array(UnsafeRawBufferPointer(start: kept.base, count: kept.capacity)) }

@@ -30,7 +30,8 @@ package struct TimeMap: Hashable, Sendable, Codable {
     }
 
     /// With more segments, each two become one. With more origins, no new one begins.
-    private static let (segmentsMax, originsMax): (Int, Int) = (192, 32)
+    private static let segmentsMax: Int = 192
+    private static let originsMax: Int = 32
 
     /// Unless it `knowsStart`, there were earlier records, and these may have any time.
     init(knowsStart: Bool) {

@@ -24,7 +24,8 @@ package struct TopicPlan: Hashable, Sendable, Codable {
 
         init(_ topic: any VirtualTopic, found: [String]) {
             (isStored, self.found, self.topic) = (false, found, topic)
-            (computed, outside) = (topic as? any ComputedTopic, topic as? any ExternalTopic)
+            computed = topic as? any ComputedTopic
+            outside = topic as? any ExternalTopic
         }
 
         package static func == (a: Origin, b: Origin) -> Bool {

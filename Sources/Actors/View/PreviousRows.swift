@@ -18,7 +18,10 @@ final class PreviousRows: ShardRows {
     private let firstRestores: Int
 
     init(_ table: ViewTable, slice rows: [Delta], _ prefilter: SlicePrefilter, epoch: Int64, forgotten: Int64) {
-        (self.table, self.prefilter, self.epoch, self.forgotten) = (table, prefilter, epoch, forgotten)
+        self.table = table
+        self.prefilter = prefilter
+        self.epoch = epoch
+        self.forgotten = forgotten
         (slice, firstRestores) = (ViewTable(types: table.types, key: table.key), table.restores)
         rows.forEach(slice.adopt)
     }

@@ -29,17 +29,20 @@ extension ViewShard {
         if fragment.isSample == true { return await sample(asOf: epoch) }
         let access = RowAccess(
             fragment, key: source.findsByKey ? source.key : [], keyOrder: keyOrderIndex)
-        var (began, timeSlices) = (Int64(0), 0)
+        var began = Int64(0)
+        var timeSlices = 0
         do throws(QueryError) {
             return try await scan(asOf: epoch, fragment, access, in: reservation) {
-                (began, timeSlices) = (MonotonicClock.nanoseconds, 0)
+                began = MonotonicClock.nanoseconds
+                timeSlices = 0
             } isOver: { [executor] in
                 let spent = MonotonicClock.nanoseconds - began
                 // Some functions ask so rarely that a few time slices would take seconds.
                 if spent >= 50 * Self.timeSliceLength { return true }
                 if spent >= Self.timeSliceLength {
                     executor.yieldTimeSlice()
-                    (began, timeSlices) = (MonotonicClock.nanoseconds, timeSlices + 1)
+                    began = MonotonicClock.nanoseconds
+                    timeSlices = timeSlices + 1
                 }
                 return timeSlices > Self.timeSlicesMax || Task.isCancelled
             }
@@ -91,7 +94,7 @@ extension ViewShard {
         beforePart: () -> Void, isOver: @escaping () -> Bool
     ) async throws(QueryError) -> [Delta]? {
         let needed: Set<Int>? = fragment.needed
-        var runner: FragmentRunner = try FragmentRunner(fragment, in: reservation, isCancelled: isOver)
+        var runner = try FragmentRunner(fragment, in: reservation, isCancelled: isOver)
         func push(_ rows: [Delta]) throws(QueryError) {
             beforePart()
             for batch in rows {
@@ -120,7 +123,8 @@ extension ViewShard {
                         try push(others)
                         return try runner.finish()
                     }
-                    (runner, count) = (try FragmentRunner(fragment, in: reservation, isCancelled: isOver), 8 * count)
+                    runner = try FragmentRunner(fragment, in: reservation, isCancelled: isOver)
+                    count = 8 * count
                 }
             }
         }

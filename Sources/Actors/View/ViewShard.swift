@@ -437,12 +437,14 @@ package actor ViewShard {
         nonisolated(unsafe) let prefilter: SlicePrefilter = prefilter
         former.assumeIsolated { old in
             _ = old.catchUp()
-            let rows: PreviousRows = PreviousRows(
+            let rows = PreviousRows(
                 old.table, slice: old.newestRows { prefilter.rows(of: $0) }, prefilter, epoch: old.clock.epoch.rawValue,
                 forgotten: old.forgotten.rawValue)
             rows.undoing = difference.map { $0.negated() }
             taken = (old.table, old.predecessors + [Predecessor(rows: rows)])
-            (old.left, old.predecessors, old.indexing.hasRoom) = (rows, [], false)
+            old.left = rows
+            old.predecessors = []
+            old.indexing.hasRoom = false
             old.table = ViewTable(types: rows.types, key: rows.key)
         }
         (table, predecessors) = taken

@@ -49,7 +49,7 @@ package actor WorkerActor {
     private weak var spare: SpareMemory?
     /// Tells the same to a restore, which takes no calls until it is done.
     nonisolated let isEnding = Atomic(false)
-    nonisolated let activity: WorkerActivity = WorkerActivity()
+    nonisolated let activity = WorkerActivity()
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
 
@@ -333,7 +333,7 @@ package actor WorkerActor {
 
     private func countMemory(of dataflow: WorkerDataflow) {
         guard let memory else { return }
-        let place: ViewMemory.Slot = ViewMemory.Slot(worker: index, dataflow: dataflow.id)
+        let place = ViewMemory.Slot(worker: index, dataflow: dataflow.id)
         // Between two steps, a limit may have been raised.
         let verdict = memory.note(
             dataflow.bytesByView, lastRows: dataflow.bytesOfLastRows,
@@ -430,7 +430,8 @@ package actor WorkerActor {
                 dataflow.worker.end()
             }
         }
-        (dataflows, departed) = ([], [:])
+        dataflows = []
+        departed = [:]
         paused = nil
         snapshots.cut()
     }

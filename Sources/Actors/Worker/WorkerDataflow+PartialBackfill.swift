@@ -29,7 +29,7 @@ extension WorkerDataflow {
         else { return }
         amended = successor.id
         for rows in former.assumeIsolated({ $0.newestRows() }) { own.assumeIsolated { $0.adopt(rows) } }
-        let closed: OffsetSet = OffsetSet(joining: [successor.void, last.admitted])
+        let closed = OffsetSet(joining: [successor.void, last.admitted])
         own.assumeIsolated { $0.dismiss(closed, remembers: false) }
     }
 
@@ -41,7 +41,7 @@ extension WorkerDataflow {
         // Neither can follow what happens now.
         undos = []
         while snapshot?.state.advance() == true {}
-        var report: PartialBackfillReport = PartialBackfillReport()
+        var report = PartialBackfillReport()
         for (own, rest) in partialBackfill.rests.sorted(by: { $0.key < $1.key }) {
             let slices: [RowSlice] = partialBackfill.prefilters[own] ?? []
             guard let new = builder.worker.view(at: own), let old = worker.view(at: rest) else {
@@ -52,7 +52,7 @@ extension WorkerDataflow {
             else {
                 throw GraphError("\"\(old.id.label)\" has no rows")
             }
-            let prefilter: SlicePrefilter = try SlicePrefilter(slices.first ?? RowSlice())
+            let prefilter = try SlicePrefilter(slices.first ?? RowSlice())
             let rows: [Delta] = Self.difference(built, former, prefilter, old.types, &report)
             let sliced: Int = built.assumeIsolated { $0.size.rows }
             if builder === self {

@@ -320,7 +320,7 @@ extension SnapshotSource {
             if successor.sameColumns != nil, !isLease, name == "\(ShardSet.Kind.deadLetters.rawValue)/\(id.rawValue)" {
                 return "\(ShardSet.Kind.deadLetters.rawValue)/\(successor.from.rawValue)"
             }
-            if let old: Int = Int(number).flatMap({ successor.operators[$0] }) {
+            if let old = Int(number).flatMap({ successor.operators[$0] }) {
                 return "\(old)\(name.dropFirst(number.count))"
             }
             for kind in [ShardSet.Kind.views, .errors, .sinks] where name == "\(kind.rawValue)/\(id.rawValue)" {

@@ -27,7 +27,7 @@ final class WorkerDataflow {
 
     /// nil unless it has copies of other dataflows' views.
     var copies: DataflowSetup.Copies?
-    var imports: DataflowImports = DataflowImports()
+    var imports = DataflowImports()
     /// The imports of other dataflows at this one's operators.
     var lent: [ImportedRows] = []
     var limits = DataflowLimits()
@@ -83,7 +83,7 @@ final class WorkerDataflow {
     var former: PreviousWorkers.Slot?
     /// The ways back to the last two snapshots, the older one first. The newer one may never be committed.
     var undos: [StateUndo] = []
-    var cold: DataflowDisk = DataflowDisk()
+    var cold = DataflowDisk()
     var move = DataflowMove()
     let watched: WatchedDataflow
     /// Whether it has messages in hand that later ones must not overtake.

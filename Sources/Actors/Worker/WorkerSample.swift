@@ -24,7 +24,7 @@ final class WorkerSampler: Sendable {
 
     /// If the worker does not answer, its last sample, with the time of the operator that is at work.
     func sample() async -> WorkerSample {
-        let signal: AsyncSignal = AsyncSignal()
+        let signal = AsyncSignal()
         let isFirst: Bool = state.withLock { state in
             defer { state.waiter = signal }
             return state.waiter == nil

@@ -83,7 +83,8 @@ package struct BatchCutter {
             while position < text.count,
                 let chunk: RecordCutter.Chunk = reader.next(in: text, from: position, isLast: isAtEnd)
             {
-                let (whole, line): (Slice<UnsafeRawBufferPointer>, Int) = (text[position..<chunk.end], inputLine)
+                let whole: Slice<UnsafeRawBufferPointer> = text[position..<chunk.end]
+                let line: Int = inputLine
                 position = chunk.end
                 inputLine += ends(whole)
                 if toSkip > 0, !converts { header += whole }

@@ -29,7 +29,9 @@ final class APIClient {
 
     /// - Parameter sharers: how many clients share the rate limit.
     init(_ options: OptionValues, _ outbound: OutboundAccess, _ task: SourceTask?, sharers: Int = 1) {
-        (self.options, self.outbound, self.task) = (options, outbound, task)
+        self.options = options
+        self.outbound = outbound
+        self.task = task
         let one: Int64 = options.text("rate_limit").flatMap { Double($0) }.map { Int64(1_000_000 / $0) } ?? 0
         (spacing, next) = (one * Int64(sharers), WallClock.microseconds + one * Int64(task?.index ?? 0))
     }

@@ -24,7 +24,7 @@ struct APISource: SplitSource {
                 try await listen(names[number], number, task, APIClient(options, outbound, task, sharers: names.count))
             }
         }
-        let client: APIClient = APIClient(options, outbound, task, sharers: min(task.count, names.count))
+        let client = APIClient(options, outbound, task, sharers: min(task.count, names.count))
         var splits: [PolledSplit] = []
         for number in own {
             splits.append(try PolledSplit(names[number], number: number, table, try await task.positions()))

@@ -50,7 +50,7 @@ final class PolledSplit {
     private let files: AnswerFiles?
     private var converted: RecordSet = RecordSet()
     private let prefix: String
-    private var place: Position = Position()
+    private var place = Position()
     /// By id: a hash of the record, and the value of the cursor's field. In a state, that is 1 if the last round lacked it.
     private var seen: [String: [Int64]] = [:]
     private var silentSince: Int64? = WallClock.microseconds

@@ -51,7 +51,7 @@ final class ServiceClient: Sendable {
         guard let url: URL = URL(string: base + path), let home: URL = URL(string: base), url.user == nil,
             url.host == home.host, url.port == home.port, !url.pathComponents.contains("..")
         else { throw CallFailure(.lasting, "the url does not lead to a place below \(base)") }
-        let client: APIClient = APIClient(options, outbound, nil)
+        let client = APIClient(options, outbound, nil)
         let (access, answer): (Access, APIClient.Answer)
         do { access = try await self.access(url) } catch { throw CallFailure(.outage, error.message) }
         do throws(ConnectorError) {
@@ -79,7 +79,7 @@ final class ServiceClient: Sendable {
         let task: Lookup = lookup.withLock { known in
             if let known, .now < known.until { return known.task }
             let new: Lookup = Task { [former = known?.task, options, outbound] in
-                let client: APIClient = APIClient(options, outbound, nil)
+                let client = APIClient(options, outbound, nil)
                 if case .success(let last)? = await former?.value { client.token = last.token }
                 do throws(ConnectorError) {
                     return .success(

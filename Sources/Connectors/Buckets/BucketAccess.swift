@@ -28,7 +28,9 @@ struct BucketAccess: Sendable {
         address =
             plain.count == path.count
             ? path + (path.hasSuffix("/") ? "" : "/") : String(plain[...(plain.lastIndex(of: "/") ?? plain.startIndex)])
-        (pattern, self.options, self.outbound) = (String(path.dropFirst(address.count)), options, outbound)
+        pattern = String(path.dropFirst(address.count))
+        self.options = options
+        self.outbound = outbound
     }
 
     static func check(path: String, option: String) throws(OptionProblem) {

@@ -52,7 +52,8 @@ struct BrokerAccess: Sendable {
     }
 
     init(_ options: OptionValues, _ outbound: OutboundAccess, port: Int, tlsPort: Int) throws(OptionError) {
-        (self.options, self.outbound) = (options, outbound)
+        self.options = options
+        self.outbound = outbound
         (host, user, usesTLS) = (try options.required("host"), options.text("user"), options.isOn("tls"))
         self.port = try options.integer("port").map { Int($0) } ?? (usesTLS ? tlsPort : port)
         target = host

@@ -13,7 +13,7 @@ actor BusSink: SinkTarget {
     private let format: RoutedFormat
     private let access: BrokerAccess
     private let connector: any BusConnector
-    private let thread: DedicatedThread = DedicatedThread()
+    private let thread = DedicatedThread()
     private var publisher: (any BusPublisher)?
     private var heart: Task<Void, Never>?
     /// The batch that is on its way, and how many of its slices have arrived.

@@ -33,7 +33,11 @@ final class Capture {
     var isMySQL: Bool { session.isMySQL }
 
     init(_ source: CaptureSource, _ session: any DatabaseSession, _ stream: any ChangeStream, _ task: SourceTask) {
-        (self.source, self.session, self.stream, self.task, leases) = (source, session, stream, task, ChunkLeases(task))
+        self.source = source
+        self.session = session
+        self.stream = stream
+        self.task = task
+        leases = ChunkLeases(task)
         watch = CatalogueWatch(session, stream, task)
     }
 

@@ -13,7 +13,8 @@ extension CaptureSource: AuxiliaryTaskSource {
         let server: String = try session.identity()
         while case let positions = try await task.positions(), wantsHelp(positions) {
             let last: ChunkLease.Answer? = try StoredJSON.value(positions[ChunkLease.answerPrefix + name])
-            var (batch, answer): (TaskBatch, ChunkLease.Answer) = (TaskBatch(), .init())
+            var batch = TaskBatch()
+            var answer: ChunkLease.Answer = .init()
             if let order: ChunkLease.Order = try StoredJSON.value(positions[ChunkLease.orderPrefix + name]),
                 order.ticket != last?.ticket
             {

@@ -38,7 +38,9 @@ struct DatabaseAccess: Sendable {
     init(_ kind: any (DatabaseSession & SendableMetatype).Type, _ options: OptionValues, _ outbound: OutboundAccess)
         throws(OptionError)
     {
-        (self.kind, self.options, self.outbound) = (kind, options, outbound)
+        self.kind = kind
+        self.options = options
+        self.outbound = outbound
         (host, database) = (try options.required("host"), try options.required("database"))
         (user, port) = (try options.required("user"), Int(try options.integer("port") ?? Int64(kind.product.port)))
         security =
@@ -99,7 +101,7 @@ struct DatabaseAccess: Sendable {
 // SAFETY: only the thread uses `session`, for one call at a time.
 final class DatabaseLink: @unchecked Sendable {
     private let access: DatabaseAccess
-    private let thread: DedicatedThread = DedicatedThread()
+    private let thread = DedicatedThread()
     private var session: (any DatabaseSession)?
 
     init(_ access: DatabaseAccess) { self.access = access }

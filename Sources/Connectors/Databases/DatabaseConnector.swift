@@ -11,7 +11,8 @@ struct DatabaseConnector: ConsumingConnector {
     private let pools: LinkPool.All = LinkPool.All()
 
     init(_ kind: any (DatabaseSession & SendableMetatype).Type, outbound: OutboundAccess) {
-        (self.kind, self.outbound) = (kind, outbound)
+        self.kind = kind
+        self.outbound = outbound
         let table: ConnectorOption = ConnectorOption(
             "table", .text, "The database's table, with or without its schema.", example: "table = 'public.orders'")
         let memory: ConnectorOption = ConnectorOption(
@@ -95,7 +96,7 @@ struct DatabaseConnector: ConsumingConnector {
 
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {
         let options: OptionValues = tables[0].context.options
-        let access: DatabaseAccess = try DatabaseAccess(kind, options, outbound)
+        let access = try DatabaseAccess(kind, options, outbound)
         guard let cursor: String = options.text("cursor") else {
             return CaptureSource(access: access, options: options)
         }

@@ -13,7 +13,7 @@ actor DatabaseSink: SinkTarget {
     private let link: LinkPool
     private let followsColumns: Bool
     private var table: SinkTable?
-    private var last: Marker = Marker(sink: String(UInt128.random(in: 0...UInt128.max), radix: 36), batch: 0)
+    private var last = Marker(sink: String(UInt128.random(in: 0...UInt128.max), radix: 36), batch: 0)
     private var kept: (batch: Int64, text: CachedText)?
 
     private struct Marker: Sendable {
@@ -37,7 +37,9 @@ actor DatabaseSink: SinkTarget {
     }
 
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
-        let (sink, name, mark): (SinkDefinition, String, Marker?) = (sink, name, record.flatMap(Marker.init))
+        let sink: SinkDefinition = sink
+        let name: String = name
+        let mark: Marker? = record.flatMap(Marker.init)
         let followsColumns: Bool = followsColumns
         if let mark { last = mark }
         let found: (table: SinkTable, batch: Int64?) = try await link.run { session throws(ConnectorError) in
@@ -77,7 +79,7 @@ actor DatabaseSink: SinkTarget {
     func prepare(_ batch: SinkBatch) -> String? { batch.record.note ?? "\(last.sink),\(last.batch + 1)" }
 
     func publish(_ batch: SinkBatch) async throws(ConnectorError) {
-        guard let table, let mark: Marker = Marker(batch.record) else { throw ConnectorError("the sink is not open") }
+        guard let table, let mark = Marker(batch.record) else { throw ConnectorError("the sink is not open") }
         let text: CachedText =
             (kept?.batch == mark.batch ? kept?.text.ifValid(for: batch) : nil)
             ?? CachedText(SinkText(batch, of: sink, table.format, slices: 1, isMessages: true), of: batch)

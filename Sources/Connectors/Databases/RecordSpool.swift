@@ -6,7 +6,8 @@ internal import Log
 /// A temporary file for records that are too many for memory. It is gone with the last of them.
 final class RecordSpool {
     /// More bytes of one transaction than this go to a file, and about so many make one chunk there.
-    static let (memoryBytes, chunkBytes): (Int, Int) = (16 << 20, 4 << 20)
+    static let memoryBytes: Int = 16 << 20
+    static let chunkBytes: Int = 4 << 20
 
     private var file: ScratchFile?
     private var size: Int = 0

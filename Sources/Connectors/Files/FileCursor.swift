@@ -262,7 +262,8 @@ final class FileCursor {
     ) {
         guard let base: UnsafeRawPointer = all.baseAddress else { return }
         let hashing: FileFingerprint.Hashing? = hashing
-        var (position, mark): (Int, FileFingerprint) = (pendingUsed, mark)
+        var position: Int = pendingUsed
+        var mark: FileFingerprint = mark
         let room: Int = collecting ? all.count - position : 0
         bytes.append(addingCapacity: room) { output in
             output.withUnsafeMutableBufferPointer { target, used in

@@ -471,9 +471,8 @@ package final class FileSet {
             guard share.has(position.partition) else { return foreign[file.path] = (file, .now) }
         }
         let (own, others): (FileText, [Int]) = (text(file.path, layout), originals(of: file, first: first))
-        var (doubt, waits): (SuspectedCopy, Bool) = (
-            SuspectedCopy(file: file, first: first, gone: others.map(isGone)), false
-        )
+        var doubt = SuspectedCopy(file: file, first: first, gone: others.map(isGone))
+        var waits: Bool = false
         for place in others {
             let other: FilePosition = positions[place]
             let comparison: FileCursor.Comparison = try own.open().pass(to: other.mark)

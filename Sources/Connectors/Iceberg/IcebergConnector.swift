@@ -58,7 +58,7 @@ struct IcebergConnector: ConnectorKind {
             findings.notes = ["only a source or a sink names a table, so check one of these"]
             return findings
         }
-        let access: IcebergAccess = IcebergAccess(options: probe.options, outbound: outbound, folders: folders)
+        let access = IcebergAccess(options: probe.options, outbound: outbound, folders: folders)
         do {
             _ = try ParquetLibrary()
             guard let table = try await IcebergTable(access.catalog(writes: false)) else {

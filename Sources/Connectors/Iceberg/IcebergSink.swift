@@ -17,7 +17,7 @@ actor IcebergSink: SinkTarget {
     private var mayHaveLeftovers: Bool = true
     /// Why the last clean-up has failed.
     private var untidy: String?
-    private lazy var thread: DedicatedThread = DedicatedThread()
+    private lazy var thread = DedicatedThread()
 
     private static let (ownerName, markName): (String, String) = ("dataprism.sink", "dataprism.batch")
     private static let conflictsMax: Int = 5

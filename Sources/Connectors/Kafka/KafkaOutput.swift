@@ -174,7 +174,8 @@ actor KafkaTopicOutput: KafkaOutput {
             var found: [UInt8]?
             do throws(LogError) {
                 // There may be the marks of months to read.
-                var (position, deadline) = (cursor.position, ContinuousClock.now + Self.timeout)
+                var position = cursor.position
+                var deadline = ContinuousClock.now + Self.timeout
                 while cursor.position < end {
                     guard !Task.isCancelled else { throw LogError(.closed, "the sink has stopped") }
                     if cursor.position > position { (position, deadline) = (cursor.position, .now + Self.timeout) }

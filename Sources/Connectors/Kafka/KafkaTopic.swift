@@ -60,7 +60,8 @@ private actor KafkaWatcher: TopicWatcher {
     private var isClosed = false
 
     /// How long a start waits for a topic that is missing, and for brokers that do not answer.
-    private static let (timeout, outageTimeout) = (Duration.seconds(60), Duration.seconds(10))
+    private static let timeout = Duration.seconds(60)
+    private static let outageTimeout = Duration.seconds(10)
 
     init(_ ends: KafkaTopicEnds, partitions: Int) {
         self.ends = ends

@@ -100,7 +100,8 @@ final class BinlogStream: ChangeStream {
     func read(into tables: CapturedTables, timeout: Duration) async throws(ConnectorError) -> Int64? {
         guard let sender else { return nil }
         try await events.probePartitions(of: tables)
-        let (socket, end): (Int32, ContinuousClock.Instant) = (mysql_get_socket(sender.handle), .now + timeout)
+        let socket: Int32 = mysql_get_socket(sender.handle)
+        let end: ContinuousClock.Instant = .now + timeout
         if isQuiet, try !DedicatedThread.wait(for: socket, atMost: timeout) {
             guard .now < heard + DatabaseAccess.streamSilenceMax else {
                 throw session.access.failure("the stream has been silent for \(DatabaseAccess.streamSilenceMax)")

@@ -39,7 +39,7 @@ struct RedisConnector: ConnectorKind {
         ])
 
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget {
-        let access: BrokerAccess = try BrokerAccess(context.options, outbound, port: 6379, tlsPort: 6379)
+        let access = try BrokerAccess(context.options, outbound, port: 6379, tlsPort: 6379)
         do throws(OptionProblem) {
             return RedisSink(
                 sink, try RedisCommands(sink.options, columns: sink.columns, key: sink.key, format: context.format),

@@ -25,14 +25,16 @@ struct StoreServer: Sendable {
     ]
 
     /// How long an answer may take, how long one may take that has all rows, and how much of one is in memory.
-    private static let (timeout, scanTimeout): (Duration, Duration) = (.seconds(120), .seconds(3_600))
+    private static let timeout: Duration = .seconds(120)
+    private static let scanTimeout: Duration = .seconds(3_600)
     private static let bytesMax: Int = 256 << 20
 
     init(_ product: String, _ options: OptionValues, _ outbound: OutboundAccess) {
         let url: String = options.text("url") ?? ""
-        (self.product, self.options, self.outbound, self.url) = (
-            product, options, outbound, url.hasSuffix("/") ? url : url + "/"
-        )
+        self.product = product
+        self.options = options
+        self.outbound = outbound
+        self.url = url.hasSuffix("/") ? url : url + "/"
     }
 
     func failure(_ message: String) -> ConnectorError {

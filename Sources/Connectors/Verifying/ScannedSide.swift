@@ -98,7 +98,7 @@ struct ScannedSide: RemoteSide {
     private func fold(keepsRows: Bool, _ wants: @escaping @Sendable (UInt64) -> Bool) async throws(ConnectorError)
         -> (entries: [UInt64: Entry], rows: [UInt64: Delta], count: Int)
     {
-        let fold: Accumulated = Accumulated()
+        let fold = Accumulated()
         let visit: Visit = { deltas, place in
             fold.state.withLock { state in
                 for delta in deltas where state.entries.count < Self.keysMax {

@@ -214,7 +214,9 @@ package struct Rights: Sendable {
 
     /// A frontier names topics and counts their records. This is the part of it that these relations are made of.
     package func part(of frontier: Frontier, below relations: [RelationID]) -> Frontier {
-        var (open, seen, topics): ([RelationID], [RelationID], [String]) = (relations, [], [SystemTopic.clock.topic])
+        var open: [RelationID] = relations
+        var seen: [RelationID] = []
+        var topics: [String] = [SystemTopic.clock.topic]
         while let id: RelationID = open.popLast() {
             guard !seen.contains(id) else { continue }
             seen.append(id)

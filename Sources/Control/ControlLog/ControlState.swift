@@ -50,7 +50,7 @@ package struct ControlState: Sendable {
     /// it. So a reader that is between the two can go on.
     package private(set) var trimmable: Int64?
     /// The compacted states in chunks, and what has followed them.
-    package private(set) var chunks: StateChunks.Tally = StateChunks.Tally()
+    package private(set) var chunks = StateChunks.Tally()
     /// The version that a node must speak to read all relations (``ControlRecord/Change/wire``).
     package private(set) var wire = 1
     /// Whether this build has understood every record in full. If not, this fold may lack decisions of a later release.

@@ -136,7 +136,7 @@ package enum StateChunks {
 
     /// nil if the record is neither a mark nor a chunk.
     static func entry(_ record: [UInt8]) -> ControlEntry? {
-        if let chunk: Chunk = Chunk(record: record) { return .chunk(chunk) }
+        if let chunk = Chunk(record: record) { return .chunk(chunk) }
         guard record.suffix(markEnd.count) == markEnd[...] else { return nil }
         do throws(CoordinationError) {
             let mark: MarkerRecord = try read(record)

@@ -305,7 +305,8 @@ package struct EpochDriver: Sendable {
     private mutating func advance(_ id: DataflowID, _ pass: inout Pass) {
         if case .closing(id) = phase { return close(id, &pass) }
         if pipeline.checkpoints(id, &dataflow, &pass) { return }
-        let (head, most) = (dataflow.head, dataflow.settings.limits.recordsMax)
+        let head = dataflow.head
+        let most = dataflow.settings.limits.recordsMax
         dataflow.lookups.follow(pass.controlState)
         let isEnding: Bool =
             !dataflow.lookups.isHeadIncomplete

@@ -391,9 +391,8 @@ struct BackfillPlanner {
                 below: way.stops.first?.frontier, avoiding: queue.badSnapshots[change.ids[0]]?.map(\.epoch) ?? [],
                 controlState)
         } catch {
-            let (table, sink) = (
-                controlState.catalog.name(of: error.table), controlState.catalog.name(of: change.ids[0])
-            )
+            let table = controlState.catalog.name(of: error.table)
+            let sink = controlState.catalog.name(of: change.ids[0])
             return .suspend(
                 "no snapshot has the rows that \"\(table)\" had at its last batch; ALTER SINK \(sink) RESYNC writes all rows anew"
             )

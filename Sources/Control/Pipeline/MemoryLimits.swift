@@ -55,7 +55,8 @@ struct MemoryLimits: Sendable {
             dataflow.backfills[id]?.abort(.failed(error))
             return false
         }
-        let (idle, catalog) = (pass.controlState.idle, pass.controlState.catalog)
+        let idle = pass.controlState.idle
+        let catalog = pass.controlState.catalog
         var views: [RelationID: Int64] = [:]
         for view in bytes.keys where !idle.contains(view) { views[view] = catalog[view]?.sequence }
         guard let (view, most) = views.keys.sorted().map({ ($0, bytes[$0] ?? 0) }).max(by: { $0.1 < $1.1 }) else {

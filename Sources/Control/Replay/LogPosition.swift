@@ -90,7 +90,10 @@ package final class PinnedEpoch: Sendable {
         allowsReplay: Bool = true
     ) {
         self.allowsReplay = allowsReplay
-        (self.logPosition, self.time, self.holds, self.incomplete) = (logPosition, time, holds, incomplete)
+        self.logPosition = logPosition
+        self.time = time
+        self.holds = holds
+        self.incomplete = incomplete
     }
 
     deinit { lease.isOver.store(true, ordering: .relaxed) }

@@ -160,7 +160,8 @@ extension DataflowSetup {
             epoch: manifest.epoch, clock: manifest.clock, owners: content.owners, files: manifest.stateFiles,
             cold: manifest.cold,
             cuts: baseline?.cuts ?? [:])
-        (source.dataflow, source.isSpreadFurther) = (dataflow, spread ?? [] != before)
+        source.dataflow = dataflow
+        source.isSpreadFurther = spread ?? [] != before
         source.successors = baseline?.successors
         return source
     }
@@ -175,7 +176,8 @@ extension SnapshotContent {
         for var report in reports where report.table == successor.from {
             report.table = id
             if !successor.keepsTimes, successor.keepsTimeRules != true {
-                (report.highestEventTime, report.origins) = (nil, nil)
+                report.highestEventTime = nil
+                report.origins = nil
             }
             report.isLoaded = nil
             reports.append(report)

@@ -68,7 +68,8 @@ package struct SnapshotClock: Sendable {
             chain = SnapshotChain(continuing: start.manifest, pass.controlState)
         }
         // After a long replay, there is one even without input, so that the next start is short.
-        let (reached, restored) = (dataflow.catchUp.reached, dataflow.catchUp.restored)
+        let reached = dataflow.catchUp.reached
+        let restored = dataflow.catchUp.restored
         let replayed: Int64 = reached.offsets.reduce(0) { $0 + $1.value - restored[$1.key] }
         if replayed > dataflow.settings.limits.recordsMax { request(&dataflow, &pass) }
     }
@@ -110,7 +111,8 @@ package struct SnapshotClock: Sendable {
 
     /// What the step of the epoch that begins does for a snapshot. nil for nothing.
     mutating func order(_ dataflow: MainDataflow, _ pass: Pass) -> SnapshotOrder? {
-        let (epoch, now) = (dataflow.clock.epoch, pass.now)
+        let epoch = dataflow.clock.epoch
+        let now = pass.now
         // A start from an older snapshot would have to build new relations again.
         if (dataflow.activations.count - activations) * Self.relationsPerChange >= max(dataflow.activeSince.count, 1) {
             isDue = true
@@ -122,7 +124,7 @@ package struct SnapshotClock: Sendable {
         began = now
         (isDue, isWanted) = (false, false)
         activations = dataflow.activations.count
-        let pause: Int64 = Int64(max(0, dataflow.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
+        let pause = Int64(max(0, dataflow.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
         next = now + (pause + interval << min(failures, Self.delayMost))
         soon = now + max(Self.changeInterval, Int64(dataflow.activeSince.count) * Self.pausePerRelation)
         // So that at most twice the state is written, and read by a start.

@@ -55,9 +55,8 @@ struct SegmentArchiver: Sendable {
 
     /// Writes files, and returns what makes them count. Unless it takes `all` offsets, it ends after the first file.
     func write(_ offsets: Range<Int64>, all: Bool) async throws -> ArchiveIndex.Change {
-        var (made, before): ([ArchiveSegment], ArchiveSegment?) = (
-            [], segments.last { $0.offsets.upperBound == offsets.lowerBound }
-        )
+        var made: [ArchiveSegment] = []
+        var before: ArchiveSegment? = segments.last { $0.offsets.upperBound == offsets.lowerBound }
         let blanked: OffsetSet = OffsetSet(joining: [
             erased, OffsetSet(head.erased ?? [:]), table?.erased ?? OffsetSet(),
         ])
@@ -81,10 +80,12 @@ struct SegmentArchiver: Sendable {
                 }
             }
             var (segment, bytes): (ArchiveSegment, [UInt8]) = try writer.finish()
-            (segment.home, segment.edition) = (reader.place.home, editions?(segment.offsets) ?? 0)
+            segment.home = reader.place.home
+            segment.edition = editions?(segment.offsets) ?? 0
             try await reader.place.files.write(bytes, as: segment.path(in: head.folder), isNew: false)
             made.append(segment)
-            (before, next) = (segment, writer.end)
+            before = segment
+            next = writer.end
         } while all && next < offsets.upperBound
         return .put(folder: head.folder, stretches: made)
     }

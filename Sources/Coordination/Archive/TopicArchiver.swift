@@ -10,7 +10,7 @@ internal import Log
         let log: ArchivedLog
         let reader: ArchiveReader
         let writer: any LogWriter
-        let thread: DedicatedThread = DedicatedThread()
+        let thread = DedicatedThread()
 
         func append(_ change: ArchiveIndex.Change) async throws {
             do { try await log.index.append(change, with: writer) } catch { throw LogError(.fenced, error.message) }
@@ -68,7 +68,8 @@ internal import Log
     ///
     /// - Parameter committed: only records below it are archived.
     func advance(below committed: Frontier, makesSnapshots: Bool) async throws -> Bool {
-        let (all, version): ([SegmentArchiver], Int64) = (try await sealings(), try archived.version)
+        let all: [SegmentArchiver] = try await sealings()
+        let version: Int64 = try archived.version
         var failure: (any Error)?
         // One file that is lost must not stop all else.
         func attempt(_ step: @NodeActor () async throws -> Void) async throws {
@@ -214,7 +215,8 @@ internal import Log
         guard let table, table.isArchived, let retention: Int64 = table.logRetention else { return }
         let pause: Duration = .microseconds(min(retention / 10, 600_000_000))
         guard .now >= nextTrim || nextTrim > .now + pause else { return }
-        var (below, files): (Frontier, [ArchiveSegment]) = (Frontier(), [])
+        var below = Frontier()
+        var files: [ArchiveSegment] = []
         for own in all {
             let earliest: Int64 = bounds[own.partition]?.earliest ?? 0
             guard let last: Int64 = own.segments.last?.offsets.upperBound, last > earliest else { continue }

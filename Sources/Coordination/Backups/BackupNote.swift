@@ -11,7 +11,7 @@ package struct BackupNote: Sendable, Codable {
     package var epoch: Int64
     package var bytes: Int
 
-    private static let partition: TopicPartition = TopicPartition(SystemTopic.prefix + "backups", 0)
+    private static let partition = TopicPartition(SystemTopic.prefix + "backups", 0)
     private static let keptMax: Int = 100
 
     package init(place: String, number: Int, time: Int64, epoch: Int64, bytes: Int) {

@@ -84,7 +84,8 @@ package struct SnapshotOrigin: Sendable {
                 offsets[partition] = max(frontier[partition], starts.max() ?? 0)
             }
         }
-        let (now, tick) = (WallClock.microseconds, offsets[SystemTopic.clock] ?? 0)
+        let now = WallClock.microseconds
+        let tick = offsets[SystemTopic.clock] ?? 0
         let epoch = EpochRecord(
             epoch: manifest.epoch, frontier: frontier, controlVersion: state.version, generation: 1, term: manifest.term
         )

@@ -52,7 +52,7 @@ package struct StartCheck: Sendable {
         if let earlier, earlier.nextOffset >= records.first?.offset ?? .max {
             state = earlier
         } else {
-            var search: StateChunks.Search = StateChunks.Search()
+            var search = StateChunks.Search()
             for (offset, time, value) in records { search.add(value, offset: offset, time: time) }
             // Its chunks follow, so what is wrong with it shows below.
             if let found: StateChunks.Found = search.found() { _ = state.begin(with: found) }

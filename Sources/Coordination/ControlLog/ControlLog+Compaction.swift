@@ -42,7 +42,7 @@ extension ControlLog {
 
     /// The state in chunks whose mark is at this offset, or else the newest one.
     func findState(at mark: Int64? = nil) async throws(CoordinationError) -> StateChunks.Found? {
-        var search: StateChunks.Search = StateChunks.Search()
+        var search = StateChunks.Search()
         var next: Int64 = try await beginning()
         while true {
             guard let batches: [RecordBatch] = try await records(from: next) else {

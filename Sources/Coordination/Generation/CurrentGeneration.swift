@@ -102,7 +102,9 @@ internal import Synchronization
 
     /// nil if this node has no part any more.
     func begin(_ part: Part?) {
-        (self.part, isAtWork, isPaused) = (part, part != nil, part != nil && membership.pause != nil)
+        self.part = part
+        isAtWork = part != nil
+        isPaused = part != nil && membership.pause != nil
         // Changes that waited when the last generation ended belong to this one from its start.
         driver = EpochDriver(
             generation: part?.generation ?? 0, settings: driver.dataflow.settings,

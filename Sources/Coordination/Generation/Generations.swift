@@ -377,7 +377,7 @@ internal import Synchronization
             }
             .map(\.node)
             if late != told {
-                let next: NoticeBroadcaster = NoticeBroadcaster(
+                let next = NoticeBroadcaster(
                     onlookers(part).filter { late.contains($0.node) })
                 if let notice: CommitNotice = board.last { next.post(notice) }
                 sender?.cancel()

@@ -83,7 +83,7 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
     func adding(to given: PipelineStatus) async -> PipelineStatus {
         guard control.isFollowing else { return given }
         if looked.map({ $0.version != control.state.catalogVersion || .now - $0.time > Self.interval }) != false {
-            let signal: AsyncSignal = AsyncSignal()
+            let signal = AsyncSignal()
             if waiters == nil { Task { await look() } }
             waiters = (waiters ?? []) + [signal]
             await signal.wait(atMost: Self.timeout)

@@ -49,7 +49,7 @@ extension PastReads {
                 "an expectation holds a view at epoch \(hold.since.epoch), and its old rows cannot be combined with those of tables or expectations; dataprism.expectations says which one"
             )
         }
-        let pinned: PinnedEpoch = PinnedEpoch(hold.logPosition, time: hold.since.clock ?? WallClock.microseconds)
+        let pinned = PinnedEpoch(hold.logPosition, time: hold.since.clock ?? WallClock.microseconds)
         var rows: ViewRead = try await read(relations, for: query, at: .pinned(pinned), timeout: timeout)
         try rows.refuseIfHeld(relations, catalog)
         rows.stoppedTables = Set(rows.stoppedTables + catalog.names(of: views + (query?.inlined?.views ?? []))).sorted()

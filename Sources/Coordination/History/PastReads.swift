@@ -49,7 +49,7 @@ extension NodeRuntime {
     /// A replay takes as much memory as its views, so one runs at a time.
     private nonisolated let line: WaitingLine = WaitingLine()
     /// Notified when there is something to release later.
-    private nonisolated let signal: AsyncSignal = AsyncSignal()
+    private nonisolated let signal = AsyncSignal()
 
     private struct Pin {
         let lease: PinnedEpoch.Lease
@@ -184,7 +184,9 @@ extension NodeRuntime {
         let isSeen: Bool =
             views.allSatisfy { past.hasSeen(epoch, of: $0) }
             && owners.allSatisfy { (past.activeSince[$0] ?? past.activeSince.values.min() ?? 0) <= epoch }
-        (past.epoch, past.frontier, past.clock) = (epoch, logPosition.frontier, time)
+        past.epoch = epoch
+        past.frontier = logPosition.frontier
+        past.clock = time
         var read: ViewRead?
         // Shards may still have erased rows in epochs from before the snapshots were replaced.
         let mayShowErased: Bool =

@@ -8,7 +8,7 @@ final class WaitingLine: Sendable {
     func serve<Value: Sendable>(
         _ work: () async throws(CoordinationError) -> Value
     ) async throws(CoordinationError) -> Value {
-        let signal: AsyncSignal = AsyncSignal()
+        let signal = AsyncSignal()
         line.withLock { $0.append(signal) }
         defer {
             let first: AsyncSignal? = line.withLock { line in

@@ -29,7 +29,7 @@ internal import Reading
                     (running[id], heldBytes[id]) = (nil, nil)
                 }
                 for job in jobs where running[job.group.id] == nil {
-                    let stop: AsyncSignal = AsyncSignal()
+                    let stop = AsyncSignal()
                     running[job.group.id] = (job, stop)
                     tasks.addTask { await self.run(job, until: stop) }
                 }

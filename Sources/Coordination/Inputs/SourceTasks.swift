@@ -61,7 +61,8 @@ internal import Logging
         _ context: NodeContext, control: ControlLog, membership: NodeMembership, generation: CurrentGeneration,
         served: Served
     ) {
-        (self.context, auxiliaryTasks) = (context, AuxiliaryTasks(context))
+        self.context = context
+        auxiliaryTasks = AuxiliaryTasks(context)
         holds = context.configuration.holds
         self.control = control
         self.membership = membership
@@ -331,7 +332,8 @@ internal import Logging
                 if let bytes: Int64 = auxiliaryTasks.heldBytes[key.source] {
                     status.behind = SourceLag(microseconds: status.behind?.microseconds, heldBytes: bytes)
                 }
-                (status.node, status.task) = (membership.own?.name.text, task.group.taskCount > 1 ? key.index : nil)
+                status.node = membership.own?.name.text
+                status.task = task.group.taskCount > 1 ? key.index : nil
                 found[table.id, default: []].append(status)
             }
         }

@@ -72,7 +72,9 @@ internal import Log
     /// A generation begins, and has nothing open.
     func reset() {
         outside.reset()
-        (followed, mark, ahead) = (Followed(), AppendCursor(), [:])
+        followed = Followed()
+        mark = AppendCursor()
+        ahead = [:]
     }
 
     /// Opens the topics that the setup reads, unless they are open.

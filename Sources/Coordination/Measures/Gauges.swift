@@ -22,7 +22,7 @@ struct Gauges {
     /// As of the last sample, and without ages.
     private(set) var measures: Measures = Measures()
     private(set) var history: [RelationID: History] = [:]
-    private(set) var dependencies: RelationDependencies = RelationDependencies()
+    private(set) var dependencies = RelationDependencies()
     private(set) var watches: [RelationID: TableWatch] = [:]
     /// The time of the last sample, and of the last point of the history.
     private(set) var time: Int64?
@@ -51,7 +51,8 @@ struct Gauges {
 
     mutating func follow(_ state: ControlState) {
         guard catalogVersion != state.catalogVersion else { return }
-        (catalogVersion, dependencies) = (state.catalogVersion, RelationDependencies(state.catalog))
+        catalogVersion = state.catalogVersion
+        dependencies = RelationDependencies(state.catalog)
         let catalog: CatalogState = state.catalog
         let topics: Set<String> = Set(state.orderedTopics.map(\.frontierName))
         history = history.filter { catalog[$0.key] != nil }
@@ -220,7 +221,8 @@ struct Gauges {
     }
 
     private mutating func complete(_ relation: Relation, _ all: MemberFacts, _ sample: Sample, _ state: ControlState) {
-        let (id, own): (RelationID, [OperatorID]) = (relation.id, dependencies.own[relation.id] ?? [])
+        let id: RelationID = relation.id
+        let own: [OperatorID] = dependencies.own[relation.id] ?? []
         var flow: Measures.Flow = measures.flows[id] ?? Measures.Flow()
         let last: SIMD4<Double>? = relation.node.flatMap { operators[$0]?.rates }
         flow.busy = last.map { _ in own.reduce(0) { $0 + (operators[$1]?.rates?[0] ?? 0) } }

@@ -32,7 +32,8 @@ extension Reports {
     /// Fetching the counters costs too. So there are at least so many microseconds for each operator on each node.
     private static let operatorPause: Int64 = 5_000
     /// An answer must not wait for a log that stands still, and calls must not pile up at it.
-    private static let (logTimeout, callsMax): (Duration, Int) = (.milliseconds(500), 8)
+    private static let logTimeout: Duration = .milliseconds(500)
+    private static let callsMax: Int = 8
 
     private var now: Int64 { context.now.microseconds }
 
@@ -173,7 +174,10 @@ extension Reports {
     private func addAges(
         to found: inout Measures, _ ends: [TopicPartition: Int64], _ reaches: [RelationID: SinkReach]
     ) async {
-        let (serving, state, dependencies, clock) = (served.serving, state, gauges.dependencies, WallClock.microseconds)
+        let serving = served.serving
+        let state = state
+        let dependencies = gauges.dependencies
+        let clock = WallClock.microseconds
         var topics: [RelationID: ControlState.Topic] = [:]
         for topic in state.orderedTopics { for table in topic.tables { topics[table.schema.id] = topic } }
         /// The first record of each partition under a relation that lies beyond a frontier.
@@ -258,7 +262,8 @@ extension Reports {
     /// it counts when a sample first saw them.
     private func appendTimes(of places: [(AgeMemory.Location, ControlState.Topic)]) async -> [AgeMemory.Location: Int64]
     {
-        var (times, read): ([AgeMemory.Location: Int64], [AgeMemory.Location: Int64]) = ([:], [:])
+        var times: [AgeMemory.Location: Int64] = [:]
+        var read: [AgeMemory.Location: Int64] = [:]
         var missing: Set<AgeMemory.Location> = []
         for (place, topic) in places where times[place] == nil {
             if let computed = topic.plan.origin.computed {
@@ -316,7 +321,8 @@ extension Reports {
     private func askLog<Value: Sendable>(_ call: @escaping @NodeActor (any EventLog) async -> Value) async -> Value? {
         guard ageMemory.calls < Self.callsMax else { return nil }
         ageMemory.calls += 1
-        let (signal, answer): (AsyncSignal, Answer<Value>) = (AsyncSignal(), Answer())
+        let signal = AsyncSignal()
+        let answer: Answer<Value> = Answer()
         Task {
             let value: Value = await call(context.stored ?? context.log)
             answer.value.withLock { $0 = value }

@@ -266,9 +266,9 @@ struct StageNodes: MemberCommand {
     fileprivate func callInHalves(_ port: MemberPort, _ generation: Generation) async throws {
         // One node and one source go to different halves.
         let (nodes, sources): (Int, Int) = ((part.nodes.count + 1) / 2, part.sources.count / 2)
-        let first: DataflowSetup = DataflowSetup(
+        let first = DataflowSetup(
             nodes: Array(part.nodes[..<nodes]), sources: Array(part.sources[..<sources]))
-        let last: DataflowSetup = DataflowSetup(
+        let last = DataflowSetup(
             nodes: Array(part.nodes[nodes...]), sources: Array(part.sources[sources...]))
         for half in [first, last] { try await StageNodes(part: half, dataflow: dataflow).call(port, generation) }
     }

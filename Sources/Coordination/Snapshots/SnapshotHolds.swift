@@ -165,7 +165,8 @@ struct SnapshotHold: Hashable, Sendable, Codable {
     }
 
     private func readOn() async throws(CoordinationError) {
-        let (log, partition) = (context.log, SystemTopic.holds)
+        let log = context.log
+        let partition = SystemTopic.holds
         let began = context.now
         try await context.once { () async throws(LogError) in
             if !hasTopic { hasTopic = try await log.topics().contains { $0.name == partition.topic } }

@@ -127,7 +127,9 @@ extension Reports {
         let ages = known == nil ? [:] : await ages.ages()
         var views: [String: PipelineStatus.View] = [:]
         if known != nil { gauges.follow(state) }
-        let (idle, epochs, pause) = (state.idle, epochs, membership.pause.map { _ in paused })
+        let idle = state.idle
+        let epochs = epochs
+        let pause = membership.pause.map { _ in paused }
         for relation in known == nil ? [] : state.catalog.ordered where relation.isQueryable {
             let name: RelationID = relation.id
             let isActive = served.serving?.isActive(name) ?? false

@@ -34,7 +34,9 @@ package final class TableLock: Sendable {
     }
 
     deinit {
-        let (lockClient, number, state): (LockClient, UInt64, State) = (lockClient, number, state.withLock { $0 })
+        let lockClient: LockClient = lockClient
+        let number: UInt64 = number
+        let state: State = state.withLock { $0 }
         if state.isOpen { Task { await lockClient.release(number, at: state.lockServer) } }
     }
 
@@ -269,7 +271,7 @@ package final class TableLock: Sendable {
                     state.lockServer, .take(holder: lock.number, topic: topic, held: state.tickets, since: since))
                 {
                 case .granted(let ticket, let token):
-                    guard let frontier: Frontier = Frontier(token: token) else { throw LockServer.lost }
+                    guard let frontier = Frontier(token: token) else { throw LockServer.lost }
                     lock.state.withLock {
                         $0.tickets[topic] = ticket
                         $0.frontiers[topic] = frontier

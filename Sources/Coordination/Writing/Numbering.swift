@@ -21,7 +21,7 @@ internal import Log
     private var end: Int64 = 0
     private var isBusy: Bool = false
 
-    private static let partition: TopicPartition = TopicPartition(SystemTopic.prefix + "numbers", 0)
+    private static let partition = TopicPartition(SystemTopic.prefix + "numbers", 0)
     /// So many numbers may be skipped after a restart.
     private static let ahead: Int64 = 32
 

@@ -48,7 +48,7 @@ final class PushGates: Sendable {
 
     /// Lets no new push through. The signal is notified when none is running.
     func close(_ topic: String, for holder: UInt64) -> AsyncSignal {
-        let drained: AsyncSignal = AsyncSignal()
+        let drained = AsyncSignal()
         gates.withLock { gates in
             // The former closer no longer has the topic's lock.
             if gates[topic]?.closer?.holder != holder { gates[topic, default: Gate()].open() }

@@ -14,7 +14,7 @@ package final class FragmentRunner {
     private var kept: [Delta] = []
     private var (keptCount, keptBytes): (Int, Int) = (0, 0)
     /// Of a top-n, over its own columns.
-    private var firstRows: RowPrefilter = RowPrefilter()
+    private var firstRows = RowPrefilter()
     /// Of an analyzed query, all rows that it was given.
     private var given: [Delta] = []
     private var givenBytes: Int = 0
@@ -29,7 +29,9 @@ package final class FragmentRunner {
         _ fragment: QueryFragment, in reservation: MemoryBudget.Share? = nil,
         isCancelled: @escaping () -> Bool = { false }
     ) throws(QueryError) {
-        (self.fragment, self.reservation, self.isCancelled) = (fragment, reservation, isCancelled)
+        self.fragment = fragment
+        self.reservation = reservation
+        self.isCancelled = isCancelled
         nodes = fragment.nodes.dropLast(fragment.top == nil ? 0 : 1)
         collector = RowCollector(nodes[nodes.count - 1].types)
         visible = try fragment.hidden?.filter()

@@ -13,7 +13,9 @@ package struct CarriedRows {
     /// nil if the worker has no such upsert operator.
     package init?(_ plan: Inheritance.Rows, from old: OperatorID, to new: OperatorID, on worker: Worker) {
         guard let successor: UpsertOperator = worker.nodes[new]?.operation as? UpsertOperator else { return nil }
-        (self.plan, self.successor, own) = (plan, successor, worker.ownVNodes)
+        self.plan = plan
+        self.successor = successor
+        own = worker.ownVNodes
         former = UpsertOperator(key: plan.key, types: plan.types)
         var table: StateTable = former.tables[0]
         (table.name, table.place) = ("\(old.rawValue).0", .columns(plan.key))

@@ -74,7 +74,8 @@ extension Worker {
             guard let rowOutput = nodes[id], case .view(let view) = rowOutput.spec.kind, !rowOutput.stop.isSet,
                 rowOutput.prefilters.isEmpty, case .columns = places.place(of: rowOutput.spec.inputs[0])
             else { return nil }
-            var (steps, input): ([Operator], OperatorID) = ([], rowOutput.spec.inputs[0])
+            var steps: [Operator] = []
+            var input: OperatorID = rowOutput.spec.inputs[0]
             while let node = nodes[input], !node.stop.isSet {
                 let operation: Operator = node.operation
                 if operation.showsWhatItReads, case .columns = places.place(ofTable: 0, node.spec) {

@@ -95,7 +95,8 @@ final class ContentIndex {
     }
 
     private func addCandidates(for wanted: [UInt32], to found: inout [Int32]) {
-        let (places, mask): (UnsafeMutablePointer<Bucket>, Int) = (places, mask)
+        let places: UnsafeMutablePointer<Bucket> = places
+        let mask: Int = mask
         found.reserveCapacity(wanted.count)
         for (index, hash) in wanted.enumerated() {
             if index &+ 16 < wanted.count { cache_prefetch(places + Int(wanted[index &+ 16]) & mask) }
@@ -123,7 +124,8 @@ final class ContentIndex {
     }
 
     private func grow() {
-        let (old, size): (UnsafeMutablePointer<Bucket>, Int) = (places, mask + 1)
+        let old: UnsafeMutablePointer<Bucket> = places
+        let size: Int = mask + 1
         places = StateMemory.allocate(2 * size, isHot: true)
         places.initialize(repeating: Bucket(), count: 2 * size)
         mask = 2 * size - 1

@@ -142,7 +142,8 @@ package final class KeyTable {
     /// The blocks that a copy takes.
     @inline(__always)
     var blockSizes: [SpareMemory.Size] {
-        let (places, end) = ((mask + 1) * MemoryLayout<Bucket>.stride, Int(slotEnd))
+        let places = (mask + 1) * MemoryLayout<Bucket>.stride
+        let end = Int(slotEnd)
         let (entry, span) = (MemoryLayout<Entry>.stride, stride == nil ? MemoryLayout<Span>.stride : 0)
         return [
             (places, places), (entryCapacity * entry, end * entry), (entryCapacity * span, end * span),

@@ -8,7 +8,7 @@ package struct VNodeSlice: Hashable, Sendable, Codable {
 
     /// nil if no columns say where the rows lie. `nodes` are those that feed the output, in order.
     package init?(_ nodes: [GraphNode], output: OperatorID, vnodes: Range<Int>) {
-        var places: RowDistribution = RowDistribution()
+        var places = RowDistribution()
         for node in nodes { places.add(node) }
         guard case .columns(let columns) = places.place(of: output), !columns.isEmpty else { return nil }
         // An exchange may also feed operators before another one. These need all its rows.

@@ -4,7 +4,8 @@ final class DeadLetterSink: Operator {
     let kind: OperatorKind.Sink.DeadLetters
 
     init(_ rowOutput: any RowOutput, _ kind: OperatorKind.Sink.DeadLetters) {
-        (self.rowOutput, self.kind) = (rowOutput, kind)
+        self.rowOutput = rowOutput
+        self.kind = kind
     }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {}

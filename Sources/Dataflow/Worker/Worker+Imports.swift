@@ -85,10 +85,10 @@ extension Worker {
     /// Between two epochs. `rows` are those of the import's view, if it has one. nil if the operator was given up.
     package func open(_ stateImport: ImportPlan.StateImport, rows: [Delta]?) -> ImportedRows? {
         guard let node: Node = nodes[stateImport.node], !node.stop.isSet else { return nil }
-        let imported: ImportedRows = ImportedRows()
+        let imported = ImportedRows()
         let lookup: TableLookup? = node.operation.lookup.flatMap { $0.port == stateImport.port ? $0 : nil }
         imported.isCold = isCold((lookup?.node ?? node).spec.id)
-        var held: HeldRows = HeldRows(isLimited: imported.isCold)
+        var held = HeldRows(isLimited: imported.isCold)
         if rows == nil, let lookup {
             lookup.showAll { held.append($0) }
         } else if rows == nil, let port: Int = stateImport.port {

@@ -36,7 +36,7 @@ extension Worker {
         guard let new: Node = builder.nodes[own], let old: Node = nodes[rest], !new.stop.isSet, !old.stop.isSet else {
             throw GraphError("operator \(rest.rawValue) has stopped")
         }
-        var report: PartialBackfillReport = PartialBackfillReport()
+        var report = PartialBackfillReport()
         report.entriesBuilt = new.operation.stateEntries
         let prefilters: [SlicePrefilter] = try Self.slices(slices, ofTablesOf: old).map { slice throws(GraphError) in
             try SlicePrefilter(slice)

@@ -75,7 +75,8 @@ extension Worker {
                 before.add(spec)
             }
         }
-        let (tables, rowOutputs) = (zip(stateTables, stateTables(before)), outputPlaces(before))
+        let tables = zip(stateTables, stateTables(before))
+        let rowOutputs = outputPlaces(before)
         return Set(tables.filter { $0.place != $1.place }.map(\.0.name))
             .union(outputPlaces.filter { rowOutputs[$0.key] != $0.value }.keys.map(table))
     }

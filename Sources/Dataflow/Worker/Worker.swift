@@ -369,7 +369,8 @@ package final class Worker {
             let operation = node.spec.kind.isExchange ? makeExchange(node.spec) : node.operation
             let moved = Node(node.spec, operation, inputs: node.inputs, in: self)
             moved.clock = node.clock
-            (moved.prefilters, moved.meter) = (node.prefilters, node.meter)
+            moved.prefilters = node.prefilters
+            moved.meter = node.meter
             (moved.rowsIn, moved.rowsOut, moved.nanoseconds) = (node.rowsIn, node.rowsOut, node.nanoseconds)
             add(moved)
         }

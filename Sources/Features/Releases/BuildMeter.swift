@@ -83,7 +83,8 @@ struct BuildMeter {
         let new: Relation = version.new.relation
         guard !new.isInlined, new.kind != .sink else { return (line.seconds, line.bytes) = (0, 0) }
         let kept: Set<OperatorID> = Set(version.estimate.kept.map(\.id).filter { $0.rawValue < catalog.nextOperator })
-        (line.operatorsKept, line.operatorsBuilt) = (kept.count, version.estimate.built.count)
+        line.operatorsKept = kept.count
+        line.operatorsBuilt = version.estimate.built.count
         if let schema: TableSchema = new.schema {
             let old: TableSchema? = version.old?.schema.flatMap { $0.topic == schema.topic ? $0 : nil }
             let trials: [TableTrial] = try await read([schema] + (old.map { [$0] } ?? []), most.new)

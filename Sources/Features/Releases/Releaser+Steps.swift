@@ -78,7 +78,8 @@ extension Releaser {
 
     /// The releases that the client may see, the newest last.
     package func list() async throws(SessionError) -> [ReleaseLine] {
-        let (rights, catalog): (Rights?, Catalog) = (try await backend.caller.rights(), await backend.catalog().0)
+        let rights: Rights? = try await backend.caller.rights()
+        let catalog: Catalog = await backend.catalog().0
         var lines: [ReleaseLine] = []
         for job in catalog.releases.jobs {
             let names: [String] = job.members.map(\.name)

@@ -179,7 +179,7 @@ package final class SegmentWriter {
         summary.statistics = file.statistics
         let bytes: [UInt8] = try file.finish(note: String(decoding: StableJSON.encode(summary), as: UTF8.self))
         let footer: Chunk = bytes.suffix(ParquetFooter.size(endingWith: bytes)).withUnsafeBytes { Chunk($0, at: 0) }
-        let segment: ArchiveSegment = ArchiveSegment(
+        let segment = ArchiveSegment(
             partition: partition, offsets: summary.groups[0].offsets.lowerBound..<end, footerBytes: footer.range.count,
             hash: footer.hash, bytes: bytes.count, oldest: oldest ?? 0, newest: summary.groups.map(\.newest).max() ?? 0,
             load: max(bytes.count, (summary.groups.count - 1) * ParquetWriter.fullBytes / Self.groupsMax),

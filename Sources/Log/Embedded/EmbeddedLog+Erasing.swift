@@ -6,7 +6,7 @@ extension EmbeddedLog {
         try BatchCodec.check(batch.records.bytes.count + batch.records.count * 8, partition)
         let blob: [UInt8] = BatchCodec.encode(batch.records)
         _ = try await write(bytes: blob.count) { connection throws(LogError) -> Bool in
-            let place: BatchCodec.Location = BatchCodec.Location(
+            let place = BatchCodec.Location(
                 topic: try Schema.known(partition, connection).id, partition: Int64(partition.partition),
                 firstOffset: batch.firstOffset, count: Int64(batch.records.count), appendTime: batch.appendTime)
             var sealed: [UInt8] = blob

@@ -155,7 +155,8 @@ package final class KafkaCursor: @unchecked Sendable {
                 guard taken > 0 else { break }
                 var payload = 0
                 if let last = messages[..<taken].last(where: { $0?.pointee.err == RD_KAFKA_RESP_ERR_NO_ERROR }) ?? nil {
-                    (sentinel, broker) = (KafkaSentinel(last), rd_kafka_message_broker_id(last))
+                    sentinel = KafkaSentinel(last)
+                    broker = rd_kafka_message_broker_id(last)
                 }
                 for index in 0..<taken {
                     guard let message = messages[index] else { continue }

@@ -69,7 +69,9 @@ final class Gate: Sendable {
     private let ownSecret: String = Token.make()
 
     init(_ runtime: any AccessService, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
-        (self.runtime, self.use, needsLogIn) = (runtime, use, settings.needsLogIn)
+        self.runtime = runtime
+        self.use = use
+        needsLogIn = settings.needsLogIn
         adminToken = AdminToken(settings, logger)
         providers = OpenIDVerifier(logger: logger, secrets: Secrets(folders: settings.files))
         if needsLogIn { adminToken.provide() }
@@ -120,7 +122,7 @@ final class Gate: Sendable {
     /// What a client must prove that it knows, to log in as this user by SCRAM.
     func verifier(of name: String) async throws(Failure) -> PasswordVerifier {
         let role: Role? = await newest(try await policy(false), false).access[role: name]
-        let madeUp: PasswordVerifier = PasswordVerifier(madeUpFor: name, secret: adminToken.hash ?? ownSecret)
+        let madeUp = PasswordVerifier(madeUpFor: name, secret: adminToken.hash ?? ownSecret)
         return role?.verifier.flatMap { role?.canLogIn == true ? PasswordVerifier(text: $0) : nil } ?? madeUp
     }
 

@@ -30,7 +30,7 @@ struct GateMiddleware: RouterMiddleware {
         }
         admission = admission.withStoredFacts(runtime.lastPolicy)
         context.admission = admission
-        let caller: Caller = Caller(admission.client, runtime)
+        let caller = Caller(admission.client, runtime)
         try await caller.require([rule.demand], admission.rights, for: action())
         guard caller.isAudited, rule == .admin || rule == .operate && request.method == .post else {
             return try await next(request, context)

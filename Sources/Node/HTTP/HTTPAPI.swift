@@ -27,7 +27,9 @@ struct HTTPAPI {
         sessions: Sessions, runtime: NodeRuntime, settings: NodeSettings, link: ClusterLink? = nil,
         queries: QueryMetrics = QueryMetrics(), logger: Logger = Logger(label: "dataprism")
     ) {
-        (self.sessions, self.runtime, self.settings) = (sessions, runtime, settings)
+        self.sessions = sessions
+        self.runtime = runtime
+        self.settings = settings
         (self.link, self.queries) = (link, queries)
         gate = Gate(runtime, sessions.use, settings, logger)
         checklist = Checklist(runtime, gate)

@@ -20,7 +20,7 @@ enum HTTPServer {
         var limits = api.connections
         limits.bodyTime = api.bodies.time
         let connections = limits
-        let way: PushShortcut.Shared = PushShortcut.Shared(
+        let way = PushShortcut.Shared(
             pushes: SmallPushes(api.runtime), metrics: api.requests, settings: api.settings, gate: api.gate)
         return Application(
             responder: api.router().buildResponder(),

@@ -109,7 +109,7 @@ final class SmallPushes: Sendable {
         else { return nil }
         do {
             if let name: String = push.origin { _ = try Ingest.origin(named: name, tables) }
-            let ingest: Ingest = try Ingest(push.body, tables: tables, formats: runtime.connectors.formats)
+            let ingest = try Ingest(push.body, tables: tables, formats: runtime.connectors.formats)
             return ingest.records.count > 0 && !ingest.records.hasTruncation ? ingest : nil
         } catch {
             return nil

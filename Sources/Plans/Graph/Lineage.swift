@@ -121,7 +121,8 @@ extension TableSchema {
     /// The table that reads the records of a schema version.
     package func reading(_ schemaVersion: Lineage.SchemaVersion) -> TableSchema {
         var table: TableSchema = present
-        (table.columns, table.eventTime) = (schemaVersion.columns, nil)
+        table.columns = schemaVersion.columns
+        table.eventTime = nil
         table.timeRules = nil
         // A tombstone has either a generated key or what that is made of.
         let inputs: [Int] = inputs(of: primaryKey).subtracting(primaryKey).flatMap { schemaVersion.values[$0].columns }

@@ -122,7 +122,7 @@ final class StartUp {
         if link.isEncrypted {
             do { certificate = try link.channel.pipeline.syncOperations.nioSSL_peerCertificate() } catch { throw .gone }
         }
-        let connectingClient: ConnectingClient = ConnectingClient(
+        let connectingClient = ConnectingClient(
             user: user, address: link.channel.remoteAddress, isEncrypted: link.isEncrypted, certificate: certificate)
         switch try await server.authenticator.challenge(connectingClient) {
         case .nothing(let entry): return entry

@@ -11,7 +11,9 @@ final class SchemaVersionReader {
     private let compiled: [CompiledExpression?]
 
     init(_ schemaVersion: Lineage.SchemaVersion, of table: TableSchema, end: Int64) {
-        (self.schemaVersion, self.table, self.end) = (schemaVersion, table, end)
+        self.schemaVersion = schemaVersion
+        self.table = table
+        self.end = end
         let reading: TableSchema = table.reading(schemaVersion)
         let extended: AddedColumnsParser? = AddedColumnsParser(reading)
         parser = extended ?? table.logForm.parser(for: reading)

@@ -42,7 +42,8 @@ extension InputLayout {
         let reader: CSVReader = CSVReader(self)
         var (position, count): (Int, Int) = (0, 0)
         while let chunk: RecordCutter.Chunk = reader.next(in: sample, from: position, isLast: true) {
-            (position, count) = (chunk.end, count + (chunk.record.isEmpty ? 0 : 1))
+            position = chunk.end
+            count = count + (chunk.record.isEmpty ? 0 : 1)
             if count >= max(skipped, 1) { return reader.texts(chunk.record)?.map(\.string) ?? [] }
         }
         return []

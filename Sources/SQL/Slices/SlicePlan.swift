@@ -50,8 +50,9 @@ package struct SlicePlan: Sendable {
             }
         }
         let found: SliceNeeds = needs(roots)
-        var partialBackfill: PartialBackfill = PartialBackfill()
-        (partialBackfill.prefilters, partialBackfill.times) = (found.prefilters, Self.times(found, catalog))
+        var partialBackfill = PartialBackfill()
+        partialBackfill.prefilters = found.prefilters
+        partialBackfill.times = Self.times(found, catalog)
         for node in catalog.operators(ofViews: Set(roots.keys)) where node.kind.keepsRows {
             partialBackfill.rests[node.id] = node.id
             let reason: String =
@@ -148,7 +149,7 @@ package struct SlicePlan: Sendable {
         narrowed = readers.filter { $0.node.map { found.prefilters[$0] != nil } == true }.map(\.id)
         whole.removeAll(where: narrowed.contains)
         guard !narrowed.isEmpty else { return }
-        var partialBackfill: PartialBackfill = PartialBackfill()
+        var partialBackfill = PartialBackfill()
         let own: [GraphNode] = catalog.operators(ofViews: Set(readers.compactMap { $0.kind == .sink ? nil : $0.node }))
         for node in own {
             partialBackfill.prefilters[node.id] = found.prefilters[node.id]

@@ -5,7 +5,7 @@ extension Tracer {
     func run(_ node: GraphNode, over inputs: [(types: [DataType], history: TraceHistory)]) throws
         -> (TraceHistory, errors: [Delta])
     {
-        let rowOutputs: TraceOutputs = TraceOutputs()
+        let rowOutputs = TraceOutputs()
         let worker: Worker = try worker(for: node, inputs.map(\.types), rowOutputs)
         var history: TraceHistory = TraceHistory(horizon: inputs.map(\.history.horizon).max() ?? .min)
         let changes: [[Int64: [Delta]]] = inputs.map { $0.history.changes(from: history.horizon) }

@@ -16,7 +16,7 @@ package final class Subscription: Sendable {
 
     package let columns: [ColumnSchema]
     private let group: LiveGroup
-    private let signal: AsyncSignal = AsyncSignal()
+    private let signal = AsyncSignal()
     private let lastToken: Mutex<String?> = Mutex(nil)
 
     package init(_ request: LiveRequest, for client: Client, _ sessions: Sessions) async throws(SessionError) {

@@ -25,7 +25,7 @@ extension SQLSession {
             changes: SettingChanges(shownSettings), session: self, locks: lockCalls,
             began: clock.map { statementClock ?? $0 }, successors: transaction?.work.successors ?? [:])
         configured = context.changes
-        let lease: FunctionLease = FunctionLease()
+        let lease = FunctionLease()
         return (try await backend.sessions.system.fill(plan, in: context, lease), lease)
     }
 

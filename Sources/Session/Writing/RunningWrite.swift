@@ -190,7 +190,7 @@ final class RunningWrite {
             })
         var encoded: Encoded = isLarge ? Encoded(packed: PackedRecords(records)) : Encoded(records: records)
         guard !isLarge || mayRefuse(table, records) else { return encoded }
-        let verdict: AppendValidation = AppendValidation(records, tables: [table], appendTime: WallClock.microseconds)
+        let verdict = AppendValidation(records, tables: [table], appendTime: WallClock.microseconds)
         encoded.problem = verdict.firsts.first
         encoded.earliestTime = verdict.earliestTime
         return encoded

@@ -273,9 +273,8 @@ extension SQLSession {
     private func append(_ work: TransactionWork, _ commit: PendingCommit?, in lock: TableLock?)
         async throws(SessionError) -> Frontier
     {
-        let (runtime, writes): (NodeRuntime, [String: TopicRecords]) = (
-            backend.runtime, work.topics.mapValues(\.records)
-        )
+        let runtime: NodeRuntime = backend.runtime
+        let writes: [String: TopicRecords] = work.topics.mapValues(\.records)
         let appending: Task<Result<Frontier, CoordinationError>, Never> = Task { @concurrent in
             do throws(CoordinationError) {
                 if let commit { return .success(try await runtime.complete(commit, writes)) }

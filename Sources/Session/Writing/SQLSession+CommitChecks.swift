@@ -183,7 +183,7 @@ extension SQLSession {
     /// Outside `BEGIN`, a statement leaves the pushed rows as they are, as if it had come first. A transaction fails.
     private func giveWay(toPushesOf table: TableSchema, in ended: Transaction) async throws(SessionError) {
         guard var rows: TransactionWork.Rows = ended.work.topics[table.topic] else { return }
-        let keys: TransactionTable = TransactionTable(table, isNew: false)
+        let keys = TransactionTable(table, isNew: false)
         // By the slot of its key, the offset of each row that was read and is no longer there.
         var changed: [Int32: Int64] = [:]
         for read in rows.updated {

@@ -56,7 +56,7 @@ extension SQLSession {
         if let known: TransactionTable = open.transactionTables[table.id] { return known }
         let created: Deployment? = open.work.created[table.id].flatMap { $0.relation.inheritance == nil ? $0 : nil }
         if let created, created.beginsEmpty != true { try await requireNoRecords(of: table) }
-        let made: TransactionTable = TransactionTable(table, isNew: created != nil || temporary.has(table.id))
+        let made = TransactionTable(table, isNew: created != nil || temporary.has(table.id))
         open.transactionTables[table.id] = made
         return made
     }

@@ -36,7 +36,9 @@ final class TransactionTable {
         for (place, column) in schema.columns.enumerated() where isNew && column.modifier?.enumType != nil {
             unchecked.columns[place].modifier = nil
         }
-        (self.schema, own, isEmptied) = (unchecked, UncommittedRows(schema, replacesAll: isNew), isNew ? true : nil)
+        self.schema = unchecked
+        own = UncommittedRows(schema, replacesAll: isNew)
+        isEmptied = isNew ? true : nil
     }
 
     var byteCount: Int { ownBytes + (keys?.byteCount ?? 0) + 4 * marks.count }

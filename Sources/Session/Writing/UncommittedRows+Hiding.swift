@@ -90,7 +90,8 @@ extension TransactionWork.Rows {
     /// Removes the records that are void.
     mutating func dropVoid() throws(SessionError) {
         guard let ranges: [Range<Int64>] = void.ranges[0] else { return }
-        var (kept, offset): (TopicRecords, Int64) = (TopicRecords(), TransactionTable.firstOffset)
+        var kept = TopicRecords()
+        var offset: Int64 = TransactionTable.firstOffset
         do throws(CoordinationError) {
             try records.forEachPart { part in
                 var rest: RecordSet = RecordSet()

@@ -69,7 +69,7 @@ extension InternalSchema {
     private static let causes: SystemTable = table(
         "causes", of: Of<(rank: Int, cause: Cause)>.self, Of.names + Cause.fields.map { $0.of(\.part) }
     ) { context in
-        var diagnosis: Diagnosis = Diagnosis(await Survey(context.runtime, context.catalog, context.rights))
+        var diagnosis = Diagnosis(await Survey(context.runtime, context.catalog, context.rights))
         return each(context) { relation in
             guard relation.hasFreshness, context.isWanted(relation) else { return [] }
             return diagnosis.causes(of: relation).enumerated().map { ($0 + 1, $1) }

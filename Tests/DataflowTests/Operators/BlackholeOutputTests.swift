@@ -33,7 +33,8 @@ import Testing
     @Test func theChecksumIsTheDocumentedOne() {
         let types = DataType.allCases
         var changes = Changes(types, isAppendOnly: false, seed: 6)
-        let (all, net) = (BlackholeOutput(), BlackholeOutput())
+        let all = BlackholeOutput()
+        let net = BlackholeOutput()
         var expected: UInt64 = 0
         var count: Int64 = 0
         for _ in 1...10 {

@@ -304,7 +304,8 @@ import Testing
 
     /// By keys, the way back would need a copy of all rows, and be given up.
     @Test(arguments: [false, true]) func aGrowingJoinGoesBackUnlessItHasLostRows(_ losesRows: Bool) throws {
-        let (cluster, successor) = (try Self.join(.inner), try Self.join(.inner))
+        let cluster = try Self.join(.inner)
+        let successor = try Self.join(.inner)
         Self.run(cluster, 0..<40_000)
         let undo = StateUndo(cluster.workers[0].stateTables, of: cluster.workers[0])
         Self.run(cluster, 40_000..<40_100)

@@ -57,7 +57,8 @@ import Testing
             let records = (0..<30).map { _ in random.record(schema) }
             let whole = SourceDecoder(schema: schema, partition: 0).decode(records).rows
             let results = try [false, true].map { isPartial in
-                let (worker, rowOutputs) = (Worker(index: 0, workerCount: 1), Cluster.RowOutputs())
+                let worker = Worker(index: 0, workerCount: 1)
+                let rowOutputs = Cluster.RowOutputs()
                 try worker.install(nodes, rowOutputs: rowOutputs)
                 let decoder = SourceDecoder(schema: schema, partition: 0)
                 worker.beginEpoch(watermarks: [:])

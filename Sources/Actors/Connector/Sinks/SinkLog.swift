@@ -123,7 +123,8 @@ package actor SinkLog {
 
     /// Also keeps the rows at a place for the next batch.
     func append(_ record: SinkRecord, leaving rows: [Delta], at place: String) async throws(LogError) {
-        var (bytes, chunks): ([UInt8], RecordSet) = ([], RecordSet())
+        var bytes: [UInt8] = []
+        var chunks = RecordSet()
         for delta in rows { DeltaCodec.encode(delta, to: &bytes) }
         for start in stride(from: 0, to: bytes.count, by: Self.chunkBytes) {
             chunks.append(key: Array("\(place) \(start)".utf8), value: Array(bytes[start...].prefix(Self.chunkBytes)))

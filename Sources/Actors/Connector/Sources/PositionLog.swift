@@ -13,7 +13,7 @@ package actor PositionLog {
 
     nonisolated let partition: TopicPartition
     private let log: any EventLog
-    private var fold: Accumulated = Accumulated()
+    private var fold = Accumulated()
     /// The offset of the next record to read. nil before the first read.
     private var next: Int64?
     private var isReading: Bool = false

@@ -43,7 +43,7 @@ final class SourceMeter: Sendable {
 
     private let state: Mutex<Figures> = Mutex(Figures())
     /// Notified when a try works after one that has failed.
-    let recovered: AsyncSignal = AsyncSignal()
+    let recovered = AsyncSignal()
     let progress = SourceProgress()
     /// How many of a table's newest notes are kept.
     private static let notesMax: Int = 20

@@ -24,7 +24,7 @@ package final class SourceTask: Sendable {
     private let state: Mutex<State> = Mutex(State())
     private let placements: Mutex<[String: KeyPlacement]> = Mutex([:])
     /// Notified when something was submitted.
-    private let signal: AsyncSignal = AsyncSignal()
+    private let signal = AsyncSignal()
     /// Notified when that must not wait for more.
     private let urgency = AsyncSignal()
 
@@ -321,7 +321,8 @@ package final class SourceTask: Sendable {
         if let packed: PackedRecords = part.packed {
             return [PartitionAppend(partition: TopicPartition(part.topic, partition), packed: packed)]
         }
-        var (records, marks): (RecordSet, OriginMarkers) = (part.records, OriginMarkers(schema))
+        var records: RecordSet = part.records
+        var marks = OriginMarkers(schema)
         if let origin: Origin = part.origin {
             // In Kafka, the records of two tasks may mix. Each then names its origin.
             records =

@@ -57,7 +57,7 @@ final class MQTTLink {
         if isVersion5, expiry > 0 {
             mosquitto_property_add_int32(&properties, Int32(MQTT_PROP_SESSION_EXPIRY_INTERVAL.rawValue), expiry)
         }
-        let seconds: Int32 = Int32(BrokerAccess.timeout.components.seconds)
+        let seconds = Int32(BrokerAccess.timeout.components.seconds)
         let status: Int32 = mosquitto_connect_bind_v5(
             handle, access.target, Int32(access.port), seconds, nil, properties)
         guard status != MOSQ_ERR_ERRNO.rawValue else {

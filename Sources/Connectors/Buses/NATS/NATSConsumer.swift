@@ -186,7 +186,8 @@ final class NATSConsumer: BusConsumer {
             stream = try NATSStream(stream.name, link)
             try checkBeginning(before: numbers.sequence)
         }
-        (sequence, sentinel) = (numbers.sequence, (numbers.sequence, numbers.nanoseconds / 1000))
+        sequence = numbers.sequence
+        sentinel = (numbers.sequence, numbers.nanoseconds / 1000)
         if messages.wantsHeaders { addHeaders(message) }
         messages.add(
             BusMessage(

@@ -45,9 +45,9 @@ struct SchemaRegistry: Sendable {
     init?(_ options: [String: String], _ outbound: OutboundAccess) {
         guard let url: String = options["schema_registry"] else { return nil }
         self.url = url.hasSuffix("/") ? String(url.dropLast()) : url
-        (user, password, self.outbound) = (
-            options["schema_registry_user"], options["schema_registry_password"], outbound
-        )
+        user = options["schema_registry_user"]
+        password = options["schema_registry_password"]
+        self.outbound = outbound
     }
 
     static func check(_ options: [String: String]) throws(OptionProblem) {

@@ -184,7 +184,7 @@ struct SchemaSink: SinkTarget {
             layout: try format.layout(
                 of: sink.messageValue.map { SinkField(sink.columns[$0]) } + mark, named: name, options: sink.options))
         var key: Written?
-        if let registry: SchemaRegistry = SchemaRegistry(sink.options, format.outbound) {
+        if let registry = SchemaRegistry(sink.options, format.outbound) {
             let subject: String = sink.options["schema_subject"] ?? (sink.options["topic"] ?? sink.name) + "-value"
             value.prefix = SchemaRegistry.prefix(try await registry.register(value.layout.schema, as: subject))
             value.prefix += value.layout.afterID

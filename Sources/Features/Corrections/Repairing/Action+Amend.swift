@@ -44,7 +44,8 @@ extension Action.Context {
         async throws(SessionError) -> (ReleaseDraft, String)
     {
         var draft: ReleaseDraft = ReleaseDraft(source: tables.map(\.source).joined(separator: "; "), tag: "ALTER TABLE")
-        var (told, partialBackfill): ([String], PartialBackfill?) = ([], nil)
+        var told: [String] = []
+        var partialBackfill: PartialBackfill? = nil
         let emptied: [RelationID] = tables.filter { $0.changed.kind == .truncate }.map(\.table.id)
         for own in tables {
             let table: Relation = own.table

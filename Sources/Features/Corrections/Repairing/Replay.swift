@@ -39,7 +39,7 @@ struct Replay: CustomStatement {
             )
         }
         let namedTerms: [SlicePlan.NamedTerm]? = try binder.namedTerms(for: view, where: condition, from: from, to: to)
-        let plan: SlicePlan = SlicePlan(replaying: view, namedTerms ?? [], binder.catalog)
+        let plan = SlicePlan(replaying: view, namedTerms ?? [], binder.catalog)
         let reasons: [String] = namedTerms == nil ? ["\"\(view.name)\" has no column of time"] : plan.reasons
         let readers: [RelationID]? = binder.catalog.readers(ofServing: view.id)
         var action: Action = Action(name: "REPLAY", needs: [.steer(view.id)], isReadOnly: false) { context in

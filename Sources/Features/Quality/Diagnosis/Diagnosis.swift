@@ -45,7 +45,8 @@ package struct Diagnosis {
     private var measures: Measures { survey.measures }
 
     package init(_ survey: Survey) {
-        (self.survey, text) = (survey, OperatorText(survey.catalog, nodes: survey.dependencies.nodes))
+        self.survey = survey
+        text = OperatorText(survey.catalog, nodes: survey.dependencies.nodes)
         waits = survey.measures.waits(survey.catalog.state)
         for sink in survey.catalog.ordered where sink.kind == .sink {
             guard var cause: Cause = target(of: sink) else { continue }

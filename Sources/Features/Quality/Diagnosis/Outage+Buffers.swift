@@ -23,9 +23,8 @@ extension Outage {
             let (flow, behind): (Measures.Flow, SourceLag?) = (
                 survey.flow(table.id), measures.connectors[table.id]?.behind
             )
-            let (records, bytes): (Double?, Double?) = (
-                rate(of: table.id), upstreamRetention.bytesPerSecond ?? flow.bytesIn
-            )
+            let records: Double? = rate(of: table.id)
+            let bytes: Double? = upstreamRetention.bytesPerSecond ?? flow.bytesIn
             func time(_ limit: Int64, less used: Int64?, at rate: Double?) -> Double? {
                 rate.map { $0 > 0 ? (Double(limit) - Double(used ?? 0)) / $0 : .infinity }
             }
@@ -108,7 +107,8 @@ extension Outage {
     /// State that waits for a watermark of the stopped tables stays, while the rows of other inputs go on.
     var growth: [Effect] {
         guard case .source = part else { return [] }
-        let (motions, still): ([OperatorID: Impact], Set<RelationID>) = (motions, Set(stopped.map(\.id)))
+        let motions: [OperatorID: Impact] = motions
+        let still: Set<RelationID> = Set(stopped.map(\.id))
         var rates: [RelationID: Double] = [:]
         for node in survey.catalog.nodes where !survey.expirySources(of: node).isDisjoint(with: still) {
             let live: [OperatorID] = node.inputs.filter { motions[$0]?.moves == true }

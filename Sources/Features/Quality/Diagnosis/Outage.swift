@@ -117,7 +117,8 @@ struct Outage {
     /// Follows the outage through the operators and alerts. No edge leads to an alert, so each in a chain takes a round.
     var motions: [OperatorID: Impact] {
         let all: [Relation] = survey.catalog.relations(with: .alert)
-        var (alerts, found): ([RelationID: Impact], [OperatorID: Impact]) = ([:], motions(alerts: [:]))
+        var alerts: [RelationID: Impact] = [:]
+        var found: [OperatorID: Impact] = motions(alerts: [:])
         for _ in all {
             let before: [RelationID: Impact] = alerts
             for table in all { alerts[table.id] = table.alert.flatMap { motion(of: $0, found) } }
@@ -136,7 +137,8 @@ struct Outage {
     /// nil if the outage does not reach it.
     private func motion(of alert: Alert, _ motions: [OperatorID: Impact]) -> Impact? {
         var (open, seen): ([Relation], Set<RelationID>) = (survey.catalog.watched(by: alert), [])
-        var (inputs, text): ([Impact], String) = ([], alert.query)
+        var inputs: [Impact] = []
+        var text: String = alert.query
         while let input: Relation = open.popLast() {
             guard seen.insert(input.id).inserted else { continue }
             if case .view(let view) = part, view.id == input.id {
@@ -250,7 +252,8 @@ struct Outage {
 
     /// Whether a column is a table's event time, or a time that is computed from that alone.
     private func isEventTime(_ column: Int, of id: OperatorID) -> Bool {
-        var (column, next): (Int, GraphNode?) = (column, survey.dependencies.nodes[id])
+        var column: Int = column
+        var next: GraphNode? = survey.dependencies.nodes[id]
         while let node: GraphNode = next, node.types.indices.contains(column),
             [.timestamp, .timestamptz, .date].contains(node.types[column])
         {
@@ -267,7 +270,8 @@ struct Outage {
                 column = aggregate.groupBy[column]
             case .join, .asOf, .lookup:
                 guard let width: Int = next?.types.count, column >= width else { break }
-                (column, next) = (column - width, node.inputs.last.flatMap { survey.dependencies.nodes[$0] })
+                column = column - width
+                next = node.inputs.last.flatMap { survey.dependencies.nodes[$0] }
             default: break
             }
         }

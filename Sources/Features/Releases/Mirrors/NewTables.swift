@@ -24,7 +24,8 @@ struct NewTables: Job {
 
     mutating func step() async -> Wake {
         let services: ReleaseServices = sessions.services
-        var (before, seen): ([RelationID: Inspection], Set<String>) = (exchange(&looks, with: [:]), [])
+        var before: [RelationID: Inspection] = exchange(&looks, with: [:])
+        var seen: Set<String> = []
         let catalog: Catalog = await services.catalog().0
         let isDue: Bool = await services.followsTables
         for source in (isDue ? catalog.relations(with: .connector) : []).sorted(by: { $0.sequence < $1.sequence })

@@ -42,7 +42,8 @@ package final class LogSource {
     /// Takes the first part off a span of the cut. nil if records of it were deleted since.
     package func take(from rest: inout LogSpan, of cut: LogImage) throws(LogError) -> (span: LogSpan, chunk: LogChunk)?
     {
-        var (span, chunk) = (rest, LogChunk())
+        var span = rest
+        var chunk = LogChunk()
         if span.isAnswers {
             span.end = min(rest.end, rest.first + Self.answersPerChunk)
             try add(

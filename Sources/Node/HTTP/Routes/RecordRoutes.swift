@@ -63,7 +63,7 @@ struct RecordRoutes {
         }
         // A body may take long to arrive, so the rights may have changed.
         if signed == nil {
-            let caller: Caller = Caller(context.client, runtime)
+            let caller = Caller(context.client, runtime)
             let rights: Rights? = try await caller.rights()
             try await caller.require([.write(topic: topic, deletes: ingest.deletes)], rights, for: "push")
             // Its next pushes may take the ``PushShortcut``.

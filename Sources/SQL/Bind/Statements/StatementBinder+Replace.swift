@@ -30,7 +30,8 @@ extension StatementBinder {
         if new.relation.columns.count > old.columns.count {
             try refuse(old, "it would get more columns while other views read it", Array(all.dropFirst()))
         }
-        var (operations, successors): ([CatalogOperation], [RelationID: RelationID]) = ([.drop(all.map(\.id))], [:])
+        var operations: [CatalogOperation] = [.drop(all.map(\.id))]
+        var successors: [RelationID: RelationID] = [:]
         for former in all {
             if former.id != old.id { new = Self.copy(former, as: after.newID(for: former.name), reading: successors) }
             (new.relation.comment, new.relation.columnComments) = (former.comment, former.columnComments)
@@ -72,7 +73,8 @@ extension StatementBinder {
             dependencies: view.dependencies.map { successors[$0] ?? $0 }.sorted(), statement: view.statement)
         let bindings: [String: RelationID] =
             view.bindings ?? Dictionary(uniqueKeysWithValues: view.dependencies.map { ($0.rawValue, $0) })
-        (copy.bindings, copy.schemaName) = (bindings.mapValues { successors[$0] ?? $0 }, view.schemaName)
+        copy.bindings = bindings.mapValues { successors[$0] ?? $0 }
+        copy.schemaName = view.schemaName
         (copy.zone, copy.readsDayFirst, copy.exclusions) = (view.zone, view.readsDayFirst, view.exclusions)
         copy.plugins = view.plugins
         return Deployment(relation: copy, graph: Graph())

@@ -238,7 +238,7 @@ struct TableVersion {
 
     /// Says what the new version keeps of deleted records.
     func inherit(_ table: inout Relation) {
-        var successor: Inheritance = Inheritance(from: old.id, sequence: old.sequence)
+        var successor = Inheritance(from: old.id, sequence: old.sequence)
         successor.keepsTimes = keepsTimes
         successor.sameColumns = sameColumns
         let clock: Datum = .timestamptz(old.cut?.time ?? 0)
@@ -274,9 +274,11 @@ struct TableVersion {
             }
             successor = successor.following(first)
             successor.sameColumns = same
-            (successor.rows, successor.values) = (rows, all)
+            successor.rows = rows
+            successor.values = all
         }
-        (table.inheritance, table.cut) = (successor, old.cut)
+        table.inheritance = successor
+        table.cut = old.cut
         let losesRows: Bool = successor.rows == nil && !(was.primaryKey.isEmpty && new.primaryKey.isEmpty)
         table.since = losesRows ? old.cut?.time ?? old.since : old.since
         guard startsFromRows else { return }
