@@ -40,6 +40,17 @@ import Testing
         #expect(row.isNumber == [false, false, true, false, false])
     }
 
+    @Test func rowsResolveEveryEscapeOfJSON() throws {
+        let row = try #require(OrderedRow(#"{"a": "\ud83d\ude00\b\f\/\u0000"} {"b":1}"#))
+        #expect(row.names == ["a"])
+        #expect(row.values == ["\u{1F600}\u{8}\u{C}/\u{0}"])
+    }
+
+    @Test(arguments: ["", "[1]", "Bad Gateway", #"{"a":"cut"#, #"{"a":}"#])
+    func aLineThatIsNoObjectIsNoRow(line: String) {
+        #expect(OrderedRow(line[...]) == nil)
+    }
+
     @Test func nullIsNotTheEmptyTextAndControlCharactersAreShown() {
         let builder = ColumnBuilder(type: .text, capacity: 4)
         for value: Datum in [.null, .text(""), .text("a\nb\tc"), .text("\u{1B}[31mred\u{7}")] { builder.append(value) }

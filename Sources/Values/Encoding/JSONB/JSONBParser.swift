@@ -9,6 +9,9 @@ package struct JSONBParser {
     private var writesNumbers: Bool = true
     /// nil if numbers may have any size.
     private var budget: GrowthBudget?
+    /// Whether a string may have the escape `\u0000`, which JSON allows and PostgreSQL refuses.
+    private var allowsZeroCharacter = false
+    private var depthLimit = JSONBParser.depthMax
 
     /// How deeply containers may be nested. PostgreSQL's limit depends on its stack and is some thousands.
     package static let depthMax = 512
@@ -53,6 +56,28 @@ package struct JSONBParser {
         try parser.document()
     }
 
+    /// Returns where the JSON value at the start of the text ends, and ignores what follows the value.
+    ///
+    /// This is for the answers of a node. They wrap values that are already nested as deeply as ``depthMax`` allows,
+    /// and their messages may quote any character, so both are accepted here.
+    static func endOfFirstValue(in text: UnsafeBufferPointer<UInt8>) throws(RowFailure) -> Int {
+        var parser = JSONBParser(text)
+        parser.writesNumbers = false
+        parser.allowsZeroCharacter = true
+        parser.depthLimit = 2 * depthMax
+        parser.skipBlanks()
+        try parser.value(0)
+        return parser.position
+    }
+
+    /// Returns the contents of a JSON string, which may have the escape `\u0000`. The text begins with the quote.
+    static func contents(ofString text: UnsafeBufferPointer<UInt8>) throws(RowFailure) -> [UInt8] {
+        var parser = JSONBParser(text)
+        parser.allowsZeroCharacter = true
+        try parser.string()
+        return parser.scratch
+    }
+
     private mutating func document() throws(RowFailure) {
         skipBlanks()
         try value(0)
@@ -86,9 +111,9 @@ package struct JSONBParser {
     }
 
     private func checkDepth(_ depth: Int) throws(RowFailure) {
-        guard depth <= Self.depthMax else {
+        guard depth <= depthLimit else {
             throw RowFailure(
-                .statementTooComplex, "stack depth limit exceeded: JSON is nested deeper than \(Self.depthMax)")
+                .statementTooComplex, "stack depth limit exceeded: JSON is nested deeper than \(depthLimit)")
         }
     }
 
@@ -218,7 +243,9 @@ package struct JSONBParser {
 
     private mutating func codePoint() throws(RowFailure) {
         var unit = try codeUnit()
-        if unit == 0 { throw RowFailure(.untranslatableCharacter, "unsupported Unicode escape sequence") }
+        if unit == 0, !allowsZeroCharacter {
+            throw RowFailure(.untranslatableCharacter, "unsupported Unicode escape sequence")
+        }
         if unit >= 0xD800, unit < 0xDC00 {
             guard take(UInt8(ascii: "\\")), take(UInt8(ascii: "u")) else { throw Self.invalid }
             let low = try codeUnit()

@@ -14,6 +14,12 @@ package struct JSONText {
         bytes = Bytes(rebasing: text[start..<end])
     }
 
+    /// Finds the value at the start of a node's answer, and throws if the answer does not begin with valid JSON.
+    package init(startOf answer: Bytes) throws(RowFailure) {
+        let end = try JSONBParser.endOfFirstValue(in: answer)
+        self.init(Bytes(rebasing: answer[..<end]))
+    }
+
     private static func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 }
 
     package var kind: JSONB.Kind {
@@ -32,6 +38,13 @@ package struct JSONText {
         let inside = Bytes(rebasing: bytes[1..<bytes.count - 1])
         guard inside.contains(UInt8(ascii: "\\")) else { return Array(inside) }
         return Array(try JSONBParser.parse(bytes).dropFirst())
+    }
+
+    /// Returns the contents of a string, or any other value as it was written. Unlike ``string()``, this accepts the
+    /// escape `\u0000`, so the result is for showing and must not become a value of type `text`.
+    package func displayText() throws(RowFailure) -> String {
+        guard kind == .string else { return String(decoding: bytes, as: UTF8.self) }
+        return String(decoding: try JSONBParser.contents(ofString: bytes), as: UTF8.self)
     }
 
     /// - Throws: if the value is too large as `jsonb`, which writes exponents out.
