@@ -127,7 +127,7 @@ let engine: [Module] = [
     Module(name: "Threads"),
     Module(name: "Binary"),
     Module(
-        name: "Log", on: ["Threads"],
+        name: "Log", on: ["Threads", "Binary"],
         c: ["CFutex", "CMalloc", "CRdkafka", "CSQLite", "CSQLiteWrites", "CZstd", "CXXHash"]),
     Module(name: "Values", on: ["Binary"], settings: unchecked + inlined),
     Module(

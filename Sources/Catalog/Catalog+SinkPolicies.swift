@@ -15,7 +15,7 @@ extension Restriction {
             return (part.rows == nil ? [] : part.meaning) + (part.columns.map { ["columns"] + $0.sorted() } ?? [])
         }
         guard parts.contains(where: { !$0.isEmpty }) else { return nil }
-        let hash: UInt64 = "\(parts)".utf8.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+        let hash: UInt64 = FNV1a.hash64("\(parts)".utf8)
         return String(hash, radix: 36)
     }
 }

@@ -6,7 +6,7 @@ package enum DerivedName {
     /// The name itself, unless it is too long to be typed. Then it ends with a hash, so that such names still differ.
     package static func fitting(_ name: String) -> String {
         guard name.utf8.count > bytesMax else { return name }
-        let hash: UInt32 = name.utf8.reduce(0x811C_9DC5) { ($0 ^ UInt32($1)) &* 0x0100_0193 }
+        let hash: UInt32 = FNV1a.hash32(name.utf8)
         let ending: String = "_" + String(hash, radix: 16)
         var start: String = name
         while start.utf8.count + ending.utf8.count > bytesMax { start.unicodeScalars.removeLast() }

@@ -16,7 +16,7 @@ package enum SketchFunctions {
         },
         RowKernels.value(cell, [.text, .integer], .integer, "") { (row) throws(RowFailure) -> Int32? in
             cell(
-                of: row.text(0).reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 },
+                of: FNV1a.hash64(row.text(0)),
                 bits: row.integer(1))
         },
         RowKernels.value(count, [.bigint, .integer], .bigint, "") { (row) throws(RowFailure) -> Int64? in

@@ -29,7 +29,7 @@ struct DataflowMove {
 
     /// FNV-1a of the name. Workers may have given up different tables, so they cannot count them.
     static func code(of table: String) -> Int {
-        let hash: UInt64 = table.utf8.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+        let hash: UInt64 = FNV1a.hash64(table.utf8)
         return firstCode + Int(hash & (1 << 50 - 1)) * listsMax
     }
 

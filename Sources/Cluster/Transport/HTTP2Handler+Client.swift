@@ -1,3 +1,4 @@
+internal import Binary
 internal import NIOCore
 
 /// A call from this node whose answer has not arrived yet.
@@ -199,7 +200,7 @@ extension HTTP2Handler {
                     .unavailable, "only the side that made the connection can open streams, once it is open")
             }
             let id = try submit(
-                stream.path, [HTTP2Header(WirePath.metadata, WirePath.hexadecimal(metadata))], endOfStream: false)
+                stream.path, [HTTP2Header(WirePath.metadata, Hex.encode(metadata))], endOfStream: false)
             register(stream, id, receiver)
             service(stream)
             return

@@ -1,3 +1,4 @@
+internal import Binary
 internal import NIOCore
 
 /// A request that is being read, is running, or whose answer is being sent.
@@ -216,7 +217,7 @@ extension HTTP2Handler {
     private func accept(
         _ id: HTTP2StreamID, _ path: String, _ metadata: String, _ acceptor: TransportRoutes.StreamAcceptor, isEnd: Bool
     ) throws(CallError) {
-        guard let metadata = WirePath.bytes(ofHexadecimal: metadata) else {
+        guard let metadata = Hex.decode(metadata) else {
             throw CallError(.invalidArgument, "the metadata of a stream is not hexadecimal")
         }
         let stream = ByteStream(path: path, connection: connection, sendBytesMax: limits.sendBytesMax)

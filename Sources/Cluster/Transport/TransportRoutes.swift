@@ -52,28 +52,6 @@ enum WirePath {
     static let metadata = "dp-metadata"
     static let ticket: String = "dp-ticket"
 
-    /// Metadata of a stream as a header value: hexadecimal.
-    static func hexadecimal(_ bytes: [UInt8]) -> String {
-        var text = ""
-        for byte in bytes {
-            text += String(byte >> 4, radix: 16)
-            text += String(byte & 15, radix: 16)
-        }
-        return text
-    }
-
-    /// The reverse of ``hexadecimal(_:)``. nil if the text is not hexadecimal.
-    static func bytes(ofHexadecimal text: String) -> [UInt8]? {
-        let digits = text.utf8.map { Character(UnicodeScalar($0)).hexDigitValue }
-        guard digits.count.isMultiple(of: 2) else { return nil }
-        var bytes: [UInt8] = []
-        for index in stride(from: 0, to: digits.count, by: 2) {
-            guard let high = digits[index], let low = digits[index + 1] else { return nil }
-            bytes.append(UInt8(high << 4 | low))
-        }
-        return bytes
-    }
-
     /// The HTTP status for other HTTP clients. It corresponds to our own ``status``.
     static func httpStatus(of status: CallStatus) -> String {
         switch status {

@@ -1,3 +1,4 @@
+internal import Binary
 internal import Coordination
 internal import Foundation
 
@@ -135,6 +136,6 @@ struct KeyFolder {
 
     /// So many random bytes, in hexadecimal.
     private static func random(_ count: Int) -> String {
-        (0..<2 * count).map { _ in String(Int.random(in: 0..<16), radix: 16) }.joined()
+        Hex.encode((0..<count).map { _ in UInt8.random(in: .min ... .max) })
     }
 }

@@ -182,9 +182,7 @@ final class BinlogEvents {
 
     private func note(origin id: (UInt64, UInt64), _ number: UInt64, tag: String = "") {
         if origin.id != id || origin.name.isEmpty {
-            var digits: [Character] = [id.0, id.1].flatMap { half in
-                stride(from: 60, through: 0, by: -4).flatMap { String(half >> $0 & 15, radix: 16) }
-            }
+            var digits: [Character] = Array(Hex.padded(id.0, digits: 16) + Hex.padded(id.1, digits: 16))
             for place in [20, 16, 12, 8] { digits.insert("-", at: place) }
             origin = (id, session.isMariaDB ? "\(id.0)-\(id.1)" : String(digits))
         }

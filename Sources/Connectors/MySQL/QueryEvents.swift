@@ -1,3 +1,4 @@
+internal import Binary
 internal import Actors
 
 /// Reads the statements of a binary log, each with the character set and the `sql_mode` that its event names.
@@ -82,7 +83,7 @@ final class QueryEvents {
     private func convert(_ bytes: [UInt8], from charset: String) throws(ConnectorError) -> String {
         let conversion = Conversion(bytes: bytes, charset: charset)
         if let known: String = conversions[conversion] { return known }
-        let digits: String = bytes.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
+        let digits: String = Hex.encode(bytes)
         let text: String = try session.row(
             "SELECT convert(convert(x'\(digits)' USING \(session.quoted(charset))) USING utf8mb4)", count: 1)[0]
         if conversions.count >= Self.conversionsMax { conversions = [:] }

@@ -291,7 +291,7 @@ final class PostgresSession: DatabaseSession {
     /// A literal for a text in the database's encoding.
     func literal(bytes: UnsafeBufferPointer<UInt8>) -> String {
         guard !storesUTF8 else { return literal(String(decoding: bytes, as: UTF8.self)) }
-        return "E'" + bytes.map { ($0 < 16 ? "\\x0" : "\\x") + String($0, radix: 16) }.joined() + "'"
+        return "E'" + bytes.map { "\\x" + Hex.padded($0, digits: 2) }.joined() + "'"
     }
 
     func condition(_ columns: [RemoteColumn], isAfter: Bool, _ literals: [String]) -> String {

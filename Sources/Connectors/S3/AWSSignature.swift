@@ -1,3 +1,4 @@
+internal import Binary
 internal import Actors
 internal import Cluster
 internal import Foundation
@@ -20,14 +21,14 @@ package struct AWSSignature {
     private var credential: String { ([key.id] + scope).joined(separator: "/") }
 
     private static func digest(_ text: String) -> String {
-        S3Location.hexadecimal(Array(text.utf8).withUnsafeBytes(SHA256.hash))
+        Hex.encode(Array(text.utf8).withUnsafeBytes(SHA256.hash))
     }
 
     private func sign(_ request: String...) -> String {
         let text: String = [
             Self.algorithm, time, scope.joined(separator: "/"), Self.digest(request.joined(separator: "\n")),
         ].joined(separator: "\n")
-        return S3Location.hexadecimal(
+        return Hex.encode(
             (scope + [text]).reduce(Array("AWS4\(key.secret)".utf8)) { SHA256.code(of: Array($1.utf8), key: $0) })
     }
 
@@ -36,7 +37,7 @@ package struct AWSSignature {
         _ method: String, host: String, path: String, query: String, body: UnsafeRawBufferPointer,
         first: [(String, String)] = []
     ) -> [(String, String)] {
-        let content: String = S3Location.hexadecimal(SHA256.hash(body))
+        let content: String = Hex.encode(SHA256.hash(body))
         var headers: [(String, String)] =
             first + [("host", host), ("x-amz-content-sha256", content), ("x-amz-date", time)]
         if let token: String = key.token { headers.append(("x-amz-security-token", token)) }

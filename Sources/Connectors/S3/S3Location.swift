@@ -1,3 +1,4 @@
+internal import Binary
 package import Actors
 internal import CCrypto
 internal import Cluster
@@ -111,11 +112,7 @@ package struct S3Location: Sendable {
         text.utf8.map { byte in
             let sign = Character(Unicode.Scalar(byte))
             let isPlain = sign.isASCII && (sign.isLetter || sign.isNumber || "-._~".contains(sign))
-            return isPlain ? String(sign) : "%" + hexadecimal([byte]).uppercased()
+            return isPlain ? String(sign) : "%" + Hex.encode([byte]).uppercased()
         }.joined()
-    }
-
-    static func hexadecimal(_ bytes: [UInt8]) -> String {
-        bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
     }
 }

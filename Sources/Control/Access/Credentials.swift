@@ -26,16 +26,11 @@ package struct Token: Hashable, Sendable, Codable {
     package var id: String { Self.id(ofHash: hash) }
 
     /// A new secret of 256 random bits.
-    package static func make() -> String { prefix + hex(randomBytes(32)) }
+    package static func make() -> String { prefix + Hex.encode(randomBytes(32)) }
 
-    package static func hash(of secret: String) -> String { hex(sha256(Array(secret.utf8))) }
+    package static func hash(of secret: String) -> String { Hex.encode(sha256(Array(secret.utf8))) }
 
     static func id(ofHash hash: String) -> String { String(hash.prefix(12)) }
-
-    private static func hex(_ bytes: [UInt8]) -> String {
-        let digits: [UInt8] = Array("0123456789abcdef".utf8)
-        return String(decoding: bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
-    }
 }
 
 /// What is kept of a password: SCRAM-SHA-256 (RFC 7677), written as PostgreSQL writes it.

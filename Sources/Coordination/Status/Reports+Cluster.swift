@@ -28,11 +28,10 @@ extension Reports {
             cluster.assignment?.tasks.map { (state.name(ofTask: $0.task), $0.node.name.text) } ?? []
         // For a moment, the log names a generation that this node has not begun yet.
         let isCurrent: Bool = context.cluster == nil || served.serving?.group.placement.generation == cluster.generation
-        let digits = String(state.hash, radix: 16)
         return ClusterStatus(
             id: cluster.id, node: membership.own?.name.text, coordinator: cluster.currentLead?.node.name.text,
             term: cluster.term, generation: cluster.generation, controlVersion: state.version,
-            controlHash: String(repeating: "0", count: 16 - digits.count) + digits, epoch: served.serving?.epoch ?? 0,
+            controlHash: Hex.padded(state.hash, digits: 16), epoch: served.serving?.epoch ?? 0,
             isReady: served.isReady && isCurrent && state.move == nil, members: members,
             tasks: Dictionary(tasks) { $1 }, moves: state.move == nil ? nil : cluster.moveLines)
     }

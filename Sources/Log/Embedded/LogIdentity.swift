@@ -1,3 +1,4 @@
+import Binary
 import Glibc
 
 extension EmbeddedLog {
@@ -18,8 +19,7 @@ extension EmbeddedLog {
     }
 
     static func text(ofIdentity id: Int64) -> String {
-        let digits = String(id, radix: 16)
-        return String(repeating: "0", count: max(0, 8 - digits.count)) + digits
+        Hex.padded(id, digits: 8)
     }
 
     /// Tells the log in a directory from its copies: the number of its file, and when that was made. A move within a

@@ -284,10 +284,6 @@ struct RunCommand: AsyncParsableCommand {
             events[source.topic] = max(events[source.topic] ?? 0, source.counters.read)
         }
         let total = events.values.reduce(0, +)
-        func hexadecimal(_ value: UInt64) -> String {
-            let digits = String(value, radix: 16)
-            return String(repeating: "0", count: 16 - digits.count) + digits
-        }
         let sinks = status.sinks.sorted { $0.key < $1.key }
         let views = status.views.sorted { $0.key < $1.key }
         if json {
@@ -299,7 +295,7 @@ struct RunCommand: AsyncParsableCommand {
                     sinks.map {
                         [
                             "name": JSON($0.key), "rows": JSON($0.value.rows),
-                            "checksum": JSON(hexadecimal($0.value.checksum)),
+                            "checksum": JSON(Hex.padded($0.value.checksum, digits: 16)),
                         ]
                     }), "views": .array(views.map { ["name": JSON($0.key), "rows": JSON($0.value.rows)] }),
                 "refused": .array(refusals.map(\.json)),
@@ -311,7 +307,7 @@ struct RunCommand: AsyncParsableCommand {
             ["epochs", "\(status.committedEpoch)", ""],
         ]
         for (name, sink) in sinks {
-            rows.append(["sink \(name)", "\(sink.rows) rows", "checksum \(hexadecimal(sink.checksum))"])
+            rows.append(["sink \(name)", "\(sink.rows) rows", "checksum \(Hex.padded(sink.checksum, digits: 16))"])
         }
         for (name, view) in views { rows.append(["view \(name)", "\(view.rows) rows", ""]) }
         for row in rows {

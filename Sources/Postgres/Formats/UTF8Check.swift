@@ -27,7 +27,7 @@ enum UTF8Check {
             }
             guard isValid else {
                 let shown: [String] = bytes[start...].prefix(length).map {
-                    ($0 < 16 ? "0x0" : "0x") + String($0, radix: 16)
+                    "0x" + Hex.padded($0, digits: 2)
                 }
                 return RowFailure(
                     .characterNotInRepertoire,

@@ -9,7 +9,7 @@ package struct Origin: Hashable, Sendable {
 
     /// The id is the name's FNV-1a hash. This is a stored format.
     package init(name: String) {
-        id = max(1, name.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 })
+        id = max(1, FNV1a.hash64(name.utf8))
     }
 
     /// The partition that gets all pushes of this origin.

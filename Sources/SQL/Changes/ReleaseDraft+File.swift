@@ -77,8 +77,7 @@ extension ReleaseDraft {
     /// Two drafts that say the same have the same one.
     package var digest: String {
         let texts: [String] = (schemas + statements + additions).map(\.text) + rules.map(\.text)
-        let hash: UInt64 = SourceText(texts.joined(separator: ";")).words.joined(separator: " ").utf8
-            .reduce(14_695_981_039_346_656_037) { ($0 ^ UInt64($1)) &* 1_099_511_628_211 }
+        let hash: UInt64 = FNV1a.hash64(SourceText(texts.joined(separator: ";")).words.joined(separator: " ").utf8)
         return String(hash, radix: 16)
     }
 }

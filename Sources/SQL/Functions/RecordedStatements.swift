@@ -98,9 +98,8 @@ extension Relation {
         let parts: [String] =
             own.options["model"] == nil
             ? ["url", "body", "records", "result"] : ["model", "prompt"] + ["schema"].filter { own.options[$0] != nil }
-        let hash: UInt64 = parts.flatMap { (own.options[$0] ?? "").utf8 + [0] }.reduce(0xCBF2_9CE4_8422_2325) {
-            ($0 ^ UInt64($1)) &* 0x100_0000_01B3
-        }
+        let bytes: [UInt8] = parts.flatMap { (own.options[$0] ?? "").utf8 + [0] }
+        let hash: UInt64 = FNV1a.hash64(bytes)
         let isBatch: Bool = own.options["batch"] ?? "1" != "1" && own.options["model"] == nil
         return ["\(schema?.topic ?? "") \(own.version)\(isBatch ? " batch" : "")": String(hash, radix: 16)]
     }

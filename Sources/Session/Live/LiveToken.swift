@@ -41,7 +41,7 @@ struct LiveToken: Sendable {
 
     /// Covers the names and types of the columns, in order. It is the same on all nodes.
     static func hash(of columns: [ColumnSchema]) -> UInt64 {
-        columns.reduce(String.fnvBasis) { "\($1.name)\0\($1.type.name)\0".fnv1a(from: $0) }
+        columns.reduce(FNV1a.offsetBasis) { FNV1a.hash64("\($1.name)\0\($1.type.name)\0".utf8, from: $0) }
     }
 
     static func place(at epoch: Epoch) -> String { "\(epoch.rawValue)-0" }
@@ -52,8 +52,7 @@ struct LiveToken: Sendable {
     }
 
     private static func field(of number: UInt64) -> String {
-        let digits = String(number, radix: 16)
-        return String(repeating: "0", count: checksumDigits - digits.utf8.count) + digits
+        Hex.padded(number, digits: checksumDigits)
     }
 
     private static func number(in field: Substring?) -> UInt64? {

@@ -132,7 +132,7 @@ final class CatalogueObjects: Sendable {
 
     /// An OID from 2³⁰ to 2³¹ for what has no number. Some clients hold OIDs in signed integers.
     static func hashed(_ key: String) -> Int {
-        let hash: UInt64 = key.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
+        let hash: UInt64 = FNV1a.hash64(key.utf8)
         return 1 << 30 + Int((hash ^ hash >> 32) & 0x3FFF_FFFF)
     }
 }

@@ -1,3 +1,4 @@
+import Binary
 internal import CXXHash
 
 /// Consecutive records of one partition, or consecutive stored answers. This is a stored format.
@@ -42,8 +43,7 @@ package struct LogChunk: Sendable {
     /// 32 hexadecimal digits that follow from the bytes.
     package static func hash(_ bytes: [UInt8]) -> String {
         let hash = XXH3_128bits(bytes, bytes.count)
-        let digits = String(UInt128(hash.high64) << 64 | UInt128(hash.low64), radix: 16)
-        return String(repeating: "0", count: 32 - digits.count) + digits
+        return Hex.padded(UInt128(hash.high64) << 64 | UInt128(hash.low64), digits: 32)
     }
 
     mutating func add(_ table: Table, _ values: [SQLiteValue]) {

@@ -78,7 +78,7 @@ package enum TopicName {
             return isAllowed ? byte : UInt8(ascii: "_")
         }
         if bytes.elementsEqual(name.utf8), bytes.count <= bytesMax, name != ".", name != ".." { return name }
-        let hash: UInt32 = name.utf8.reduce(2_166_136_261) { ($0 ^ UInt32($1)) &* 16_777_619 }
+        let hash: UInt32 = FNV1a.hash32(name.utf8)
         return "\(String(decoding: bytes.prefix(bytesMax), as: UTF8.self))-\(String(hash, radix: 16))"
     }
 }
