@@ -179,13 +179,8 @@ enum BinaryJSON {
                 datetime: Int(truncatingIfNeeded: content.little(8)), digits: kind == 10 ? nil : 6, to: &text)
         case 11: BinlogText.append(time: Int(truncatingIfNeeded: content.little(8)), digits: 6, to: &text)
         default:
-            let letters: [UInt8] = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
-            text += "base64:type\(kind):".utf8
-            while content.remaining > 0 {
-                let count: Int = min(content.remaining, 3)
-                let bits: UInt64 = content.big(count) << (8 * (3 - count))
-                for place in 0..<4 { text.append(place > count ? 0x3D : letters[Int(bits >> (18 - 6 * place) & 63)]) }
-            }
+            let encoded: String = Base64.encode(content.rest())
+            text += "base64:type\(kind):\(encoded)".utf8
         }
         text.append(0x22)
     }

@@ -72,7 +72,6 @@ package struct AWSSignature {
         let query: String = S3Location.query(fields)
         let url: String =
             "https://\(host)/?\(query)&X-Amz-Signature=\(signer.sign("GET", "/", query, "host:\(host)\n", "host", digest("")))&User-Agent=dataprism"
-        return Data(url.utf8).base64EncodedString().replacing("+", with: "-").replacing("/", with: "_").replacing(
-            "=", with: "")
+        return Base64.encodeForURL(url.utf8)
     }
 }

@@ -1,3 +1,4 @@
+internal import Connectors
 internal import CCrypto
 internal import Commands
 internal import Coordination
@@ -65,7 +66,7 @@ struct OpenIDKey: Sendable {
 
     /// nil for a key that is not for signatures, is weak, or is of an unknown kind.
     init?(_ fields: [String: Any]) {
-        func bytes(_ name: String) -> [UInt8]? { (fields[name] as? String).flatMap { Base64URL.decode($0[...]) } }
+        func bytes(_ name: String) -> [UInt8]? { (fields[name] as? String).flatMap { Base64.decodeFromURL($0[...]) } }
         guard fields["use"] as? String ?? "sig" == "sig", (fields["key_ops"] as? [String])?.contains("verify") ?? true
         else { return nil }
         let type: String? = fields["kty"] as? String
@@ -145,13 +146,5 @@ private enum DER {
         let (high, low): (UInt8, UInt8) = (UInt8(content.count >> 8), UInt8(content.count & 0xFF))
         let length: [UInt8] = high > 0 ? [0x82, high, low] : low >= 0x80 ? [0x81, low] : [low]
         return [tag] + length + content
-    }
-}
-
-/// Base64 with `-` and `_`, and without padding.
-enum Base64URL {
-    static func decode(_ text: Substring) -> [UInt8]? {
-        let plain: String = text.replacingScalars { $0 == "-" ? "+" : $0 == "_" ? "/" : nil }
-        return Data(base64Encoded: plain + String(repeating: "=", count: -plain.utf8.count & 3)).map(Array.init)
     }
 }

@@ -1,3 +1,4 @@
+internal import Connectors
 internal import Coordination
 internal import Foundation
 
@@ -18,10 +19,10 @@ struct OpenIDToken {
 
     init(_ text: String) throws(OpenIDRefusal) {
         let parts: [Substring] = text.split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
-        guard parts.count == 3, let header: [String: Any] = Base64URL.decode(parts[0]).flatMap(Self.object),
-            let payload: [UInt8] = Base64URL.decode(parts[1]), let claims: [String: Any] = Self.object(payload),
+        guard parts.count == 3, let header: [String: Any] = Base64.decodeFromURL(parts[0]).flatMap(Self.object),
+            let payload: [UInt8] = Base64.decodeFromURL(parts[1]), let claims: [String: Any] = Self.object(payload),
             let claimsText = String(validating: payload, as: UTF8.self),
-            let signature: [UInt8] = Base64URL.decode(parts[2])
+            let signature: [UInt8] = Base64.decodeFromURL(parts[2])
         else { throw OpenIDRefusal(reason: "the token is not a signed JSON Web Token") }
         let known: [OpenIDKey.Algorithm] = OpenIDKey.Algorithm.all + OpenIDKey.Algorithm.shared
         guard let algorithm = known.first(where: { $0.name == header["alg"] as? String }) else {
