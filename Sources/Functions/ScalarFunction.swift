@@ -18,8 +18,8 @@ package struct ScalarFunction: Sendable {
     package let documentation: String
     package let kernel: Kernel
 
-    /// PostgreSQL's classes. A view must be a function of the log alone, so volatile functions are refused by name
-    /// (``RefusedFunction``).
+    /// PostgreSQL's classes of functions. A materialized view must be a function of the log alone, so it cannot call a
+    /// volatile function.
     package enum Volatility: String, Sendable {
         case immutable, stable, volatile
     }

@@ -517,7 +517,7 @@ package struct CoordinatorDecisions: Sendable {
             trimmed = offset
             effects.append(.trim(below: offset))
         }
-        // Once all members read states in chunks, their bytes decide: see ``ControlLog/keepShort(while:)``.
+        // Once the control log has a compacted state in chunks, the job `ControlLogCompaction` writes the next ones.
         guard facts.controlState.chunks.whole == nil else { return }
         let key = Key.fold(after: facts.controlState.foldedAt)
         guard facts.controlState.isComplete,
