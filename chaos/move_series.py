@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Nodes join, leave and die at random, often several times between two snapshots. Views of many shapes must then have the
-rows of a replay, which `dataprism snapshot verify --recompute` checks."""
+rows of a replay, which `dataprism verify --snapshot EPOCH --recompute` checks."""
 
 import argparse
 import random
@@ -105,7 +105,7 @@ class Series:
             self.move()
         self.push()
         try:
-            self.first.command("snapshot", "verify", self.snapshot(), "--recompute")
+            self.first.command("verify", "--snapshot", self.snapshot(), "--recompute")
         except Refused as refusal:
             sys.exit(f"move_series: {', '.join(self.story)}: {refusal}")
 

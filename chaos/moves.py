@@ -68,7 +68,7 @@ def without_replay(a, b, folder, push, check_rows):
     push()
     check_rows([a, b], "damaged snapshots")
     with contextlib.suppress(Refused):
-        a.command("snapshot", "verify", until("a snapshot", 60, lambda: order(a, "snapshots/create"))["epoch"])
+        a.command("verify", "--snapshot", until("a snapshot", 60, lambda: order(a, "snapshots/create"))["epoch"])
 
     os.rename(place, place + ".away")
     open(place, "w").close()

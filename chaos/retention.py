@@ -129,7 +129,7 @@ def exports(node, folder):
     node.start()
     old, good, bad = folder / "old", folder / "good", folder / "bad"
     node.command("snapshot", "export", advance(), old)
-    node.command("log", "backup", folder / "backup", "--log", f"embedded:{log}")
+    node.command("backup", "create", folder / "backup", "--log", f"embedded:{log}")
     epoch = advance()
     node.command("snapshot", "export", epoch, good)
     refused("exists already", "snapshot", "export", epoch, good)
@@ -160,7 +160,7 @@ def exports(node, folder):
 
     node.kill()
     shutil.rmtree(log)
-    node.command("log", "restore", folder / "backup", "--log", f"embedded:{log}")
+    node.command("backup", "restore", folder / "backup", "--log", f"embedded:{log}")
     refused("newer than the log", "snapshot", "import", good, *offline)
     node.start()
     until("later epochs", 120, lambda: advance() > epoch + 2)

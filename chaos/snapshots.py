@@ -139,7 +139,7 @@ def commands(folder, rng):
         covered = [int(line.split()[-1].replace(",", "")) for line in shown.splitlines() if line.strip().startswith("events")]
         if len(covered) != 3 or sum(covered) != load.next_id:
             sys.exit(f"snapshots: {load.next_id} events are covered, but show prints:\n{shown}")
-        if json.loads(node.command("snapshot", "verify", epochs[-1], "--recompute", "--json"))["views"] < 1:
+        if json.loads(node.command("verify", "--snapshot", epochs[-1], "--recompute", "--json"))["views"] < 1:
             sys.exit("snapshots: verify --recompute has compared no view")
         node.command("snapshot", "delete", kept[0])
         if kept[0] in [line["epoch"] for line in snapshots(node)]:

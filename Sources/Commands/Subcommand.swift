@@ -15,7 +15,6 @@ package enum Subcommand {
     package static var plan: any ParsableCommand.Type { PlanCommand.self }
     package static var push: any ParsableCommand.Type { PushCommand.self }
     package static var replay: any ParsableCommand.Type { ReplayCommand.self }
-    package static var sink: any ParsableCommand.Type { SinkCommand.self }
     package static var status: any ParsableCommand.Type { StatusCommand.self }
     package static var tail: any ParsableCommand.Type { TailCommand.self }
     package static var token: any ParsableCommand.Type { TokenCommand.self }

@@ -89,7 +89,7 @@ struct KnownLog {
     private func failure(_ id: String, _ settings: NodeSettings, _ found: String) -> ConfigurationFailure {
         let restore =
             settings.log.directory.map {
-                ", or restore a backup with: dataprism backup restore (or log restore) BACKUP --log embedded:\($0)"
+                ", or restore a backup with: dataprism backup restore BACKUP --log embedded:\($0)"
             }
             ?? ""
         return ConfigurationFailure(

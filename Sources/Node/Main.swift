@@ -33,7 +33,7 @@ struct Dataprism: AsyncParsableCommand {
             CommandGroup(
                 name: "Data",
                 subcommands: [
-                    Subcommand.describe, RunCommand.self, Subcommand.connector, Subcommand.sink, Subcommand.letters,
+                    Subcommand.describe, RunCommand.self, Subcommand.connector, Subcommand.letters,
                     Subcommand.backfill, Subcommand.replay, Subcommand.erase,
                 ]),
             CommandGroup(name: "Diagnosis", subcommands: [Subcommand.why, Subcommand.plan, VerifyCommand.self]),

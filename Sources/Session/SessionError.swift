@@ -60,7 +60,7 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
         if let progress = error.progress { message += " (\(progress.done) of \(progress.total) records)" }
         if error.code == .sourceFailed {
             hint =
-                "If a server does not answer, check it and its address. If something is missing, put it back and start the node again. If a source has lost a file or records, you can also drop that source and create it anew. If a snapshot is damaged, `dataprism snapshot verify` has it replaced."
+                "If a server does not answer, check it and its address. If something is missing, put it back and start the node again. If a source has lost a file or records, you can also drop that source and create it anew. If a snapshot is damaged, `dataprism verify --snapshot EPOCH` has it replaced."
         }
     }
 

@@ -28,7 +28,7 @@ import Testing
 
         func expectRefusal(_ settings: NodeSettings, _ words: String) async {
             let error = await #expect(throws: ConfigurationFailure.self) { try await open(settings) }
-            for part in [words, "log restore", "delete \(path)/log-id"] {
+            for part in [words, "backup restore", "delete \(path)/log-id"] {
                 #expect(error?.description.contains(part) == true, "\(String(describing: error))")
             }
         }

@@ -66,7 +66,7 @@ class Chores:
     # Backups
 
     def command(self, *words: object) -> None:
-        ended = subprocess.run([binary(), "backup", *map(str, words)], stdin=subprocess.DEVNULL, capture_output=True, check=False,
+        ended = subprocess.run([binary(), *map(str, words)], stdin=subprocess.DEVNULL, capture_output=True, check=False,
                                timeout=self.system.patience)
         if ended.returncode:
             raise Refused(ended.returncode, ended.stderr)
@@ -74,7 +74,7 @@ class Chores:
     def create(self) -> bool:
         began = len(self.history.events)
         try:
-            self.command("create", self.place, "--log", self.system.log, "--snapshots", self.system.snapshots, "--keep", 2)
+            self.command("backup", "create", self.place, "--log", self.system.log, "--snapshots", self.system.snapshots, "--keep", 2)
         except Refused as refusal:
             self.history.add("backup", "fail", began=began, code=refusal.status, error=refusal.body[-400:].decode(errors="replace"))
             return False
@@ -88,7 +88,7 @@ class Chores:
             if not self.create():
                 return
             try:
-                self.command("verify", self.place)
+                self.command("verify", "--backup", self.place)
                 self.restore_as_test()
                 self.history.add("restore", floor=floor, **self.read_drill(floor))
             except (OSError, Refused, RuntimeError) as error:
@@ -101,7 +101,7 @@ class Chores:
     def restore_as_test(self) -> None:
         """A test restore fails if any view cannot be read. That is expected of the one view that `tend_view` gets suspended."""
         try:
-            self.command("restore", self.place, "--data", self.drill_folder, "--test")
+            self.command("backup", "restore", self.place, "--data", self.drill_folder, "--test")
         except Refused as refusal:
             failures: list[str] = re.findall(r'view "\w+" cannot be read: "\w+" is suspended|cannot be read|has stopped', refusal.body.decode())
             if failures != [f'view "{model.GREEDY}" cannot be read: "{model.GREEDY}" is suspended']:

@@ -123,7 +123,7 @@ class Backup(Step):
         if os.environ.get("TEST_LOG"):
             return Answer()
         place, folder = site.folder / "backups", site.folder / "drill"
-        for words in (["create", place, "--log", log_of(site.folder / "nodes"), "--keep", "2"], ["restore", place, "--data", folder, "--drill"]):
+        for words in (["create", place, "--log", log_of(site.folder / "nodes"), "--keep", "2"], ["restore", place, "--data", folder, "--test"]):
             ended = subprocess.run([binary(), "backup", *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_SECONDS,
                                    env=os.environ | {"DATAPRISM_ARCHIVE": str(site.folder / "nodes/archive")})
             if ended.returncode:

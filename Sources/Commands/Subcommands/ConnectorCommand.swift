@@ -127,10 +127,26 @@ struct ConnectorCommand: AsyncParsableCommand {
     }
 
     struct Skip: AsyncParsableCommand {
-        static let configuration: CommandConfiguration = SinkCommand.Skip.configuration
-        @OptionGroup var target: SinkCommand.Target
+        static let configuration = CommandConfiguration(
+            commandName: "skip",
+            abstract: "Makes the refused row that a sink waits at a dead letter, so that the sink goes on.",
+            discussion: """
+                Examples:
+                  dataprism connector skip revenue_post
+                  dataprism sql -c 'SELECT * FROM "revenue_post.dead"'
+                """)
 
-        func run() async throws { try await target.send("SKIP") }
+        @Argument(help: "The sink's name, as `dataprism status` shows it.")
+        var sink: String
+
+        @OptionGroup var flags: ClientFlags
+
+        func run() async throws {
+            let client = SQLClient(try flags.client, json: flags.json, isInteractive: false)
+            guard try await client.executeAll("ALTER SINK \(SQLText.identifier(sink)) SKIP") else {
+                throw ExitCode(1)
+            }
+        }
     }
 
     struct Reset: AsyncParsableCommand {

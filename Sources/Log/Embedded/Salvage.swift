@@ -52,7 +52,7 @@ struct Salvage {
         } catch  where error.code == .corrupt || error.code == .storage {
             throw LogError(
                 .corrupt,
-                "\(error.message). Restore a backup; if there is none, `dataprism log backup` can make a new log from one that is still readable"
+                "\(error.message). Restore a backup. If there is none and the log is still readable, make a new log with `dataprism backup create` and `dataprism backup restore`"
             )
         }
     }

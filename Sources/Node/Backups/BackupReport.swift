@@ -56,7 +56,7 @@ struct BackupReport {
     }
 
     /// What stays off in a restored log: for each kind, its key in JSON, the names, and a line for people.
-    static func parts(of held: LogHome.Held?) -> [(key: String, names: [String], line: String)] {
+    private static func parts(of held: LogHome.Held?) -> [(key: String, names: [String], line: String)] {
         guard let held else { return [] }
         let sinks: [String] = held.sinks.values.sorted()
         let all: [(key: String, names: [String], line: String)] = [

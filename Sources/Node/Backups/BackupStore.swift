@@ -110,7 +110,7 @@ struct BackupStore {
             let isLog = try await top.names().contains("log.sqlite")
             throw CommandFailure(
                 isLog
-                    ? "\(address) is a log, or was made by `log backup`; use `dataprism log verify` or `log restore`"
+                    ? "\(address) is a log, not a backup. Check it with `dataprism verify --log embedded:\(address)`, or make a backup of it with `dataprism backup create`"
                     : "there is no backup in \(address); make one with: dataprism backup create \(address)")
         }
         guard numbers.contains(number ?? newest) else {

@@ -212,7 +212,7 @@ struct BackupWriter {
     }
 
     static let remedy =
-        "If the snapshots are elsewhere, name the place with --snapshots. If they are damaged and nodes still run, `dataprism snapshot verify` has them write a whole one"
+        "If the snapshots are elsewhere, name the place with --snapshots. If they are damaged and nodes still run, `dataprism verify --snapshot EPOCH` has them write a whole one"
 
     /// A backup counts once it is listed. So all its files must be there before.
     private func finish(_ backup: Backup) async throws {

@@ -20,7 +20,7 @@ struct BackupCommand: AsyncParsableCommand {
               dataprism verify --backup /backups/shop
               dataprism backup restore /backups/shop --data /tmp/trial --test
             """,
-        subcommands: [Create.self, List.self, Verify.self, Restore.self, Resume.self])
+        subcommands: [Create.self, List.self, Restore.self, Resume.self])
 
     /// The settings of nodes that say where their log and their snapshots are.
     struct LogFlags: ParsableArguments {
@@ -126,46 +126,6 @@ struct BackupCommand: AsyncParsableCommand {
         }
     }
 
-    struct Verify: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "verify", abstract: "Reads all of a backup, and checks that a node would start on it.",
-            discussion: """
-                It compares all records and snapshots with their checksums, and needs nothing but the backup.
-
-                Examples:
-                  dataprism backup verify /backups/shop
-                  dataprism backup verify s3://backups/shop --number 12 --json
-                """, shouldDisplay: false)
-
-        @OptionGroup var choice: Choice
-        @Flag(help: "Print JSON lines instead of text.") var json = false
-        @OptionGroup var plugins: PluginFlags
-
-        func run() async throws {
-            try plugins.load()
-            try await reporting {
-                let reader = try await choice.reader()
-                if reader.backup.export != nil {
-                    _ = try await reader.store.state.verify(reader.backup.snapshots.keys.sorted())
-                    for chunk in reader.backup.allChunks {
-                        _ = try RecordBundle(bytes: try await reader.store.read(chunk).bytes).batches()
-                    }
-                    return BackupReport(reader.backup).show("is whole", json: json)
-                }
-                let read = try await reader.read()
-                if let lack = read.findings.lack {
-                    throw CommandFailure("backup \(reader.backup.number) is not whole: \(lack)")
-                }
-                if let damage = read.findings.damages.first {
-                    throw CommandFailure(
-                        "backup \(reader.backup.number) is damaged, though a node would start on it: \(damage). Make another with --full"
-                    )
-                }
-                BackupReport(reader.backup, read.check, read.findings).show("is whole", json: json)
-            }
-        }
-    }
-
     struct Restore: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "restore", abstract: "Makes a log and its snapshots from a backup.",
@@ -184,7 +144,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         @OptionGroup var choice: Choice
         @OptionGroup var flags: LogFlags
-        @OptionGroup var trial: TestRestoreFlag
+        @Flag(help: "Make a test restore: sinks are off, and snapshots are read-only.") var test = false
         @Option(
             help: ArgumentHelp("The nodes' --archive. A test then checks that its files are there.", valueName: "place")
         ) var archive: String?
@@ -196,15 +156,15 @@ struct BackupCommand: AsyncParsableCommand {
                 let reader = try await choice.reader()
                 guard reader.backup.export == nil else { return try await restore(ofKafka: reader, settings) }
                 let directory: String = settings.log.place
-                let kind: CopyMarker.Kind = trial.isOn ? .drill : .restored
+                let kind: CopyMarker.Kind = test ? .drill : .restored
                 let read: BackupReader.Outcome = try await NewLog.make(settings, as: kind) {
                     try await reader.read(into: ($0, CopyMarker(kind)))
                 }
                 var report = BackupReport(reader.backup, read.check, read.findings)
                 report.add("records", JSON(read.records), "the log has \(Display.count(read.records)) records")
-                if trial.isOn { report.add(views: try await Self.rows(settings, directory)) }
+                if test { report.add(views: try await Self.rows(settings, directory)) }
                 report.add(held: .of(read.check, as: kind))
-                report.show("is restored to \(directory)" + (trial.isOn ? " as a test" : ""), json: flags.json)
+                report.show("is restored to \(directory)" + (test ? " as a test" : ""), json: flags.json)
             }
         }
 
@@ -245,7 +205,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         private func restore(ofKafka reader: BackupReader, _ settings: NodeSettings) async throws {
             var report = BackupReport(reader.backup)
-            if trial.isOn {
+            if test {
                 for chunk in reader.backup.allChunks { _ = try await reader.store.read(chunk) }
                 let epoch: Epoch? = reader.backup.export?.files.compactMap { SnapshotFile.Owner(file: $0)?.epoch }.max()
                 _ = try await SnapshotCommand.Bootstrap.found(from: reader.store.state, at: epoch, settings, as: .drill)
@@ -343,12 +303,4 @@ struct BackupCommand: AsyncParsableCommand {
             print(resumed.isEmpty ? "nothing was stopped" : "resumed " + resumed.joined(separator: ", "))
         }
     }
-}
-
-struct TestRestoreFlag: ParsableArguments {
-    @Flag(help: "Make a test restore: sinks are off, and snapshots are read-only.") var test: Bool = false
-    /// Its name up to release 0.3.0.
-    @Flag(help: .hidden) var drill: Bool = false
-
-    var isOn: Bool { test || drill }
 }

@@ -18,10 +18,7 @@ struct LogCommand: AsyncParsableCommand {
               dataprism log read orders --partition 0 --from 0 --limit 10
               echo '{"id":1}' | dataprism log append orders
             """,
-        subcommands: [
-            Topics.self, Read.self, Append.self, Verify.self, Backup.self, Restore.self, AcceptLoss.self, Compact.self,
-            Move.self,
-        ])
+        subcommands: [Topics.self, Read.self, Append.self, AcceptLoss.self, Compact.self, Move.self])
 
     struct LogOptions: ParsableArguments {
         @Option(help: ArgumentHelp("The log: \(LogLocation.forms) (default: embedded:data/log).", valueName: "log"))
@@ -38,8 +35,10 @@ struct LogCommand: AsyncParsableCommand {
         }
 
         /// The directory, for commands that need an embedded log.
-        func directory() async throws -> String {
-            let location = try await location()
+        func directory() async throws -> String { try Self.directory(of: try await location()) }
+
+        /// Returns the directory of an embedded log, and refuses any other log.
+        static func directory(of location: LogLocation) throws -> String {
             guard let directory = location.directory else {
                 throw ConfigurationFailure(
                     "log: \(location) is not on this machine; this command needs embedded:DIRECTORY")

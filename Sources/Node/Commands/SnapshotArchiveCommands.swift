@@ -22,7 +22,7 @@ extension SnapshotCommand {
 
                 Example:
                   dataprism snapshot export 1234 monday.snapshot
-                """, shouldDisplay: false)
+                """)
         @OptionGroup var flags: ClientFlags
         @OptionGroup var snapshot: SnapshotArgument
         @Argument(help: "A new file on this machine.") var file: String
@@ -64,7 +64,7 @@ extension SnapshotCommand {
                 Examples:
                   dataprism snapshot import monday.snapshot
                   dataprism snapshot import monday.snapshot --offline --data data --snapshots s3://shop/state
-                """, shouldDisplay: false)
+                """)
         @OptionGroup var flags: ClientFlags
         @Argument(help: "A file that `snapshot export` wrote.") var file: String
         @Flag(help: "Write to the log and the place of snapshots directly, without a node.") var offline = false

@@ -7,17 +7,6 @@ internal import Foundation
 internal import Log
 
 extension SnapshotCommand {
-    /// Its name up to release 0.3.0.
-    struct Found: AsyncParsableCommand {
-        static let configuration: CommandConfiguration = CommandConfiguration(
-            commandName: "found", abstract: Bootstrap.configuration.abstract,
-            discussion: Bootstrap.configuration.discussion,
-            shouldDisplay: false)
-        @OptionGroup var command: Bootstrap
-
-        func run() async throws { try await command.run() }
-    }
-
     /// `dataprism snapshot bootstrap`.
     struct Bootstrap: AsyncParsableCommand {
         static let configuration = CommandConfiguration(

@@ -16,8 +16,7 @@ struct SnapshotCommand: AsyncParsableCommand {
               dataprism snapshot create          makes one now, for example before an upgrade
             """,
         subcommands: [
-            Create.self, List.self, Show.self, Verify.self, Delete.self, Export.self, Import.self, Bootstrap.self,
-            Found.self,
+            Create.self, List.self, Show.self, Delete.self, Export.self, Import.self, Bootstrap.self,
         ])
 
     struct Create: AsyncParsableCommand {
@@ -95,34 +94,6 @@ struct SnapshotCommand: AsyncParsableCommand {
             guard let covered = line.covered else { return print("what it covers is not known") }
             TableText.show(
                 ["partition", "covered"], covered.map { [$0.partition, Display.count($0.end)] }, numbers: [1])
-        }
-    }
-
-    struct Verify: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "verify", abstract: "Reads all files of a snapshot and compares their checksums.",
-            discussion: """
-                With --recompute, the node also replays the whole log beside the pipeline, and compares the rows of all
-                views. That takes as long as a start without snapshots, and as much memory as the views.
-
-                Examples:
-                  dataprism snapshot verify 1234
-                  dataprism snapshot verify 1234 --recompute
-                """, shouldDisplay: false)
-        @OptionGroup var flags: ClientFlags
-        @OptionGroup var snapshot: SnapshotArgument
-        @Flag(help: "Replay the log, too, and compare the rows of all views.") var recompute = false
-
-        func run() async throws { try await Self.run(snapshot.epoch, recompute: recompute, flags) }
-
-        static func run(_ epoch: Epoch, recompute: Bool, _ flags: ClientFlags) async throws {
-            let path = "\(epoch)/verify" + (recompute ? "?recompute=true" : "")
-            guard let answer = try await SnapshotArgument.post(path, flags) else { return }
-            let text =
-                "\(answer["files"] ?? "") files with \(answer["rows"] ?? "") rows, \(answer["bytes"] ?? "") bytes"
-                + (answer["views"].map { "; a replay gives the same rows of \($0) view\("\($0)" == "1" ? "" : "s")" }
-                    ?? "")
-            print(TableText.printable("ok: " + text))
         }
     }
 

@@ -137,7 +137,7 @@ struct StandbyCommand: AsyncParsableCommand {
                 throw CommandFailure("\(own.address) is no standby; use `backup restore`")
             }
             try await restore.run()
-            guard !restore.trial.isOn else { return }
+            guard !restore.test else { return }
             try await own.top.write(Array("promoted".utf8), as: mark)
             do { try await stopOldNodes(of: try await own.backup(nil).log) } catch {
                 complain(

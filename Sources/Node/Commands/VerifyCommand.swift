@@ -66,14 +66,10 @@ struct VerifyCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        var shared: [String] = plugins.plugins.map { "--plugins=\($0)" }
-        if flags.json { shared.append("--json") }
-        if let number { shared.append("--number=\(number)") }
-        if let snapshots { shared.append("--snapshots=\(snapshots)") }
-        if let backup { return try await BackupCommand.Verify.parse(shared + ["--", backup]).run() }
-        if let log { return try await LogCommand.Verify.parse(shared + ["--log=\(log)"]).run() }
+        if let backup { return try await verifyBackup(in: backup) }
+        if let log { return try await verifyLog(log) }
         guard let snapshot else { return try await verifyRelations() }
-        try await SnapshotCommand.Verify.run(snapshot, recompute: recompute, flags)
+        try await verifySnapshot(of: snapshot)
     }
 
     private func verifyRelations() async throws {

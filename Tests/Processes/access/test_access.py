@@ -518,7 +518,7 @@ def test_roles_come_back_with_a_log_that_is_founded_from_a_snapshot(admin, folde
     (folder / "export").write_bytes(admin.request("GET", f"/admin/v1/snapshots/{epoch}/export")[2])
     node.kill()
     node.data = str(folder / "new")
-    node.command("snapshot", "found", folder / "export", "--data", node.data)
+    node.command("snapshot", "bootstrap", folder / "export", "--data", node.data)
     node.start()
     assert node.request("GET", "/views")[0] == 401
     ada = User.named(node, "ada", "lovelace")

@@ -97,7 +97,7 @@ def test_backup_restores_when_log_and_snapshots_are_lost(kept, target, folder):
     lose(node)
     shutil.rmtree(folder / "state", ignore_errors=True)
     bucket.objects = {name: data for name, data in bucket.objects.items() if not name.startswith("state/")}
-    assert tool(node, "backup", "verify", place)["snapshot"]
+    assert tool(node, "verify", "--backup", place)["snapshot"]
     tool(node, "backup", "restore", place, "--data", node.data)
     assert total(node.start()) == (3, 7)
     assert sell(node, 4, key="once") == (3, 7)
@@ -183,16 +183,16 @@ def test_verify_finds_damage_in_every_file_that_a_backup_has(folder):
     for path in paths:
         whole = path.read_bytes()
         flip(path)
-        assert path.name in refusal(node, "backup", "verify", place)
+        assert path.name in refusal(node, "verify", "--backup", place)
         path.unlink()
-        refusal(node, "backup", "verify", place)
+        refusal(node, "verify", "--backup", place)
         path.write_bytes(whole)
     for path in place.glob("records/*"):
         flip(path)
     assert "damaged" in refusal(node, "backup", "restore", place, "--data", folder / "new")
     assert not list(folder.glob("new/log/*"))
     tool(node, "backup", "create", place, "--data", node.data, "--full")
-    tool(node, "backup", "verify", place)
+    tool(node, "verify", "--backup", place)
 
 
 @pytest.mark.parametrize("harm", [flip, Path.unlink])
@@ -201,52 +201,49 @@ def test_no_command_passes_a_log_whose_only_snapshots_are_harmed(harm, folder):
     log = f"embedded:{node.data}/log"
     sell(node, 1, 2)
     trim(node, 2)
-    tool(node, "log", "verify", "--log", log)
+    tool(node, "verify", "--log", log)
     for path in folder.glob("state/*/*-0.state"):
         harm(path)
-    for words in ("backup", "create", folder / "backups"), ("log", "backup", folder / "copy"), ("log", "verify"):
+    for words in ("backup", "create", folder / "backups"), ("verify",):
         assert "no node would start" in refusal(node, *words, "--log", log)
-    assert "no node would start" in refusal(node, "log", "verify", "--log", f"embedded:{folder}/copy")
-    assert "there is no backup" in refusal(node, "backup", "verify", folder / "backups")
+    assert "there is no backup" in refusal(node, "verify", "--backup", folder / "backups")
 
 
-def test_log_commands_carry_snapshots_that_are_elsewhere(folder):
+def test_a_backup_carries_snapshots_that_are_elsewhere(folder):
     node = start(folder, DATAPRISM_SNAPSHOTS=folder / "state")
     log = f"embedded:{node.data}/log"
     sell(node, 1, 2)
     trim(node, 2)
-    tool(node, "log", "backup", folder / "copy", "--log", log)
+    tool(node, "backup", "create", folder / "backups", "--log", log)
     lose(node)
     shutil.rmtree(folder / "state")
-    assert tool(node, "log", "verify", "--log", f"embedded:{folder}/copy")["damages"] == 0
-    tool(node, "log", "restore", folder / "copy", "--log", log)
+    tool(node, "backup", "restore", folder / "backups", "--log", log)
+    assert tool(node, "verify", "--log", log)["damages"] == 0
     assert total(node.start()) == (2, 3)
 
 
-def test_log_commands_need_no_key_for_snapshots_that_no_start_needs(folder):
+def test_verify_needs_no_key_for_snapshots_that_no_start_needs(folder):
     bucket = Bucket()
     node = start(folder, **bucket.variables, DATAPRISM_SNAPSHOTS="s3://b/state")
     sell(node, 1)
     snapshot(node)
     node.environment = {name: value for name, value in node.environment.items() if not name.startswith("AWS_")} | {"HOME": str(folder)}
-    assert tool(node, "log", "backup", folder / "copy", "--log", f"embedded:{node.data}/log")["snapshotFiles"] == 0
+    assert tool(node, "verify", "--log", f"embedded:{node.data}/log")["damages"] == 0
     trim(node, 1)
-    assert "needs AWS_ACCESS_KEY_ID" in refusal(node, "log", "verify", "--log", f"embedded:{node.data}/log")
+    assert "needs AWS_ACCESS_KEY_ID" in refusal(node, "verify", "--log", f"embedded:{node.data}/log")
     node.environment |= (other := Bucket()).variables
-    assert f"the nodes use {bucket.url}" in refusal(node, "log", "verify", "--log", f"embedded:{node.data}/log")
+    assert f"the nodes use {bucket.url}" in refusal(node, "verify", "--log", f"embedded:{node.data}/log")
     assert not other.requests
 
 
-@pytest.mark.parametrize("how", ["log backup", "backup restore", "cp", "cp of an earlier release", "clone of the disk"])
+@pytest.mark.parametrize("how", ["backup restore", "cp", "cp of an earlier release", "clone of the disk"])
 def test_copy_and_original_leave_each_others_snapshots_alone(how, folder):
     state, target = folder / "state", folder / "copy" / "data" / "log"
     live = start(folder, DATAPRISM_SNAPSHOTS=state)
     log = Path(live.data, "log")
     sell(live, 1, 2)
     trim(live, 2)
-    if how == "log backup":
-        tool(live, "log", "backup", target, "--log", f"embedded:{log}")
-    elif how == "backup restore":
+    if how == "backup restore":
         tool(live, "backup", "create", folder / "backups", "--data", live.data)
         tool(live, "backup", "restore", folder / "backups", "--log", f"embedded:{target}")
     else:
@@ -332,7 +329,7 @@ def test_drill_runs_without_sinks_and_changes_no_snapshot(folder):
     trim(live, 1)
     tool(live, "backup", "create", folder / "backups", "--data", live.data)
     restore = ("backup", "restore", folder / "backups", "--data", folder / "drill" / "data", "--snapshots", folder / "state")
-    assert tool(live, *restore, "--drill")["views"]["total"] == 1
+    assert tool(live, *restore, "--test")["views"]["total"] == 1
     live.stop()
     before = files(folder)
     drill = start(folder / "drill", pipeline, DATAPRISM_SNAPSHOTS=folder / "state")
@@ -386,7 +383,9 @@ def test_sinks_of_a_moved_log_go_on(folder):
     node, _ = with_sinks(folder, hook)
     deliver(node, hook, folder, 1)
     node.stop()
-    tool(node, "log", "backup", folder / "larger", "--log", f"embedded:{node.data}/log")
+    shutil.copytree(Path(node.data, "log"), folder / "larger", ignore=shutil.ignore_patterns("notify"))
+    # Releases up to 0.6.0 could copy the log of a stopped node, and left this marker in the copy.
+    (folder / "larger" / "copy").write_text("copied 1\n")
     node.environment["DATAPRISM_LOG"] = f"embedded:{folder}/larger"
     deliver(node.start(), hook, folder, 2)
     assert posted(hook) == written(folder) == [1, 2]
@@ -399,7 +398,7 @@ def test_backup_of_a_cluster_starts_on_other_machines_and_calls_nobody(cluster, 
     sell(a, 1, 2)
     trim(a, 2)
     tool(a, "backup", "create", folder / "backups", "--log", log_of(folder))
-    assert tool(a, "backup", "restore", folder / "backups", "--data", folder / "drill", "--drill")["views"] == {"total": 1}
+    assert tool(a, "backup", "restore", folder / "backups", "--data", folder / "drill", "--test")["views"] == {"total": 1}
     tool(a, "backup", "restore", folder / "backups", "--log", log_of(folder / "other"))
     same_name, _ = Cluster(folder / "other").start(2, "--snapshots", str(folder / "state"))
     assert sell(same_name, 4) == (3, 7)
@@ -415,15 +414,15 @@ def test_backup_of_a_log_in_kafka_has_its_snapshots_and_says_so(cluster, broker,
     sell(a, 1, 2)
     epoch = snapshot(a)
     assert "no records" in a.command("backup", "create", folder / "backups", "--no-records", *flags)
-    assert tool(a, "backup", "verify", folder / "backups")["hasRecords"] is False
+    assert tool(a, "verify", "--backup", folder / "backups")["hasRecords"] is False
     sell(a, 4)
     a.kill()
     shutil.rmtree(folder / "state")
     assert "snapshot bootstrap" in refusal(a, "backup", "restore", folder / "backups", "--data", folder / "new" / "data")
     tool(a, "backup", "restore", folder / "backups", *flags, "--snapshots", folder / "state", "--data", a.data)
     assert total(a.start()) == (3, 7)
-    a.command("snapshot", "verify", epoch)
-    tool(a, "snapshot", "found", folder / "backups", "--data", folder / "new" / "data")
+    a.command("verify", "--snapshot", epoch)
+    tool(a, "snapshot", "bootstrap", folder / "backups", "--data", folder / "new" / "data")
     assert total(start(folder / "new")) == (2, 3)
 
 
@@ -451,7 +450,7 @@ def test_a_snapshot_alone_founds_a_new_log(left, folder):
         shutil.rmtree(folder / "state")
     sell(node, 2)
     lose(node)
-    told = tool(node, "snapshot", "found", place, "--data", node.data)
+    told = tool(node, "snapshot", "bootstrap", place, "--data", node.data)
     assert (told["epoch"], told["emptied"], told["stopped"]) == (epoch, ["sales", "visits"], ["files", "hook"])
     assert total(node.start()) == (1, 1)
     assert f"last epoch was {epoch}." in stopped(node, "hook")
@@ -465,7 +464,7 @@ def test_a_snapshot_alone_founds_a_new_log(left, folder):
     assert node.start().sql(counts) == [{"a": 31, "b": 2, "c": 1, "d": 1}]
     tool(node, "backup", "resume", "--data", node.data)
     until("the resumed sinks", lambda: 4 in posted(hook) and 4 in written(folder))
-    tool(node, "log", "verify", "--log", f"embedded:{node.data}/log")
+    tool(node, "verify", "--log", f"embedded:{node.data}/log")
 
 
 def test_source_of_a_founded_log_waits_until_it_is_resumed(folder):
@@ -475,7 +474,7 @@ def test_source_of_a_founded_log_waits_until_it_is_resumed(folder):
     snapshot(node)
     node.kill()
     Path(node.data, "log").rename(folder / "damaged")
-    assert tool(node, "snapshot", "found", folder / "damaged", "--data", node.data)["stopped"] == ["sales"]
+    assert tool(node, "snapshot", "bootstrap", folder / "damaged", "--data", node.data)["stopped"] == ["sales"]
     assert "would begin anew" in stopped(node.start(), "sales")
     lines.write_text('{"amount": 2}\n')
     tool(node, "backup", "resume", "sales", "--data", node.data)
@@ -490,6 +489,6 @@ def test_founding_takes_an_older_snapshot_if_the_newest_is_damaged(folder):
     newest = snapshot(node)
     lose(node)
     flip(next(folder.glob(f"state/*/*-{newest}-0.state")))
-    assert tool(node, "snapshot", "found", folder / "state", "--data", node.data)["epoch"] == older
+    assert tool(node, "snapshot", "bootstrap", folder / "state", "--data", node.data)["epoch"] == older
     assert total(node.start()) == (1, 1)
-    assert "no snapshot" in refusal(node, "snapshot", "found", folder / "nothing", "--data", folder / "new")
+    assert "no snapshot" in refusal(node, "snapshot", "bootstrap", folder / "nothing", "--data", folder / "new")

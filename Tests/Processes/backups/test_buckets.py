@@ -38,7 +38,7 @@ def test_lists_of_several_pages_with_any_name(node):
     bucket = Bucket()
     start(node, bucket.variables, "o'clock & <café>")
     epochs = [json.loads(node.command("snapshot", "create", "--json"))["epoch"] for _ in range(4)]
-    node.command("snapshot", "verify", epochs[-1])
+    node.command("verify", "--snapshot", epochs[-1])
     assert any("continuation-token=o%27clock%20%26%20%3Ccaf" in request.path for request in bucket.requests)
 
 
@@ -47,7 +47,7 @@ def test_each_part_of_a_large_file_has_a_checksum(node):
     node.deploy("CREATE TABLE t (x text) WITH (partitions = 1);").environment.update(bucket.variables)
     node.append("t", [{"x": random.Random(n).randbytes(250_000).hex()} for n in range(40)])
     node.command("backup", "create", "s3://b/backups", "--data", node.data)
-    node.command("backup", "verify", "s3://b/backups")
+    node.command("verify", "--backup", "s3://b/backups")
     assert any("partNumber=2" in request.path for request in bucket.requests)
 
 
@@ -214,4 +214,4 @@ def test_an_error_of_the_disk_is_no_damage(error, node, folder):
     assert node.start().sql("SELECT x FROM v") == [{"x": 1}]
     assert "damage" not in node.command("snapshot", "list")
     fault.unlink()
-    node.command("snapshot", "verify", epoch)
+    node.command("verify", "--snapshot", epoch)

@@ -30,7 +30,7 @@ def forget_home(node: Bare) -> None:
         assert log.execute("UPDATE topics SET name = '_dataprism.other' WHERE name = '_dataprism.home'").rowcount == 1
 
 
-@pytest.mark.parametrize("how", ["cp", "cp of an earlier release", "log backup", "backup restore"])
+@pytest.mark.parametrize("how", ["cp", "cp of an earlier release", "backup restore"])
 def test_a_copy_holds_its_sinks_and_captures(bare: Bare, folder: Path, how: str) -> None:
     with database("postgres") as pg:
         pg("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
@@ -41,9 +41,7 @@ def test_a_copy_holds_its_sinks_and_captures(bare: Bare, folder: Path, how: str)
         until("the target", lambda: pg("SELECT to_regclass('own')") != [(None,)] and pg("TABLE own") == [(1,)])
         bare.stop()
         copy = beside(folder, "copy")
-        if how == "log backup":
-            bare.command("log", "backup", f"{copy.data}/log", "--log", f"embedded:{bare.data}/log")
-        elif how == "backup restore":
+        if how == "backup restore":
             bare.command("backup", "create", folder / "backups", "--data", bare.data)
             assert json.loads(bare.command("backup", "restore", folder / "backups", "--data", copy.data, "--json"))["stoppedSources"] == ["t"]
         else:

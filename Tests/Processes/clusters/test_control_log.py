@@ -63,7 +63,7 @@ def test_a_state_in_pieces_is_read_by_starts_and_backups(bare, folder):
     assert history(bare)["relations"] == before["relations"]
     bare.kill()
     shutil.rmtree(f"{bare.data}/log")
-    tool(bare, "backup", "verify", folder / "backups")
+    tool(bare, "verify", "--backup", folder / "backups")
     tool(bare, "backup", "restore", folder / "backups", "--data", bare.data)
     assert count(bare.start(), 15) == 2
     assert history(bare)["relations"] == before["relations"]

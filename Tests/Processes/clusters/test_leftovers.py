@@ -83,7 +83,7 @@ def test_the_file_of_an_earlier_release_shrinks_too(bare):
     assert size(bare) < before / 3 and stored(bare, "PRAGMA auto_vacuum") == [2]
     bare.stop()
     succeed(binary(), "log", "compact", "--log", f"embedded:{bare.data}/log")
-    succeed(binary(), "log", "verify", "--log", f"embedded:{bare.data}/log")
+    succeed(binary(), "verify", "--log", f"embedded:{bare.data}/log")
 
 
 def lives_again(node, other):

@@ -98,7 +98,7 @@ def test_readers_notice_no_move_and_wait_for_a_recovery(cluster, options):
         order(b, "snapshots/create")
         c.kill()
         cluster.settle()
-    b.command("snapshot", "verify", order(b, "snapshots/create")["epoch"], "--recompute")
+    b.command("verify", "--snapshot", order(b, "snapshots/create")["epoch"], "--recompute")
     assert {"what": True, "why": True} in b.sql(
         "SELECT what LIKE '%from a to c%' AS what, why LIKE 'c%has joined' AS why FROM dataprism.decisions WHERE kind = 'move'")
     assert b.command("admin", "moves").strip() == "nothing is moving"
@@ -150,7 +150,7 @@ def test_snapshots_write_only_what_has_moved(cluster, folder):
     assert not any(line["isWhole"] for line in new)
     assert sum(line["bytes"] for line in new) < 1.3 / 4 * sum(line["bytes"] for line in before)
     a.command("snapshot", "export", epoch, folder / "export")
-    a.command("snapshot", "verify", epoch, "--recompute")
+    a.command("verify", "--snapshot", epoch, "--recompute")
 
 
 @pytest.mark.parametrize("tasks", [1, 2])
@@ -187,7 +187,7 @@ def test_a_node_dies_within_a_move(cluster, victim):
         until("the move", lambda: b.cluster().get("moves") or shares(b).get("c"))
         cluster.members[victim].kill()
         cluster.settle()
-    b.command("snapshot", "verify", order(b, "snapshots/create")["epoch"], "--recompute")
+    b.command("verify", "--snapshot", order(b, "snapshots/create")["epoch"], "--recompute")
 
 
 @pytest.mark.parametrize(("key", "memory"), [("", "1GB"), ("PRIMARY KEY", "1GB"), ("PRIMARY KEY", "1MB")], ids=["log", "table", "table on disk"])
@@ -214,7 +214,7 @@ def test_a_backfill_goes_on_after_a_join_and_a_kill(cluster, folder, key, memory
     assert until("progress after the kill", progress) > 0.1
     until("the view", lambda: progress() == 1)
     assert a.sql("SELECT sum(n) AS n FROM sums") == [{"n": rows + (0 if key else 50)}]
-    a.command("snapshot", "verify", order(a, "snapshots/create")["epoch"])
+    a.command("verify", "--snapshot", order(a, "snapshots/create")["epoch"])
     until("the end of the checkpoints", lambda: not list(folder.rglob("*-*-b[0-9]*.state")))
 
 

@@ -40,7 +40,7 @@ def check_gone(node: Bare, queries: dict[str, list[dict[str, object]]]) -> None:
     node.start()
     assert {query: node.sql(query) for query in queries} == queries
     assert {row["result"] for row in node.sql("VERIFY")} == {"equal"}
-    node.command("log", "verify", "--log", f"embedded:{node.data}/log")
+    node.command("verify", "--log", f"embedded:{node.data}/log")
 
 
 def test_all_versions_of_a_key_and_its_dead_letters_go(bare: Bare) -> None:

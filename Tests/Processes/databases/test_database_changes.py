@@ -148,7 +148,7 @@ def test_a_restored_server_is_told_from_one_that_has_crashed(bare: Bare, pg: Dat
     says(bare, "t", "earlier state")
 
 
-@pytest.mark.parametrize(("flags", "words"), [([], "another installation reads"), (["--drill"], "test restore")])
+@pytest.mark.parametrize(("flags", "words"), [([], "another installation reads"), (["--test"], "test restore")])
 def test_a_restored_node_leaves_the_slot_to_its_owner(bare: Bare, pg: Database, folder: Path, flags: list[str], words: str) -> None:
     pg("CREATE TABLE t (n int)", "INSERT INTO t VALUES (1)")
     capture(bare, "t", inserts_only="true")

@@ -195,7 +195,7 @@ def test_any_number_in_any_flag(bare, folder):
         *(["log", "read", "t", *log, f"--{flag}={{}}"] for flag in ("partition", "from", "limit")),
         ["log", "append", "t", *log, "--partition={}"], ["admin", "history", *url, "--as-of={}"], ["admin", "cancel", *url, "--", "{}"],
         ["admin", "trim", "t", *url, "--below=0", "--partition={}"], ["admin", "trim", "t", *url, "--below={}"],
-        ["snapshot", "verify", *url, "--", "{}"],
+        ["verify", *url, "--snapshot={}"],
     ]
     for command in commands:
         for number in [str(2**63 - 1), str(-(2**63)), "0", *chance.sample(NUMBERS, 4)]:

@@ -100,10 +100,10 @@ def test_raw_batches_are_folded_when_the_log_is_opened(bare, folder, is_damaged)
         file.write_bytes(b"x" + file.read_bytes()[1:])
         succeed(binary(), "log", "compact", log)
         assert list(raw.iterdir()) == [file]
-        assert "offsets 2 to 41" in run(binary(), "log", "verify", log)[1]
+        assert "offsets 2 to 41" in run(binary(), "verify", log)[1]
         succeed(binary(), "log", "accept-loss", log)
     succeed(binary(), "log", "compact", log)
-    succeed(binary(), "log", "verify", log)
+    succeed(binary(), "verify", log)
     assert not raw.exists() and ask_log(bare, "PRAGMA user_version") == [(1,)]
 
 

@@ -203,7 +203,7 @@ def test_resync_says_what_stays_in_the_target(node):
         return subprocess.run([binary(), *arguments, "--url", f"127.0.0.1:{node.port}"], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, check=True, timeout=120).stdout
 
-    for arguments in [("sink", "resync", "out"), ("sql", "-c", "BEGIN; ALTER SINK out RESYNC; COMMIT")]:
+    for arguments in [("connector", "reset", "out"), ("sql", "-c", "BEGIN; ALTER SINK out RESYNC; COMMIT")]:
         text = printed(*arguments)
         assert "writes all rows anew, and removes nothing from its target" in text and "empty the target" in text
     assert "anew" not in printed("sql", "-c", "ALTER SINK out SET FROM t")
@@ -216,14 +216,14 @@ def test_any_node_takes_orders_and_they_outlast_the_driver(cluster):
     until("a sink that runs", lambda: status(members[0]).get("state") == "running")
     driver, other = members if status(members[0])["node"] == members[0].name else reversed(members)
     with pytest.raises(Refused, match="does not wait at a refused row"):
-        other.command("sink", "skip", "out")
+        other.command("connector", "skip", "out")
     push(other, "t", [*good([1]), {"id": 2, "v": "bad"}])
     waits_at(other, "bad")
-    other.command("sink", "skip", "out")
+    other.command("connector", "skip", "out")
     assert [letter["input"] for letter in ask(other, "SELECT input FROM out.dead")] == ['{"id":2,"v":"bad"}']
     target.has(good([1]))
 
-    other.command("sink", "pause", "out")
+    other.command("connector", "pause", "out")
     push(other, "t", [{"id": 3, "v": "passing"}])
     driver.kill()
     cluster.settle()
@@ -234,7 +234,7 @@ def test_any_node_takes_orders_and_they_outlast_the_driver(cluster):
     target.has(good([1, 3]))
 
     target.status = None
-    other.command("sink", "resync", "out")
+    other.command("connector", "reset", "out")
     target.has([*good([1, 3, 1, 3]), {"id": 2, "v": "bad"}])
     assert len(ask(other, "SELECT * FROM out.dead")) == 1
 

@@ -112,6 +112,6 @@ package final class LogSource {
     static func damage(_ partition: TopicPartition, _ offset: Int64) -> LogError {
         LogError(
             .corrupt,
-            "\(partition): the records from offset \(offset) on are damaged; `dataprism log verify` lists all damage")
+            "\(partition): the records from offset \(offset) on are damaged; `dataprism verify --log` lists all damage")
     }
 }
