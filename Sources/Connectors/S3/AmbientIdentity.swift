@@ -7,9 +7,8 @@ enum AmbientIdentity {
     /// - Parameter address: of a folder in a bucket, a catalog, or a broker behind `kafka://`.
     static func isLent(for address: String) -> Bool {
         func folder(_ text: some StringProtocol) -> String { text.hasSuffix("/") ? String(text) : text + "/" }
-        // The second is its former name.
-        return [variable, "DATAPRISM_BUCKETS"].compactMap { ProcessInfo.processInfo.environment[$0] }
-            .flatMap { $0.split { $0 == "," || $0 == " " } }.contains { folder(address).hasPrefix(folder($0)) }
+        let places = ProcessInfo.processInfo.environment[variable] ?? ""
+        return places.split { $0 == "," || $0 == " " }.contains { folder(address).hasPrefix(folder($0)) }
             && !address.contains("/..")
     }
 
