@@ -102,7 +102,5 @@ class Events:
 def frontier_of(token: str, topic: str) -> str:
     """The frontier inside the token of a subscription to a view of one topic. Only tests may look."""
     offsets = token.split(".", 3)[3].rsplit(".", 1)[0]
-    if token.startswith("s1"):
-        return offsets
     ends = [int(offset, 36) for offset in offsets.split("-")[1:]]
     return "f1" + "".join(f"~{topic}.{partition}.{end}" for partition, end in enumerate(ends) if end)

@@ -1,12 +1,11 @@
 internal import Actors
-internal import Cluster
 internal import Dataflow
 package import Log
 
 /// Writes and reads the tokens of one view's subscriptions: `s3.EPOCH.CLOCK.OFFSETS.SUM`. They need nothing that a node keeps.
 ///
 /// The offsets are those of the clock and of the view's partitions, in order and without names. If they do not fit, `_`
-/// and a hash take their place, and the epoch's record has them. `s1` has the text of a frontier there.
+/// and a hash take their place, and the epoch's record has them.
 ///
 /// What follows a `~` says which rows the subscriber has, and who got the token. This type ignores it.
 package struct ResumeTokens: Sendable {
@@ -14,7 +13,6 @@ package struct ResumeTokens: Sendable {
     /// Tells the view from all others, also from those of other logs.
     private let identity: UInt64
     private let partitions: [TopicPartition]
-    private let format: String
 
     /// What a token says.
     private enum Reading {
@@ -22,6 +20,9 @@ package struct ResumeTokens: Sendable {
         /// The hash is that of the log position's input.
         case epoch(Epoch, clock: Int64?, hash: Substring)
     }
+
+    /// The first field of every token. A token with another one is refused.
+    private static let format: Substring = "s3"
 
     /// The most bytes of a token's offsets.
     private static let offsetBytesMax: Int = 160
@@ -32,13 +33,12 @@ package struct ResumeTokens: Sendable {
         let created: [String] = lineage.topics.map { "\($0.createdTime)" }.sorted()
         identity = "\(view.id.rawValue) \(view.sequence) \(created)".fnv1a(from: String.fnvBasis)
         partitions = [SystemTopic.clock] + lineage.topics.flatMap(\.partitions)
-        format = state.member(below: WireVersions.filteredTokens) == nil ? "s3" : "s2"
     }
 
     package func token(of logPosition: LogPosition) -> String {
         let part: LogPosition = lineage.part(of: logPosition)
         let offsets: String = offsets(of: part.frontier) ?? hash(of: part.frontier)
-        return signed("\(format).\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
+        return signed("\(Self.format).\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
     }
 
     /// The epoch of a token, and whether the view has had no input between that and `now`. nil unless it is a token of this view.
@@ -69,35 +69,23 @@ package struct ResumeTokens: Sendable {
 
     /// nil unless it is a token of this view.
     private func read(_ whole: String) -> Reading? {
-        let token: String = whole.hasPrefix("s1") ? whole : String(whole.prefix { $0 != "~" })
+        let token = String(whole.prefix { $0 != "~" })
         guard let end: String.Index = token.lastIndex(of: "."), signed(String(token[..<end])) == token else {
             return nil
         }
         let fields: [Substring] = token[..<end].split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
         let sane: Range<Int64> = 0..<(1 << 60)
-        guard fields.count == 4, let number = Int64(fields[1]), sane.contains(number),
+        guard fields.count == 4, fields[0] == Self.format, let number = Int64(fields[1]), sane.contains(number),
             fields[2].isEmpty || sane.contains(Int64(fields[2]) ?? -1)
         else { return nil }
-        var frontier: Frontier?
-        if fields[0] == "s1" {
-            frontier = Frontier(token: String(fields[3]))
-        } else if ["s2", "s3"].contains(fields[0]), fields[3].hasPrefix("_") {
-            return .epoch(Epoch(number), clock: Int64(fields[2]), hash: fields[3])
-        } else if ["s2", "s3"].contains(fields[0]) {
-            let offsets: [Int64] = fields[3].split(separator: "-").compactMap { Int64($0, radix: 36) }
-            guard offsets.count == partitions.count else { return nil }
-            frontier = Frontier(Dictionary(uniqueKeysWithValues: zip(partitions, offsets)))
-        }
-        return frontier.map {
-            .logPosition(lineage.part(of: LogPosition(epoch: Epoch(number), frontier: $0, clock: Int64(fields[2]))))
-        }
+        if fields[3].hasPrefix("_") { return .epoch(Epoch(number), clock: Int64(fields[2]), hash: fields[3]) }
+        let offsets: [Int64] = fields[3].split(separator: "-").compactMap { Int64($0, radix: 36) }
+        guard offsets.count == partitions.count else { return nil }
+        let frontier = Frontier(Dictionary(uniqueKeysWithValues: zip(partitions, offsets)))
+        let position = LogPosition(epoch: Epoch(number), frontier: frontier, clock: Int64(fields[2]))
+        return .logPosition(lineage.part(of: position))
     }
 
     /// With a sum that shows a token that is cut, or of another view. It is no secret.
     private func signed(_ text: String) -> String { text + "." + String(text.fnv1a(from: identity), radix: 36) }
-}
-
-extension WireVersions {
-    /// The token of a subscription says under which policies it was given.
-    fileprivate static let filteredTokens: Int = 12
 }

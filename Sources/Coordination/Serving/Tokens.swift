@@ -10,7 +10,8 @@ internal import Synchronization
 /// | `e` and 16 digits | an epoch | its number, for the epochs' topic |
 /// | `a` and 36 digits | an append | the end of one of its records, for its topic's tag. No epoch cuts an append |
 ///
-/// The text that spells a frontier out is taken too. Earlier releases gave it.
+/// A token can also spell out the offset of each partition. A node gives that form if the request asks for it, or if no
+/// epoch covers all writes of the request within the timeout.
 extension Frontier {
     /// What waits for an epoch.
     package init(epoch: Epoch) {

@@ -19,13 +19,13 @@ struct ReleaseClient: Sendable {
     }
 
     private static let path: String = "/admin/v1/releases"
-    /// It has ``PipelineName/folder``. Nodes of earlier releases would refuse a parameter.
+    /// The header that carries ``PipelineName/folder``.
     static let folderHeader: String = "Dataprism-Folder"
 
-    /// It has the option `commit`, for the same reason.
+    /// The header that carries the option `commit`. A node of 0.6.0 would refuse it as a parameter.
     static let commitHeader: String = "Dataprism-Commit"
 
-    /// It has ``Releaser/project``.
+    /// The header that carries ``Releaser/project``.
     static let projectHeader: String = "Dataprism-Project"
 
     /// A blocked release is an answer, and no error. Returns the JSON too.
