@@ -45,6 +45,6 @@ extension Relation {
 
     /// Whether it is a table of Debezium's records whose reading rules did not decode the values.
     package var hasMisreadDebezium: Bool {
-        schema.map { $0.rules < ReadingRules.messages && $0.formatName == "debezium" } == true
+        schema.map { !$0.rules.decodesDebeziumValues && $0.formatName == "debezium" } == true
     }
 }

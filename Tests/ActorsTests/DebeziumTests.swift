@@ -10,7 +10,7 @@ import Testing
 @Suite struct DebeziumTests {
     private static func table(
         _ type: DataType, scale: Int? = nil, _ options: [String: String] = [:], key: DataType = .integer,
-        rules: Int = ReadingRules.newest, isNullable: Bool = true
+        rules: ReadingRules = .newest, isNullable: Bool = true
     ) -> TableSchema {
         let modifier = scale.map { TypeModifier.numeric(NumericModifier(precision: 30, scale: $0)) }
         return TableSchema(

@@ -30,7 +30,7 @@ import Actors
         func move(_ name: String, to other: String) { #expect(rename(path + "/" + name, path + "/" + other) == 0) }
 
         func set(
-            _ pattern: String, follow: Bool = true, recorded: [UInt8]? = nil, rules: Int = ReadingRules.newest,
+            _ pattern: String, follow: Bool = true, recorded: [UInt8]? = nil, rules: ReadingRules = .newest,
             key: [Int] = []
         ) throws -> FileSet {
             let schema = TableSchema(

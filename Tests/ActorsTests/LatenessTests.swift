@@ -9,7 +9,7 @@ import Reading
 import Testing
 
 @Suite struct LatenessTests {
-    private static func table(lateness: Int64 = 0, rules: Int = ReadingRules.newest) -> TableSchema {
+    private static func table(lateness: Int64 = 0, rules: ReadingRules = .newest) -> TableSchema {
         TableSchema(
             name: "t", topic: "t", columns: [ColumnSchema(name: "at", type: .timestamp, isNullable: false)],
             eventTime: .init(column: 0, lateness: lateness, skew: nil), format: .json, connector: "file",
@@ -97,7 +97,7 @@ import Testing
     }
 
     @Test func anOldTableStillTakesAnHourForAYear() {
-        func read(_ rules: Int) -> String {
+        func read(_ rules: ReadingRules) -> String {
             var records = RecordSet()
             records.append(value: Array(#"{"at":"Mar 17 10:20:31"}"#.utf8))
             return ReadRecords(records, Self.table(rules: rules)).lines.joined()

@@ -85,7 +85,7 @@ package struct ConnectorRegistry: Sendable {
     /// Refuses unknown options, so that a misspelt one is not ignored.
     private static func checkNames(_ table: TableSchema, _ source: ConnectorDescription.Source) throws(OptionError) {
         var options = ConnectorOption.common + source.options
-        if table.rules >= ReadingRules.lenient { options += source.formatOptions }
+        if table.rules.isLenient { options += source.formatOptions }
         let known = Set(options.compactMap(\.key))
         for name in table.options.keys.sorted() where !known.contains(name) {
             throw OptionError(

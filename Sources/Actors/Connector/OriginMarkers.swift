@@ -15,7 +15,7 @@ package struct OriginMarkers {
     private static let marksMax: Int = 100
 
     package init(_ table: TableSchema) {
-        isMarking = table.rules >= ReadingRules.origins && table.primaryKey.isEmpty
+        isMarking = table.rules.readsMarkers && table.primaryKey.isEmpty
         announces = isMarking && table.eventTime != nil
     }
 

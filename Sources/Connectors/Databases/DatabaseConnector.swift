@@ -173,7 +173,7 @@ struct DatabaseConnector: ConsumingConnector {
         }
         var key: [String] = remote.key
         if key.isEmpty, !remote.identity.isEmpty, !declared.takesInsertsOnly, cursor == nil, probe.options.isOn("copy"),
-            declared.rules >= (session.isMySQL ? ReadingRules.unambiguous : ReadingRules.exact),
+            session.isMySQL ? declared.rules.usesMySQLIdentityAsKey : declared.rules.usesPostgresIdentityAsKey,
             remote[TableSchema.numberColumn] == nil
         {
             key = [TableSchema.numberColumn]

@@ -6,7 +6,7 @@ extension RemoteTable {
     /// Why a source would miss the updates and deletions of this table of PostgreSQL, and what to do. nil if it would
     /// not, or if the user has accepted that. The sources of earlier releases were never asked, and go on.
     func whyOnlyInserts(reach schema: TableSchema) -> String? {
-        guard id != 0, schema.primaryKey.isEmpty, schema.rules >= ReadingRules.unambiguous, !schema.takesInsertsOnly
+        guard id != 0, schema.primaryKey.isEmpty, schema.rules.refusesUnsafeDefinitions, !schema.takesInsertsOnly
         else {
             return nil
         }

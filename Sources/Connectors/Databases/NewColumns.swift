@@ -34,7 +34,7 @@ struct NewColumns: Sendable, Equatable, Codable {
             table.columns.first { $0.id == new.id }.map {
                 TableBinding.Field(
                     own: $0.schema(), place: .max, remote: $0, isKey: false,
-                    keepsJSONNull: schema.rules >= ReadingRules.exact, nullsZeroDates: schema.nullsZeroDates)
+                    keepsJSONNull: schema.rules.keepsJSONNull, nullsZeroDates: schema.nullsZeroDates)
             }
         }
     }

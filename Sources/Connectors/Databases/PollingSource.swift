@@ -223,7 +223,7 @@ struct PollingSource: SplitSource {
         var warnings: [String] = binding.warnings(for: fed.schema)
         if let problem: String = Self.missingOverlap(table, fed.context.options, hiddenBecause: hiddenBecause) {
             // A source of an earlier release goes on with the default overlap.
-            guard fed.schema.rules < ReadingRules.unambiguous else { throw ConnectorError(problem) }
+            if fed.schema.rules.refusesUnsafeDefinitions { throw ConnectorError(problem) }
             warnings.append(problem)
         }
         if position.passed != nil {

@@ -47,7 +47,7 @@ extension TableBinding {
     /// A column of an upstream type always follows the database. A plain text does so only in a source that has found its
     /// columns by the present rules. In other sources, a user or an earlier release has chosen text.
     func withOwnTypes(_ given: [SchemaChange], of schema: TableSchema) -> [SchemaChange] {
-        let findsOwnTypes: Bool = schema.rules >= ReadingRules.unambiguous
+        let findsOwnTypes: Bool = schema.rules.findsDatabaseTypes
         var changes: [SchemaChange] = given
         for field in fields(of: schema) where field.place < schema.use?.servingCount ?? .max {
             let wanted: TypeModifier? = field.remote.ownType

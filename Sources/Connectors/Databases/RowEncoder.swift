@@ -524,5 +524,5 @@ final class RowEncoder {
 
 extension TableSchema {
     /// Whether MySQL's zero dates become NULL in this table. Otherwise their rows are refused.
-    var nullsZeroDates: Bool { options["zero_dates"].map { $0 == "null" } ?? (rules < ReadingRules.unambiguous) }
+    var nullsZeroDates: Bool { options["zero_dates"].map { $0 == "null" } ?? rules.nullsZeroDatesByDefault }
 }

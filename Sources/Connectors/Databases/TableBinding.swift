@@ -75,7 +75,7 @@ struct TableBinding: Sendable, Equatable, Codable {
             table.columns.first { $0.id == ids[own.name] }.map {
                 Field(
                     own: own, place: place, remote: $0, isKey: schema.primaryKey.contains(place),
-                    keepsJSONNull: schema.rules >= ReadingRules.exact, nullsZeroDates: schema.nullsZeroDates)
+                    keepsJSONNull: schema.rules.keepsJSONNull, nullsZeroDates: schema.nullsZeroDates)
             }
         }
     }
@@ -248,7 +248,7 @@ struct TableBinding: Sendable, Equatable, Codable {
             }
             all[number].stopsTable =
                 schema.use?.read.contains(place) != false || !schema.mayKeep(place) || schema.isNumbered
-                || schema.rules < ReadingRules.origins
+                || !schema.rules.keepsUnchangedColumns
             if !waiting.contains(own.name) { waiting.append(own.name) }
         }
         frozen = waiting.isEmpty ? nil : waiting

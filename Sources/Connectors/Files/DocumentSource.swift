@@ -50,7 +50,7 @@ struct DocumentSource: SplitSource {
     }
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
-        guard table.schema.rules >= ReadingRules.origins else {
+        guard table.schema.rules.readsMarkers else {
             throw ConnectorError(
                 "the table is too old for mode = 'document': create it with another topic", isFinal: true)
         }

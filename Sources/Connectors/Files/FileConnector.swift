@@ -37,7 +37,7 @@ struct FileConnector: TopicOpener, FileGuard {
     @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
         try DocumentSource.check(table)
         // The tables of earlier releases must still compile. Their status names the files that they leave out.
-        guard table.isExternal, table.followsFiles, table.rules >= ReadingRules.unambiguous,
+        guard table.isExternal, table.followsFiles, table.rules.refusesUnsafeDefinitions,
             let path = table.options["path"], FilePattern.isPattern(path)
         else { return }
         throw OptionProblem(
@@ -70,7 +70,7 @@ struct FileConnector: TopicOpener, FileGuard {
     }
 
     /// In a table with a key the last file wins, so one task reads them in order.
-    func spreadsTasks(of table: TableSchema) -> Bool { table.primaryKey.isEmpty && table.rules >= ReadingRules.origins }
+    func spreadsTasks(of table: TableSchema) -> Bool { table.primaryKey.isEmpty && table.rules.readsMarkers }
 
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
         var findings: Findings = Findings()

@@ -112,7 +112,7 @@ final class FileCursor {
         stream = try FileStream(path: path, in: files.folders, files.reading, isWatched: hashing != nil)
         input = FormatInput(files.schema, layout: layout)
         reader = layout.addingFolderValues(to: files.format.reader(input))
-        joinsGaps = layout.shape == .documents && files.schema.rules >= ReadingRules.exact
+        joinsGaps = layout.shape == .documents && files.schema.rules.joinsGapsBetweenDocuments
         self.isFollowed = isFollowed
         self.hashing = hashing
         self.mark = mark

@@ -59,7 +59,7 @@ final class FileIndex {
     }
 
     /// Nodes that do not know these rules do not know that hash: see docs/decisions/0079-hashes-of-files.md.
-    private var hashing: FileFingerprint.Hashing { files.schema.rules >= ReadingRules.exact ? .xxh3 : .folded }
+    private var hashing: FileFingerprint.Hashing { files.schema.rules.hashesFilesWithXXH3 ? .xxh3 : .folded }
 
     private func cursor(
         _ number: Int, hashing: FileFingerprint.Hashing?, from mark: FileFingerprint = FileFingerprint()

@@ -9,7 +9,7 @@ package struct FileOptions: Hashable, Sendable {
     private var hasHeader: Bool
     private var isCSV: Bool
     /// nil means the first reading rules.
-    private var rules: Int?
+    private var rules: ReadingRules?
     private var encoding: String?
 
     package init(_ schema: TableSchema) throws(OptionError) {
@@ -18,7 +18,7 @@ package struct FileOptions: Hashable, Sendable {
         isFollowed = try options.flag("follow") ?? false
         hasHeader = try options.flag("header") ?? false
         isCSV = schema.format == .csv
-        guard schema.rules >= ReadingRules.lenient else { return }
+        guard schema.rules.isLenient else { return }
         rules = schema.rules
         encoding = options.text("encoding")
         if let encoding, TextEncoding(encoding) == nil {

@@ -60,8 +60,8 @@ struct FilePosition: Codable, Sendable, Equatable {
 
     /// Tables with the first reading rules keep the lines `partition bytes records hash path`, which older builds can
     /// read.
-    static func encode(_ positions: [FilePosition], rules: Int) throws(ConnectorError) -> [UInt8] {
-        if rules < ReadingRules.lenient {
+    static func encode(_ positions: [FilePosition], rules: ReadingRules) throws(ConnectorError) -> [UInt8] {
+        if !rules.storesPositionsAsJSON {
             let lines = positions.filter { !$0.isPast }.map {
                 "\($0.partition) \($0.mark.bytes) \($0.mark.records) \($0.mark.hash) \($0.path)"
             }

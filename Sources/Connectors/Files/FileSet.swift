@@ -64,7 +64,7 @@ package final class FileSet {
         self.share = share
         // A table that goes on with the positions of a dropped one must read as that did.
         var schema: TableSchema = files.schema
-        if positions.contains(where: { $0.isExact == nil }) { schema.rules = min(schema.rules, ReadingRules.origins) }
+        if positions.contains(where: { $0.isExact == nil }) { schema.rules = schema.rules.beforeExactFiles }
         self.files = TableFiles(schema, format: files.format, in: files.folders)
         pattern = UInt32(truncatingIfNeeded: Origin(name: options.path).id)
         if share.count > 1, options.isFollowed {
@@ -79,7 +79,7 @@ package final class FileSet {
     }
 
     private func encoded() throws(ConnectorError) -> [UInt8] {
-        for place in positions.indices where files.schema.rules >= ReadingRules.exact {
+        for place in positions.indices where files.schema.rules.hashesFilesWithXXH3 {
             positions[place].isExact = true
         }
         return try FilePosition.encode(positions, rules: files.schema.rules)
@@ -140,7 +140,7 @@ package final class FileSet {
     /// Whether a single path is followed. Its texts then come one after the other, and no other file can appear. So they need
     /// no origins, and the watermark moves with each record.
     private var isOneSequence: Bool {
-        options.isFollowed && share.count == 1 && files.schema.rules >= ReadingRules.unambiguous
+        options.isFollowed && share.count == 1 && files.schema.rules.readsFollowedFileAsOneSequence
             && files.schema.lateTime != nil && !FilePattern.isPattern(options.path)
     }
 
@@ -148,7 +148,7 @@ package final class FileSet {
     private func endsOfPartitions(after step: Step) -> [(partition: Int, records: RecordSet)] {
         let schema = files.schema
         let hasKeyAndTime =
-            !schema.primaryKey.isEmpty && schema.eventTime != nil && schema.rules >= ReadingRules.origins
+            !schema.primaryKey.isEmpty && schema.eventTime != nil && schema.rules.readsMarkers
         guard isOneSequence ? !step.records.isEmpty : hasKeyAndTime && hasEnded,
             !exchange(&hasMarkedEnds, with: true)
         else { return [] }
@@ -240,7 +240,7 @@ package final class FileSet {
                 FileNames.name(positions[$0].path)
             }
             // The new list is recorded even if it brings no records.
-            if !former.isEmpty, files.schema.rules >= ReadingRules.lenient { recordedCount = .max }
+            if !former.isEmpty, files.schema.rules.storesPositionsAsJSON { recordedCount = .max }
             if isSame, let new: String = paths.subtracting(positions.map(\.path)).min() {
                 notes.append(
                     "\(new): it is not read, because it did not match at first: set follow = 'true' for new files")

@@ -17,8 +17,8 @@ package struct TableFiles: Sendable {
     /// With the first reading rules, files are UTF-8, whatever byte order mark they have.
     var reading: FileStream.Reading {
         if let packed = format as? any PackedFormat { return .packed(packed, schema) }
-        return schema.rules >= ReadingRules.lenient && format.description.isText
-            ? .text(named: schema.options["encoding"], skipsHole: schema.rules >= ReadingRules.exact) : .bytes
+        return schema.rules.isLenient && format.description.isText
+            ? .text(named: schema.options["encoding"], skipsHole: schema.rules.skipsHolesInFiles) : .bytes
     }
 
     /// The columns of a file that has a schema. nil for other formats.
@@ -40,7 +40,7 @@ package struct TableFiles: Sendable {
 
     /// Finds a file's first records, or its columns if the table has none.
     func look(at path: String, samplesMax: Int, _ findings: inout Findings) throws(ConnectorError) {
-        if schema.rules >= ReadingRules.exact, schema.formatName != "raw" {
+        if schema.rules.readsFolderValues, schema.formatName != "raw" {
             findings.given += FileNames.values(in: objectName ?? path).keys.sorted().map {
                 ColumnSchema(name: $0, type: .text)
             }
@@ -62,7 +62,7 @@ package struct TableFiles: Sendable {
 
     /// The layout of all files of a table with the first reading rules. nil for other tables.
     var firstLayout: InputLayout? {
-        guard schema.rules < ReadingRules.lenient else { return nil }
+        guard !schema.rules.isLenient else { return nil }
         return schema.logForm.firstLayout(hasHeader: ReadingOptions(schema.options).header ?? false)
     }
 
@@ -71,7 +71,7 @@ package struct TableFiles: Sendable {
         if let firstLayout { return firstLayout }
         let (text, isWhole) = try FileSniffer.beginning(of: path, in: folders, reading)
         let values: [String: String?] =
-            schema.rules >= ReadingRules.exact ? FileNames.values(in: objectName ?? path) : [:]
+            schema.rules.readsFolderValues ? FileNames.values(in: objectName ?? path) : [:]
         let layout = text.withUnsafeBytes {
             format.layout(of: $0, isWhole: isWhole && !isFollowed, for: schema, folders: values)
         }

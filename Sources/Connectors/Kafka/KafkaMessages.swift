@@ -67,8 +67,8 @@ package final class KafkaMessages {
         parts = named.map(\.part)
         keys = KafkaKeyReader(schema)
         declined = DeclinedColumns(schema)
-        refusals = schema.isExternal && schema.rules >= ReadingRules.unambiguous ? KafkaRefusals(schema) : nil
-        escapesHeaders = schema.rules >= ReadingRules.messages
+        refusals = schema.isExternal && schema.rules.removesOutdatedRows ? KafkaRefusals(schema) : nil
+        escapesHeaders = schema.rules.escapesBinaryHeaders
     }
 
     var hasHeaders: Bool { parts.contains(.headers) }

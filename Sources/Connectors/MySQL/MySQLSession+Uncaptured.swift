@@ -43,7 +43,7 @@ extension MySQLSession {
     /// Why a source would miss updates or deletions of the table, and what to do. nil if it would not, if it asks for inserts
     /// only, or if an earlier release has created it.
     func uncapturedChanges(of table: RemoteTable, for source: TableSchema) throws(ConnectorError) -> String? {
-        guard source.rules >= ReadingRules.unambiguous, !source.takesInsertsOnly, table.obstacle == nil else {
+        guard source.rules.refusesUnsafeDefinitions, !source.takesInsertsOnly, table.obstacle == nil else {
             return nil
         }
         let alternative = "or give the source inserts_only = true, if it needs only the inserted rows"

@@ -14,7 +14,7 @@ extension WireVersions {
 extension [CatalogOperation] {
     /// Whether they create a table whose reading rules need ``WireVersions/safeDefaults``.
     package var needUnambiguousRules: Bool {
-        deployments.contains { $0.relation.schema?.rules ?? 0 >= ReadingRules.unambiguous }
+        deployments.contains { $0.relation.schema?.rules.needsSafeDefaults == true }
     }
 
     /// Whether they create a column of an upstream type, which came with ``WireVersions/safeDefaults``.
@@ -28,7 +28,7 @@ extension [CatalogOperation] {
             guard case .create(var deployment) = operation, var table: TableSchema = deployment.relation.schema else {
                 return operation
             }
-            table.rules = Swift.min(table.rules, ReadingRules.signedZeros)
+            table.rules = table.rules.knownToPreviousRelease
             deployment.relation.set(schema: table)
             return .create(deployment)
         }
@@ -40,7 +40,7 @@ extension [CatalogOperation] {
             ["key_format", "key_columns", "value_columns", "group_id"].contains { options[$0] != nil }
         }
         for case .setOptions(_, let options, _) in self where isNew(options) { return true }
-        for table in deployments.compactMap(\.relation.schema) where table.rules >= ReadingRules.signedZeros {
+        for table in deployments.compactMap(\.relation.schema) where table.rules.keepsNegativeZero {
             if table.columns.contains(where: { $0.type.element == .real || $0.type.element == .double }) { return true }
         }
         if deployments.contains(where: { $0.relation.schema?.hasGeneratedColumns == true }) { return true }

@@ -99,8 +99,8 @@ extension TableSchema {
     /// The first reading rules count no fields. Releases before 0.7.0 did not count those in the records of former versions, and did
     /// not say whether they had read the archive's columns.
     fileprivate var countsAllUnknownFields: Bool {
-        rules >= ReadingRules.unambiguous
-            || rules >= ReadingRules.lenient && !isArchived
+        rules.alwaysCountsUnknownFields
+            || rules.isLenient && !isArchived
                 && (lineage?.schemaVersions ?? []).allSatisfy { $0.countsFields == true }
     }
 }

@@ -152,7 +152,7 @@ private struct QuietPartitions {
     private func level(_ table: TableSchema, _ topic: ControlState.Topic) async {
         let progress: EpochProgress = generation.progress
         let read: [Origins] = topic.partitions.map { progress.reports[table.id, $0]?.times ?? Origins() }
-        guard progress.isCaughtUp, table.rules >= ReadingRules.origins, !read.contains(where: \.hasMarks),
+        guard progress.isCaughtUp, table.rules.readsMarkers, !read.contains(where: \.hasMarks),
             isJudgedByOwnTimes(table, topic)
         else {
             return quiet[table.id] = nil

@@ -37,7 +37,8 @@ struct Ingest {
         // Tables over one topic have the same options. The columns of the first table give the order of the fields.
         let table = tables.first ?? TableSchema(name: "", topic: "", columns: [], format: .json, connector: "")
         let format = formats.format(of: table)
-        let (isLenient, isText) = (table.rules >= ReadingRules.lenient, format.description.isText)
+        let isLenient = table.rules.isLenient
+        let isText = format.description.isText
         text = isLenient && isText ? try Self.text(body, table.options["encoding"], charset) : body
         let start = isText && text.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0
         layout = text.withUnsafeBytes { text in
@@ -149,7 +150,7 @@ struct Ingest {
         guard (1...256).contains(name.utf8.count) else {
             throw Failure(.badRequest("parameter"), "origin has \(name.utf8.count) bytes; it must have 1 to 256")
         }
-        guard tables.allSatisfy({ $0.rules >= ReadingRules.origins }) else {
+        guard tables.allSatisfy({ $0.rules.readsMarkers }) else {
             throw Failure(
                 .badRequest("parameter"), "the table has the rules of an earlier release, which know no named senders",
                 hint: "Leave origin out, or upgrade all nodes and create a table with a new topic.")

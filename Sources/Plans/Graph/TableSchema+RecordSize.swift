@@ -10,7 +10,7 @@ extension TableSchema {
     /// The most bytes of a record that this table reads. Tables with earlier rules have refused larger records, and a
     /// replay must refuse them again.
     package var recordBytesMax: Int {
-        holdsDatabaseRows && rules >= ReadingRules.unambiguous
+        holdsDatabaseRows && rules.allowsLargeDatabaseRows
             ? Self.databaseRecordBytesMax : Self.standardRecordBytesMax
     }
 }

@@ -119,9 +119,9 @@ package struct TableSchema: Hashable, Sendable, Codable {
     /// The number of the rules that turn text into values (``ReadingRules``). Tables that use the first rules have
     /// none.
     private var readingRules: Int?
-    package var rules: Int {
-        get { readingRules ?? ReadingRules.first }
-        set { readingRules = newValue == ReadingRules.first ? nil : newValue }
+    package var rules: ReadingRules {
+        get { ReadingRules(stored: readingRules) }
+        set { readingRules = newValue.stored }
     }
     /// Whether a source's rows have a last column with their place in the request that brought them; nil means no. They
     /// have it if one request can go to several partitions, except for tables of the first releases.
@@ -178,7 +178,7 @@ package struct TableSchema: Hashable, Sendable, Codable {
 
     package init(
         name: String, topic: String, columns: [ColumnSchema], primaryKey: [Int] = [], eventTime: EventTime? = nil,
-        format: Format, connector: String, options: [String: String] = [:], rules: Int = ReadingRules.first
+        format: Format, connector: String, options: [String: String] = [:], rules: ReadingRules = .first
     ) {
         self.name = name
         self.topic = topic
@@ -217,7 +217,7 @@ package struct TableSchema: Hashable, Sendable, Codable {
     /// The most that a record of this append time raises the highest event time to. An event that is ahead must not
     /// make correct events late.
     package func highestTimeMax(at appendTime: Int64) -> Int64 {
-        rules >= ReadingRules.lenient && eventTime?.skew != nil ? appendTime : .max
+        rules.capsHighestTime && eventTime?.skew != nil ? appendTime : .max
     }
 
     /// The columns that every source has after the declared ones.

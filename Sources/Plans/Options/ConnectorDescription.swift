@@ -64,7 +64,7 @@ package struct ConnectorDescription: Sendable {
         /// The options that name a column which the connector fills itself.
         package var columnOptions: [String]
         /// The last reading rules that changed how it reads.
-        package var rules: Int
+        package var rules: ReadingRules
         /// The columns of its tables, depending on their options. nil if each table declares its own.
         package var columns: (@Sendable (_ options: [String: String]) -> FixedColumns)?
         /// Fills in options that follow from the table's name, and refuses options that cannot be combined.
@@ -79,7 +79,7 @@ package struct ConnectorDescription: Sendable {
             help: String, options: [ConnectorOption] = [], storages: [Storage] = [.stored], isPushed: Bool = false,
             hasFormat: Bool = true, copiesTables: Bool = false, hasLoadPhase: Bool = false,
             columnOptions: [String] = [],
-            rules: Int = ReadingRules.lenient,
+            rules: ReadingRules = .lenient,
             columns: (@Sendable ([String: String]) -> FixedColumns)? = nil,
             complete: (@Sendable (inout [String: String], String) throws(OptionProblem) -> Void)? = nil,
             check: (@Sendable (TableSchema) throws(OptionProblem) -> Void)? = nil,

@@ -17,7 +17,7 @@ package struct FormatDescription: Sendable {
     /// The form in which the log holds its records.
     package var logForm: TableSchema.Format
     /// The last reading rules that changed how it is read.
-    package var rules: Int
+    package var rules: ReadingRules
     /// Refuses a table that cannot have this format. `given` are the columns that the transport fills.
     package var check: (@Sendable (_ table: TableSchema, _ given: [String]) throws(OptionProblem) -> Void)?
 
@@ -49,7 +49,7 @@ package struct FormatDescription: Sendable {
     package init(
         name: String, title: String? = nil, help: String, options: [ConnectorOption] = [], endings: [String] = [],
         output: Output? = nil, isText: Bool = true, logForm: TableSchema.Format = .json,
-        rules: Int = ReadingRules.lenient,
+        rules: ReadingRules = .lenient,
         check: (@Sendable (TableSchema, [String]) throws(OptionProblem) -> Void)? = nil
     ) {
         self.name = name

@@ -72,7 +72,7 @@ package struct SourceHistory: Sendable {
                 hint: "Leave out \(table.isExternal ? "storage = 'virtual'" : "mode = 'document'").", option: pathOption
             )
         }
-        guard table.rules >= ReadingRules.unambiguous else {
+        guard table.rules.allowsHistory else {
             throw OptionProblem(
                 "option \"\(pathOption)\" needs a topic that was created by 0.7.0 or later",
                 hint: "Upgrade all nodes, and create the source with a new topic.", option: pathOption)

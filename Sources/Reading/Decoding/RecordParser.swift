@@ -41,11 +41,11 @@ final class TextRecordParser: RecordParser {
         let defaults = columns.enumerated().compactMap { index, column in column.defaultValue.map { (index, $0) } }
         clockDefaults = defaults.filter { $0.1.readsClock }
         self.readsFields = readsFields
-        let isLenient = schema.rules >= ReadingRules.lenient
+        let isLenient = schema.rules.isLenient
         self.isLenient = isLenient
         unread = schema.columns.map { _ in nil }
         precondition(isLenient || !readsFields, "fields by the first rules have a parser of their own")
-        let isUnambiguous: Bool = schema.rules >= ReadingRules.unambiguous
+        let isUnambiguous: Bool = schema.rules.refusesAmbiguousInput
         limitsGrowth = isUnambiguous
         let timeUnit: dp_time_unit = TimeUnit.code(options.timeUnit, rules: schema.rules)
         reader = JSONValueReader(schema.columns, lenient: isLenient ? InputText(options, rules: schema.rules) : nil)

@@ -6,7 +6,7 @@ extension SourceDecoder {
     func deleteRow(
         ofRefused value: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, at index: Int, _ parser: any RecordParser
     ) -> Bool {
-        guard schema.rules >= ReadingRules.unambiguous, !schema.primaryKey.isEmpty, schema.connector == "kafka",
+        guard schema.rules.removesOutdatedRows, !schema.primaryKey.isEmpty, schema.connector == "kafka",
             schema.isExternal
         else { return false }
         for tombstone in [value, key] where !tombstone.isEmpty && tombstone.first != 0 {

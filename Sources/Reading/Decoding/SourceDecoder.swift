@@ -95,14 +95,14 @@ package final class SourceDecoder {
         amendments = isAmended ? PartitionAmendments(of: schema, partition: partition) : nil
         history = isAmended ? RuleHistory(of: schema, partition: partition) : nil
         self.origins = origins
-        readsMarks = schema.rules >= ReadingRules.origins
+        readsMarks = schema.rules.readsMarkers
         let isConverted: Bool =
             schema.formatName != schema.format.rawValue || schema.holdsDatabaseRows
         readsKeptColumns = readsMarks && schema.format == .json && isConverted
         self.schema = schema
         self.partition = partition
         recordBytesMax = schema.recordBytesMax
-        isLenient = schema.rules >= ReadingRules.lenient
+        isLenient = schema.rules.isLenient
         self.explainsSkew = explainsSkew || isLenient
         generated = GeneratedColumns(schema)
         present = generated.map { _ in SchemaVersionReader(schema.presentSchemaVersion, of: schema, end: .max) }

@@ -93,7 +93,7 @@ package struct InputLayout: Hashable, Sendable, Codable {
             return
         }
         let hasOtherName: Bool = table.columns.contains { $0.name == TombstoneMarker.otherName }
-        if table.rules >= ReadingRules.unambiguous, table.columns.contains(where: { $0.name == TombstoneMarker.name }) {
+        if table.rules.readsDeletedAsColumn, table.columns.contains(where: { $0.name == TombstoneMarker.name }) {
             self.init(.lines, hasOtherName ? .object : .objectWithOtherMark)
         } else {
             self.init(.lines, hasOtherName ? .objectWithMark : .objectWithAnyMark)

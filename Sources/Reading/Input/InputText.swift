@@ -8,11 +8,11 @@ struct InputText {
     private let unit: dp_time_unit
     let keepsNegativeZero: Bool
 
-    init(_ options: ReadingOptions, rules: Int = ReadingRules.newest) {
+    init(_ options: ReadingOptions, rules: ReadingRules = .newest) {
         self.options = options
         unit = TimeUnit.code(options.timeUnit, rules: rules)
-        takesHourForYear = rules < ReadingRules.origins
-        keepsNegativeZero = rules >= ReadingRules.signedZeros
+        takesHourForYear = rules.takesHourForYear
+        keepsNegativeZero = rules.keepsNegativeZero
     }
 
     func datum(
@@ -217,9 +217,9 @@ struct InputText {
 
 extension TimeUnit {
     /// nil: the unit that gives a plausible time.
-    static func code(_ unit: TimeUnit?, rules: Int) -> dp_time_unit {
+    static func code(_ unit: TimeUnit?, rules: ReadingRules) -> dp_time_unit {
         switch unit {
-        case nil: rules >= ReadingRules.unambiguous ? DP_PLAUSIBLE : DP_FOUND
+        case nil: rules.refusesAmbiguousInput ? DP_PLAUSIBLE : DP_FOUND
         case .seconds: DP_SECONDS
         case .milliseconds: DP_MILLISECONDS
         case .microseconds: DP_MICROSECONDS

@@ -71,7 +71,7 @@ struct RowRules {
                 error.column = declared.name
                 throw error
             }
-            guard target.schema.rules < ReadingRules.lenient, column.type.element != nil,
+            guard !target.schema.rules.isLenient, column.type.element != nil,
                 (0..<rows.count).contains(where: { column.datum(at: $0).hasShape })
             else { continue }
             throw SessionError(

@@ -198,7 +198,7 @@ final class RunningWrite {
 
     /// Plain values that fit their columns are always read back, so large amounts of them are not tried.
     private static func mayRefuse(_ table: TableSchema, _ records: RecordSet) -> Bool {
-        table.eventTime != nil || table.format != .json || table.rules < ReadingRules.lenient
+        table.eventTime != nil || table.format != .json || !table.rules.isLenient
             || table.columns.contains { $0.type == .json || $0.type == .jsonb || $0.type.element != nil }
             || records.lengths.contains { max($0.key, $0.value) > SourceDecoder.recordBytesMax }
     }

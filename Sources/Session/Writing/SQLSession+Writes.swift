@@ -231,7 +231,7 @@ extension SQLSession {
             let write: RunningWrite = try await begin(plan, target, of: statement)
             if target.schema.primaryKey.isEmpty {
                 try await amend(truncating: write)
-            } else if target.tables.allSatisfy({ $0.rules >= ReadingRules.origins }) {
+            } else if target.tables.allSatisfy({ $0.rules.readsMarkers }) {
                 var records: RecordSet = RecordSet()
                 records.append(key: RecordMarker.key([.truncate]), value: nil)
                 try write.take(RunningWrite.Encoded(records: records))

@@ -5,7 +5,7 @@ import Reading
 import Testing
 
 @Suite struct FormerRulesTests {
-    private static func table(_ columns: [ColumnSchema], key: [Int] = [], rules: Int) -> TextTable {
+    private static func table(_ columns: [ColumnSchema], key: [Int] = [], rules: ReadingRules) -> TextTable {
         var table = TextTable(columns, .json, key: key)
         table.schema.rules = rules
         return table
@@ -29,7 +29,7 @@ import Testing
         (ReadingRules.newest, 0, true), (ReadingRules.newest, 1, false), (ReadingRules.signedZeros, 8, true),
         (ReadingRules.signedZeros, 20_000, false), (ReadingRules.first, 20_000, false),
     ])
-    func theDecodedSizeHasAHigherLimit(rules: Int, numbers: Int, isAccepted: Bool) throws {
+    func theDecodedSizeHasAHigherLimit(rules: ReadingRules, numbers: Int, isAccepted: Bool) throws {
         let record = "{\"v\":[\(Array(repeating: "1e131071", count: numbers).joined(separator: ","))]}"
         let result = try Self.table([ColumnSchema(name: "v", type: .jsonb)], rules: rules).read(record)
         #expect(result.rows.count == (isAccepted ? 1 : 0))

@@ -56,7 +56,7 @@ struct MQTTConnector: BusConnector {
 
     @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
         try BusPart.check(table)
-        guard table.rules >= ReadingRules.exact, table.primaryKey.isEmpty, !BusSource.hasIDs(table.options) else {
+        guard table.rules.refusesOverlappingFilters, table.primaryKey.isEmpty, !BusSource.hasIDs(table.options) else {
             return
         }
         let filters: [String] = BusSource.list(table.options["topics"])

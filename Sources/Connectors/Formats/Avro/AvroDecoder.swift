@@ -26,7 +26,7 @@ final class AvroDecoder: VersionedDecoder {
 
     convenience init(_ schema: SchemaText, for table: TableSchema) throws(ConnectorError) {
         self.init(
-            try AvroSchema(schema, columns: table.columns.map(\.name)), marksBranches: table.rules >= ReadingRules.exact
+            try AvroSchema(schema, columns: table.columns.map(\.name)), marksBranches: table.rules.keepsBranchesApart
         )
     }
 

@@ -45,11 +45,11 @@ private final class DebeziumReader: RecordReader {
         cutter = JSONCutter(input.layout)
         hasKey = !input.table.primaryKey.isEmpty
         isKeyedByMessage = input.isKeyedByMessage
-        truncates = input.table.rules >= ReadingRules.origins
+        truncates = input.table.rules.readsMarkers
         hasMarkColumn =
-            input.table.rules >= ReadingRules.origins
+            input.table.rules.readsMarkers
             && input.table.columns.contains { $0.name == TombstoneMarker.name }
-        let decodes: Bool = input.table.rules >= ReadingRules.messages
+        let decodes: Bool = input.table.rules.decodesDebeziumValues
         // Records are converted before they are appended, so an older table's replay does not depend on this. Only a
         // virtual table converts its records again.
         rows = decodes || input.table.options["storage"] != "virtual" ? DebeziumRows(input) : nil

@@ -35,9 +35,9 @@ final class DebeziumRows {
     init(_ input: FormatInput) {
         columns = input.columns
         key = Set(input.table.primaryKey.map { input.table.columns[$0].name })
-        let mayKeep: Bool = input.table.rules >= ReadingRules.origins && !key.isEmpty
+        let mayKeep: Bool = input.table.rules.keepsUnchangedColumns && !key.isEmpty
         keepable = mayKeep ? input.keepable : []
-        decodesKey = input.table.rules >= ReadingRules.messages
+        decodesKey = input.table.rules.decodesDebeziumValues
         values = DebeziumValues(input.table.options)
         values.takesPlausibleMilliseconds = !decodesKey
     }

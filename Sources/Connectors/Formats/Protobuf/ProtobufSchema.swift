@@ -67,7 +67,7 @@ final class ProtobufSchema: VersionedDecoder {
 
     /// From ``ReadingRules/exact`` on, no field is lost, and none seems set that is not.
     func reading(for table: TableSchema) -> ProtobufSchema {
-        if table.rules >= ReadingRules.exact { dp_proto_be_exact(own) }
+        if table.rules.keepsBranchesApart { dp_proto_be_exact(own) }
         return self
     }
 

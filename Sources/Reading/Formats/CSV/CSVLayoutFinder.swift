@@ -72,7 +72,7 @@ struct CSVLayoutFinder {
     /// Whether a line of empty fields is a row, because the text begins just as sinks and `COPY` write it. People also
     /// leave such lines, but hardly right below the header.
     private var mayHaveNullRows: Bool {
-        guard schema.rules >= ReadingRules.exact, schema.options["blank_lines"] == nil, !schema.columns.isEmpty,
+        guard schema.rules.readsNullRowsInCSV, schema.options["blank_lines"] == nil, !schema.columns.isEmpty,
             schema.columns.allSatisfy(\.isNullable)
         else { return false }
         let row: String = options.header == true ? "" : String(repeating: ",", count: schema.columns.count - 1) + "\n"
@@ -156,7 +156,7 @@ struct CSVLayoutFinder {
             trial.first = index + 1
             if isClear || match.missing.isEmpty { break }
         }
-        if schema.rules >= ReadingRules.unambiguous { findHeaderOfTwoRows(&trial) }
+        if schema.rules.infersCSVHeaders { findHeaderOfTwoRows(&trial) }
         guard trial.header == nil, let record = trial.records.first else { return }
         if isData(record) {
             guard options.header == true else { return }
@@ -172,7 +172,7 @@ struct CSVLayoutFinder {
     private func match(_ titles: [String]) -> HeaderMatch {
         HeaderMatch(
             titles, schema.columns, aliases: schema.lineage?.fields.aliases ?? [:],
-            infersNames: schema.rules >= ReadingRules.unambiguous)
+            infersNames: schema.rules.infersCSVHeaders)
     }
 
     /// Takes two records for the header if together they name more columns than any single one, as `Sales` above `Q1`

@@ -12,7 +12,7 @@ final class CSVMessageReader: RecordReader {
         self.table = table
         reader = CSVReader(CSVRecordFormat.layout(input.columns, table.options), rules: table.rules)
         givenOrder = table.columns.compactMap { column in input.given.firstIndex { $0.name == column.name } }
-        guard table.primaryKey.count > 1, table.rules >= ReadingRules.messages else {
+        guard table.primaryKey.count > 1, table.rules.readsCSVKeys else {
             keyReader = nil
             return
         }
@@ -26,7 +26,7 @@ final class CSVMessageReader: RecordReader {
     func read(
         _ record: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer?, into builder: inout RecordBuilder
     ) -> RecordBuilder.Outcome {
-        if table.rules >= ReadingRules.messages, let reason = RegistryPrefix.refusal(of: record, as: "CSV") {
+        if table.rules.recognizesRegistryPrefix, let reason = RegistryPrefix.refusal(of: record, as: "CSV") {
             return builder.addRefusal(record, because: reason)
         }
         var end = record.count

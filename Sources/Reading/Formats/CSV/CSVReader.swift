@@ -31,9 +31,9 @@ final class CSVReader: RecordReader {
     /// The same for the wide code, if it can take the layout.
     private var spelling: dp_spelling?
 
-    init(_ layout: InputLayout, rules: Int = ReadingRules.newest) {
+    init(_ layout: InputLayout, rules: ReadingRules = .newest) {
         self.layout = layout
-        takesHourForYear = rules < ReadingRules.origins
+        takesHourForYear = rules.takesHourForYear
         cutter = CSVCutter(layout)
         folderTexts = layout.folderTexts
         isPlain =

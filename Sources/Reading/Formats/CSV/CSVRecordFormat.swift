@@ -82,7 +82,7 @@ package struct CSVRecordFormat: LogForm {
     package static var objectMark: UInt8 { NamedFields.mark }
 
     package func parser(for table: TableSchema) -> any RecordParser {
-        guard table.rules >= ReadingRules.lenient else { return FirstCSVParser(table) }
+        guard table.rules.isLenient else { return FirstCSVParser(table) }
         var options = ReadingOptions(table.options)
         // In the log, numbers have a decimal point.
         if options.decimal == 0x2C { options.decimal = nil }
@@ -99,7 +99,7 @@ package struct CSVRecordFormat: LogForm {
     }
 
     package func recordWriter(of table: TableSchema, _ indexes: [Int], _ columns: [Column]) -> RecordWriter {
-        guard table.rules >= ReadingRules.lenient else {
+        guard table.rules.isLenient else {
             return JSONRecordFormat().recordWriter(of: table, indexes, columns)
         }
         if table.lineage?.fields.ofLines != nil {

@@ -16,7 +16,7 @@ package struct FieldRenaming: Sendable {
             names[written(new)] = written(old)
             let lower: [UInt8] = Self.lowercased(written(new))
             let isUnique: Bool = table.columns.count { Self.lowercased(written($0.name)) == lower } == 1
-            if isUnique, table.rules >= ReadingRules.lenient { looseNames[lower] = written(new) }
+            if isUnique, table.rules.isLenient { looseNames[lower] = written(new) }
         }
         if names.isEmpty { return nil }
     }

@@ -63,7 +63,7 @@ final class JSONReader: RecordReader {
 
     init(_ input: FormatInput) {
         cutter = JSONCutter(input.layout)
-        knowsRegistries = input.layout == nil && input.table.rules >= ReadingRules.messages
+        knowsRegistries = input.layout == nil && input.table.rules.recognizesRegistryPrefix
         keepsObjectLines =
             input.layout.map { $0.shape == .lines && $0.lineEnd == 0x0A && ($0.form == .object || $0.form == .asIs) }
             ?? false

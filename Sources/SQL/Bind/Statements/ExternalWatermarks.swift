@@ -16,7 +16,7 @@ enum ExternalWatermarks {
             || nodes.contains { if case .gate(let gate) = $0.kind { gate.kind == .waits } else { false } }
         for id in watched.sorted() {
             // Views over the tables of earlier releases must still compile.
-            guard let table = catalog[id]?.schema, table.isExternal, table.rules >= ReadingRules.unambiguous,
+            guard let table = catalog[id]?.schema, table.isExternal, table.rules.refusesUnsafeDefinitions,
                 table.options["idle_timeout"] != noTimeout, let danger = danger(of: table, hasPartners: hasPartners)
             else { continue }
             throw .unsupported(

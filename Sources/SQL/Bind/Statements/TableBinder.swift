@@ -24,7 +24,7 @@ enum TableBinder {
         let allowsNullTimes: Bool = time.map { columns[$0.column].isNullable } == true
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
-        let newRules: Int = catalog.numbersIDs ? ReadingRules.newest : options.rules
+        let newRules: ReadingRules = catalog.numbersIDs ? ReadingRules.newest : options.rules
         let topic: String =
             create.formerTopic.flatMap { catalog.relations(with: .topic($0)).isEmpty ? $0 : nil }
             ?? TopicName.of(create.name, options, columns, after: old?.schema, catalog)
@@ -191,7 +191,7 @@ enum TableBinder {
     }
 
     /// Tables of one topic use the same reading rules. nil for a new topic.
-    private static func rules(ofTopic topic: String, _ catalog: Catalog) -> Int? {
+    private static func rules(ofTopic topic: String, _ catalog: Catalog) -> ReadingRules? {
         catalog.relations(with: .topic(topic)).first?.schema?.rules
     }
 

@@ -80,7 +80,7 @@ struct TableOptions {
     }
 
     /// The reading rules of a new topic.
-    var rules: Int { max(source.rules, format?.rules ?? source.rules) }
+    var rules: ReadingRules { source.rules.orNewer(format?.rules ?? source.rules) }
 
     /// Refuses options that do not go with the table's columns.
     func check(_ table: TableSchema) throws(OptionProblem) {

@@ -135,7 +135,7 @@ struct TableVersion {
         let fields: [String] = was.received.columns.map(\.name)
         let newFields: [Int?] = new.columns.indices.filter(new.isField).map { origins[$0] }
         if was.format == .csv, before.fields.ofLines != nil || newFields != was.columns.indices.filter(was.isField) {
-            guard was.rules >= ReadingRules.lenient else {
+            guard was.rules.isLenient else {
                 throw .unsupported(
                     "other columns for a CSV table of release 0.1", at: nil, hint: "Create another table.")
             }
