@@ -1,3 +1,5 @@
+import Binary
+
 /// One offset for each partition. It identifies a version of the whole input.
 ///
 /// Each offset is that of the next record, so a frontier covers the record at *o* if its offset is above *o*. Missing
@@ -169,33 +171,10 @@ extension Frontier: Codable {
     }
 
     private static func escape(_ topic: String) -> String {
-        var text: [UInt8] = []
-        text.reserveCapacity(topic.utf8.count)
-        for byte in topic.utf8 {
-            switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "_"), UInt8(ascii: "-"):
-                text.append(byte)
-            default:
-                let digits = String(byte, radix: 16, uppercase: true)
-                text += ((byte < 16 ? "*0" : "*") + digits).utf8
-            }
-        }
-        return String(decoding: text, as: UTF8.self)
+        PercentEncoding.encode(topic, keeping: "_-", sign: UInt8(ascii: "*"))
     }
 
     private static func unescape(_ text: Substring) -> String? {
-        var bytes: [UInt8] = []
-        var rest = text.utf8[...]
-        while let byte = rest.popFirst() {
-            if byte == UInt8(ascii: "*") {
-                guard rest.count >= 2, let value = UInt8(Substring(rest.prefix(2)), radix: 16) else { return nil }
-                bytes.append(value)
-                rest = rest.dropFirst(2)
-            } else {
-                bytes.append(byte)
-            }
-        }
-        return String(validating: bytes, as: UTF8.self)
+        PercentEncoding.decode(text, sign: UInt8(ascii: "*"))
     }
 }

@@ -1,3 +1,4 @@
+import Binary
 internal import Glibc
 
 /// A log that is stored somewhere.
@@ -105,7 +106,8 @@ package enum LogLocation: Sendable, Hashable {
         var options = properties
         for option in text.dropFirst(named.count + 1).split(separator: "&") {
             let pair = option.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            guard pair.count == 2, let name = Self.decode(pair[0]), let value = Self.decode(pair[1]), !name.isEmpty
+            guard pair.count == 2, let name = PercentEncoding.decode(pair[0]),
+                let value = PercentEncoding.decode(pair[1]), !name.isEmpty
             else {
                 throw LogError(.nameInvalid, "the options of \(named) are not NAME=VALUE&NAME=VALUE")
             }
@@ -133,22 +135,6 @@ package enum LogLocation: Sendable, Hashable {
             else { return false }
             return (1...65_535).contains(port) && !broker.contains { $0.isWhitespace }
         }
-    }
-
-    /// `%XX` stands for a byte.
-    private static func decode(_ text: Substring) -> String? {
-        var bytes: [UInt8] = []
-        var rest = text.utf8[...]
-        while let byte = rest.popFirst() {
-            guard byte == UInt8(ascii: "%") else {
-                bytes.append(byte)
-                continue
-            }
-            guard rest.count >= 2, let value = UInt8(Substring(rest.prefix(2)), radix: 16) else { return nil }
-            bytes.append(value)
-            rest = rest.dropFirst(2)
-        }
-        return String(validating: bytes, as: UTF8.self)
     }
 
     /// Opens the log, and creates it if it is missing.

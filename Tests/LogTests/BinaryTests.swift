@@ -20,6 +20,14 @@ import Testing
         #expect(Hex.decode("+1") == nil)
     }
 
+    @Test func percentEncodingEscapesEachByteOfUTF8() {
+        #expect(PercentEncoding.encode("a-._~ /é\n") == "a-._~%20%2F%C3%A9%0A")
+        #expect(PercentEncoding.encode("a.b-c", keeping: "-", sign: UInt8(ascii: "*")) == "a*2Eb-c")
+        #expect(PercentEncoding.decode("a+%20%c3%A9") == "a+ é")
+        #expect(PercentEncoding.decode("%2") == nil)
+        #expect(PercentEncoding.decode("%FF") == nil)
+    }
+
     @Test func hexPadsANumberButDoesNotCutIt() {
         #expect(Hex.padded(255, digits: 4) == "00ff")
         #expect(Hex.padded(65_536, digits: 4) == "10000")

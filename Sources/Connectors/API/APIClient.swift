@@ -36,12 +36,6 @@ final class APIClient {
         (spacing, next) = (one * Int64(sharers), WallClock.microseconds + one * Int64(task?.index ?? 0))
     }
 
-    static func escaped(_ text: String) -> String {
-        let plain: CharacterSet = CharacterSet(
-            charactersIn: "-._~0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
-        return text.addingPercentEncoding(withAllowedCharacters: plain) ?? ""
-    }
-
     /// The address without its query, which may hold a token.
     static func shown(_ url: URL) -> String { String(url.absoluteString.prefix { $0 != "?" }) }
 
@@ -81,10 +75,11 @@ final class APIClient {
 
     /// Servers take the client's secret either as a basic log-in or in the form.
     private func newToken(_ url: URL) async throws(ConnectorError) -> (text: String, until: Int64) {
-        let id: String = Self.escaped(options.text("oauth_client_id") ?? "")
-        let key: String = Self.escaped(try secret("oauth_client_secret") ?? "")
+        let id: String = PercentEncoding.encode(options.text("oauth_client_id") ?? "")
+        let key: String = PercentEncoding.encode(try secret("oauth_client_secret") ?? "")
         let form: String =
-            "grant_type=client_credentials" + (options.text("oauth_scope").map { "&scope=" + Self.escaped($0) } ?? "")
+            "grant_type=client_credentials"
+            + (options.text("oauth_scope").map { "&scope=" + PercentEncoding.encode($0) } ?? "")
         var status: UInt = 0
         for isBasic in [true, false] {
             var headers: HTTPHeaders = ["Content-Type": "application/x-www-form-urlencoded"]

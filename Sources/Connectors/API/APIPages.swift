@@ -15,7 +15,7 @@ struct APIPages: Sendable {
     private var pageParameter: String { options.text("page_parameter") ?? paging }
 
     func home(_ parameter: String) throws(ConnectorError) -> URL {
-        let own: String = (options.text("url") ?? "").replacing("{parameter}", with: APIClient.escaped(parameter))
+        let own: String = (options.text("url") ?? "").replacing("{parameter}", with: PercentEncoding.encode(parameter))
         let text: String = (options.text("base_url") ?? "") + own
         // With a connection, a source must not choose the server that gets its secrets.
         guard let url: URL = URL(string: text), url.host != nil, url.user == nil,
@@ -25,12 +25,16 @@ struct APIPages: Sendable {
         return url
     }
 
+    /// Returns the URL with this query parameter at its end, in place of any of the same name, and without a fragment.
     static func setting(_ name: String, to value: String, in url: URL) -> URL {
-        let parts: [Substring] = url.absoluteString.prefix { $0 != "#" }.split(separator: "?", maxSplits: 1)
-        let front: String = APIClient.escaped(name) + "="
-        let others: [Substring] = parts.dropFirst().flatMap { $0.split(separator: "&") }.filter { !$0.hasPrefix(front) }
-        return URL(string: "\(parts[0])?" + (others + [front[...] + APIClient.escaped(value)]).joined(separator: "&"))
-            ?? url
+        guard var components = URLComponents(url: url, resolvingAgainstBaseURL: true) else { return url }
+        let item = URLQueryItem(name: PercentEncoding.encode(name), value: PercentEncoding.encode(value))
+        let others: [URLQueryItem] = (components.percentEncodedQueryItems ?? []).filter {
+            $0.name != item.name && !($0.name.isEmpty && $0.value == nil)
+        }
+        components.percentEncodedQueryItems = others + [item]
+        components.fragment = nil
+        return components.url ?? url
     }
 
     /// An array's elements, a single object, or one object on each line.

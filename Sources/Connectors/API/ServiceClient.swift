@@ -99,7 +99,7 @@ final class ServiceClient: Sendable {
     /// The option `url`, with the arguments of a call in it.
     func path(_ parameters: [String], _ arguments: [Column]) -> String {
         Self.filled(options.text("url") ?? "", parameters) {
-            APIClient.escaped(TextFormat.string(arguments[$0].datum(at: 0)))
+            PercentEncoding.encode(TextFormat.string(arguments[$0].datum(at: 0)))
         }
     }
 

@@ -38,18 +38,7 @@ actor FileSink: SinkTarget {
 
     /// Keeps letters, digits, `_` and `-`. Other bytes become `%` and two digits.
     static func escaped(_ name: String) -> String {
-        var text = ""
-        for byte in name.utf8 {
-            switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "_"), UInt8(ascii: "-"):
-                text.unicodeScalars.append(Unicode.Scalar(byte))
-            default:
-                let digits = String(byte, radix: 16, uppercase: true)
-                text += "%" + (digits.utf8.count == 1 ? "0" : "") + digits
-            }
-        }
-        return text
+        PercentEncoding.encode(name, keeping: "_-")
     }
 
     private func path(of record: SinkRecord) -> String {

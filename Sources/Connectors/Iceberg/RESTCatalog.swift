@@ -47,9 +47,9 @@ final class RESTCatalog: IcebergCatalog {
         return answer["metadata"]
     }
 
-    private var parent: String { "/" + S3Location.escaped(namespace.joined(separator: "\u{1F}")[...]) }
+    private var parent: String { "/" + PercentEncoding.encode(namespace.joined(separator: "\u{1F}")) }
     private var tables: String { parent + "/tables" }
-    private var table: String { "\(tables)/\(S3Location.escaped(name[...]))" }
+    private var table: String { "\(tables)/\(PercentEncoding.encode(name))" }
 
     func load() async throws -> JSONTree? {
         _ = try await namespaces()
@@ -154,7 +154,7 @@ final class RESTCatalog: IcebergCatalog {
         return Array((body ?? "").utf8).withUnsafeBytes { content in
             AWSSignature(key, region: region, service: service).headers(
                 body == nil ? "GET" : "POST", host: String(parts[1]),
-                path: parts.dropFirst(2).map { "/" + S3Location.escaped($0) }.joined(),
+                path: parts.dropFirst(2).map { "/" + PercentEncoding.encode($0) }.joined(),
                 query: halves.dropFirst().joined(), body: content)
         }
     }

@@ -35,7 +35,7 @@ package struct S3Location: Sendable {
     init(_ address: String, environment: [String: String], key: AWSCredentials.Key?) throws(ConnectorError) {
         let parts = address.dropFirst("s3://".count).split(separator: "/")
         // The message leaves the address out, because it may have a password.
-        guard address.hasPrefix("s3://"), let name = parts.first, Self.escaped(name) == name,
+        guard address.hasPrefix("s3://"), let name = parts.first, PercentEncoding.encode(name) == name,
             !address.contains(where: "?@".contains)
         else { throw ConnectorError("the address of a bucket must be s3://BUCKET or s3://BUCKET/PREFIX") }
         let variables = environment.filter { !$0.value.isEmpty }
@@ -68,7 +68,7 @@ package struct S3Location: Sendable {
         else { throw ConnectorError("AWS_ENDPOINT_URL must be like https://HOST:PORT") }
         self.scheme = scheme
         host = server + (url.port.map { ":\($0)" } ?? "")
-        root = (url.path.split(separator: "/") + [name]).map { "/" + Self.escaped($0) }.joined()
+        root = (url.path.split(separator: "/") + [name]).map { "/" + PercentEncoding.encode($0) }.joined()
     }
 
     package init(_ address: String, environment: [String: String]) throws(ConnectorError) {
@@ -85,7 +85,7 @@ package struct S3Location: Sendable {
         let path =
             root + "/"
             + (object ?? "").utf8.split(separator: 0x2F, omittingEmptySubsequences: false).map {
-                Self.escaped(Substring($0))
+                PercentEncoding.encode(Substring($0))
             }.joined(separator: "/")
         let query = Self.query(query)
         let sum: String? = method == "PUT" || !body.isEmpty ? Self.md5(body) : nil
@@ -98,7 +98,7 @@ package struct S3Location: Sendable {
 
     /// Names and values as a URL or a form has them, in order.
     static func query(_ values: [String: String]) -> String {
-        values.sorted { $0.key < $1.key }.map { "\($0.key)=\(escaped($0.value[...]))" }.joined(separator: "&")
+        values.sorted { $0.key < $1.key }.map { "\($0.key)=\(PercentEncoding.encode($0.value))" }.joined(separator: "&")
     }
 
     /// The checksum that all stores know. Buckets with Object Lock demand one. nil where libcrypto forbids MD5.
@@ -106,13 +106,5 @@ package struct S3Location: Sendable {
         var sum = [UInt8](repeating: 0, count: 16)
         return EVP_Digest(body.baseAddress, body.count, &sum, nil, EVP_md5(), nil) == 1
             ? Data(sum).base64EncodedString() : nil
-    }
-
-    static func escaped(_ text: Substring) -> String {
-        text.utf8.map { byte in
-            let sign = Character(Unicode.Scalar(byte))
-            let isPlain = sign.isASCII && (sign.isLetter || sign.isNumber || "-._~".contains(sign))
-            return isPlain ? String(sign) : "%" + Hex.encode([byte]).uppercased()
-        }.joined()
     }
 }

@@ -241,7 +241,7 @@ struct ClickHouseTable: VersionedStore {
             sink.key.isEmpty
             ? "1&insert_deduplication_token=\(sink.id)-\(version)-\(slice)-\(range.lowerBound)-\(range.count)" : "0"
         let answer: StoreServer.Answer = try await server.ask(
-            "POST", "\(Self.path)&insert_deduplicate=\(once)&query=\(APIClient.escaped(statement))", body,
+            "POST", "\(Self.path)&insert_deduplicate=\(once)&query=\(PercentEncoding.encode(statement))", body,
             type: "application/octet-stream")
         guard !answer.isGood else { return nil }
         let text: String = String(decoding: answer.body, as: UTF8.self)

@@ -21,7 +21,7 @@ struct OpenSearchIndex: VersionedStore {
         (self.sink, self.name, self.server) = (sink, name, server)
     }
 
-    private var index: String { APIClient.escaped(name) }
+    private var index: String { PercentEncoding.encode(name) }
     private var markPath: String { "\(Self.marks)/_doc/\(StoreMarker.name(of: sink, in: name))" }
 
     private static func string(_ text: some Sequence<UInt8>) -> String {
