@@ -33,7 +33,8 @@ package struct CatalogState: Sendable {
     package private(set) var releases: Releases = Releases()
     /// What new relations may read of these nodes.
     package private(set) var known: KnownNodes = KnownNodes()
-    /// Whether new ids get a number. Without one, they are the names, as up to wire version 6.
+    /// Whether a new relation's id gets a number. A session sets this before it compiles a statement. Otherwise the id
+    /// is the relation's name, as it is in the oldest control logs.
     package var numbersIDs: Bool = false
 
     package init() {}

@@ -36,7 +36,8 @@ import Testing
                     notice.generation = generation
                     let error = await #expect(throws: CoordinationError.self) { try await port.commit(notice) }
                     #expect(error?.message.contains("does not drive generation \(generation)") == true)
-                    let plan = StepPlan(dataflow: .main, step: 1, epoch: 1, bounds: [:])
+                    var plan = StepPlan(dataflow: .main, step: 1, epoch: 1, bounds: [:])
+                    plan.hasStages = true
                     try await Self.expect(.superseded) { _ = try await port.run(generation, plan) }
                     let facts = try await port.facts(generation)
                     #expect(facts.workers.map(\.worker) == [0, 1])

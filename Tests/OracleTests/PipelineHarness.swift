@@ -245,7 +245,7 @@ final class PipelineHarness {
         let changed = Set(pushes.joined().map(\.source))
         for (worker, rowOutputs) in zip(workers, rowOutputs) {
             rowOutputs.epoch = epoch
-            worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed, hasStages: epoch % 4 != 3)
+            worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed)
         }
         var mail = WorkerMail(workers: workerCount)
         var finished = [Bool](repeating: false, count: workerCount)

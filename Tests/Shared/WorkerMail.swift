@@ -6,8 +6,6 @@ struct WorkerMail {
     private var queues: [[ExchangeMessage]]
     /// By receiver and barrier, the next stages that have arrived.
     private var arrived: [[Int: [Int]]]
-    /// The numbers of the barriers so far.
-    private(set) var barriers: Set<Int> = []
 
     init(workers: Int) {
         count = workers
@@ -31,7 +29,6 @@ struct WorkerMail {
     mutating func deliver(from sender: Int, to worker: Worker) {
         let message = queues[sender * count + worker.index].removeFirst()
         guard case .barrier(let number, let next) = message else { return worker.receive(message) }
-        barriers.insert(number)
         let stages = arrived[worker.index][number, default: []] + [next]
         arrived[worker.index][number] = stages
         if stages.count == count { worker.receive(.barrier(number, next: stages.reduce(next, min))) }

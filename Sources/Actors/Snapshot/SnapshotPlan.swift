@@ -6,10 +6,11 @@ package struct SnapshotOrder: Hashable, Sendable, Codable {
     /// Nothing that was written before counts.
     package var isWhole: Bool
 
-    /// Workers of wire version 11 need these fields in a call.
-    private var packs: Bool = true
-    private var derives: Bool = true
-    private var derivesTops: Bool = true
+    /// Nothing reads these four fields, but the nodes of release 0.6.0 cannot decode an order without the first three.
+    /// They are optional so that the next release can stop sending them.
+    private var packs: Bool? = true
+    private var derives: Bool? = true
+    private var derivesTops: Bool? = true
     private var writesChanges: Bool? = true
     package var cold: StateSnapshot.ColdState = .shared
 

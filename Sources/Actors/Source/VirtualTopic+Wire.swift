@@ -17,7 +17,7 @@ extension TopicPlan.Origin: Codable {
         var found: [String]?
     }
 
-    /// `{"stored": {}}`, or `{"virtual": {"found": […]}}`. Wire version 11 has the connector's name in the place of `virtual`.
+    /// `{"stored": {}}`, or `{"virtual": {"found": […]}}`.
     package func encode(to encoder: any Encoder) throws {
         var outer = encoder.container(keyedBy: Key.self)
         try outer.encode(Body(found: found.isEmpty ? nil : found), forKey: Key(isStored ? "stored" : "virtual"))

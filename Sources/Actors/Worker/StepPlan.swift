@@ -78,7 +78,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
     /// Set if ``bounds`` and ``watermarks`` have only what has changed, with `Int64.min` for a watermark that is gone. The
     /// reports then name only the partitions of ``bounds``, unless there is a ``snapshot``.
     package var isBrief: Bool?
-    /// Set if all nodes know shared reads, and barriers between stages. Otherwise each exchange has its own.
+    /// The driver always sets this, because the workers of release 0.6.0 number their barriers differently without it.
     package var hasStages: Bool?
     /// Set if it has so few records that one thread should run all of a node's workers.
     package var isSmall: Bool?

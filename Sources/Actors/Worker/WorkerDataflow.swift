@@ -220,10 +220,8 @@ final class WorkerDataflow {
             planned = plan.watermarks
         }
         spill(before: plan)
-        let hasStages: Bool = plan.hasStages == true || fabric.placement.members.count == 1
         // Seeds are old rows. So the state that they must meet does not expire yet.
-        worker.beginEpoch(
-            watermarks: plan.seeds.isEmpty ? planned : [:], clock: plan.clock, changed: changed, hasStages: hasStages)
+        worker.beginEpoch(watermarks: plan.seeds.isEmpty ? planned : [:], clock: plan.clock, changed: changed)
         for seed in plan.seeds { apply(seed) }
         correct()
         let current: Running = ended.take()?.restarted(with: plan) ?? Running(plan)
@@ -235,7 +233,7 @@ final class WorkerDataflow {
             current.unfinished.append(feed)
             current.bounds.append(bound)
         }
-        if hasStages, workerCount > 1, plan.isSmall != true {
+        if workerCount > 1, plan.isSmall != true {
             current.shared = beginSharedReads(plan, from: reached, mailbox: fabric.mailbox(of: index))
         }
         for read in current.shared.values where !owns(read.feed.partition.partition) {

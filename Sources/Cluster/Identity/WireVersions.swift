@@ -1,6 +1,13 @@
 internal import Synchronization
 
-/// The versions of the messages and records that a build can read and write.
+/// The range of versions of the messages and control records that a build can exchange with other nodes.
+///
+/// Nodes are upgraded one by one, so a build speaks its own version and that of the previous release. Two nodes use the
+/// highest version that both know, and the handshake refuses a peer with which there is none.
+///
+/// Each constant names the version that introduced a feature. Those below ``current`` no longer describe a running
+/// node. They remain because control records carry them, and because an old control log must fold as it always did.
+/// docs/format-versions.md lists the versions of all formats.
 package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertible {
     package var lowest: Int
     package var highest: Int
@@ -11,7 +18,7 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
         self.highest = highest
     }
 
-    /// The versions that this build speaks with other nodes: its own, and that of the release before. It reads what all have stored.
+    /// The versions that this build speaks with other nodes. It still reads the stored records of all earlier versions.
     package static let current = WireVersions(lowest: 12, highest: 13)
 
     /// What a node must speak to write snapshots and to begin from them.
@@ -37,9 +44,6 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
 
     /// What a node must speak to judge grant options, rights on columns and row policies.
     package static let finerRights: Int = 10
-
-    /// Workers meet at one barrier between two stages, instead of one for each exchange.
-    package static let stages: Int = 12
 
     /// What a node must speak to know the rights, constraints and plans that came with release 0.7.0.
     package static let safeDefaults: Int = 13

@@ -45,7 +45,8 @@ actor HTTPSink: SinkTarget {
     /// The note is the number of requests, because with other workers the same batch may count its rows otherwise. A comma
     /// and a random text for its keys follow. So no copy of this log and no other log makes the same keys.
     ///
-    /// Builds up to wire version 6 know only the number. For them it has a plus instead, unless one of them began the batch.
+    /// A batch that an early release has recorded may have a note with only the number, with or without a plus before
+    /// it. Such a batch is repeated with the keys that it had then.
     func prepare(_ batch: SinkBatch) -> String? {
         if let note: String = batch.record.note { return note }
         let count: Int = SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)

@@ -255,10 +255,9 @@ package enum StateChunks {
 }
 
 extension ControlState {
-    /// Whether a compacted state in chunks would spare the log so many bytes, and all members can read one.
+    /// Whether a compacted state in chunks would spare the log so many bytes.
     package func isFoldDue(after bytes: Int) -> Bool {
         isComplete && chunks.excess(relations: catalog.relations.count) >= bytes
-            && member(below: WireVersions.schemaChanges) == nil
     }
 }
 

@@ -6,9 +6,6 @@ extension WireVersions {
     /// What a node must speak for ordered sinks, for keys and groups in Kafka, for virtual topics that expire,
     /// for generated columns and for joins by append time.
     package static let topics: Int = 12
-
-    /// What a node must speak to know which projects ask for consent, and to pass over the new columns in a MySQL record.
-    package static let schemaChanges: Int = 12
 }
 
 extension [CatalogOperation] {

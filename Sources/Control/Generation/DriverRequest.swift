@@ -37,7 +37,8 @@ package enum DriverRequest: Sendable, Hashable {
 }
 
 extension DriverRequest: Codable {
-    /// The message has had these fields since wire version 4. Those from `operations` on are newer.
+    /// The form of a request between nodes. The nodes of release 0.6.0 need `after`, `deployments` and `drops` in every
+    /// message, and leave out `operations` when those two lists say the same.
     private struct Message: Codable {
         var after: Int64 = -1
         var deployments: [Deployment] = []

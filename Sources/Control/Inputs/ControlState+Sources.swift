@@ -67,7 +67,6 @@ extension ControlState {
         guard connectors.tellsChanges(table), let relation: Relation = catalog[table.id] else { return table }
         var table: TableSchema = table
         table.use = catalog.use(ofSource: relation, copiesTables: connectors.copiesTables(table))
-        if member(below: WireVersions.schemaChanges) != nil { table.use?.keepsRecords = false }
         if member(below: WireVersions.safeDefaults) != nil { table.use?.hasFormerNodes = true }
         return table
     }

@@ -71,9 +71,7 @@ struct Checkpoints: Sendable {
 
     /// Lets a backfill go on from its checkpoint, if it has one that fits. Returns false if it must wait for a move.
     func admit(_ backfill: inout Backfill, _ dataflow: MainDataflow, _ controlState: ControlState) -> Bool {
-        if dataflow.settings.snapshotInterval == nil || controlState.member(below: WireVersions.moves) != nil {
-            backfill.hasCheckpoints = false
-        }
+        if dataflow.settings.snapshotInterval == nil { backfill.hasCheckpoints = false }
         let imported: [OperatorID] = (backfill.setup.imports ?? []).map { stateImport in
             stateImport.port.flatMap { controlState.catalog.node(stateImport.node)?.inputs[$0] } ?? stateImport.node
         }

@@ -95,7 +95,6 @@ extension CatalogChanges {
 
     /// Notes the ends of a topic whose tables have different keys, when one of them comes, serves or goes.
     func noteKeyChanges(in change: inout ControlRecord.Change) async throws(CoordinationError) {
-        guard state.member(below: WireVersions.topics) == nil else { return }
         var ids: [RelationID] = change.operations.dropped
         for case .setInactive(let id, nil) in change.operations { ids.append(id) }
         let relations: [Relation] = ids.compactMap { state.catalog[$0] } + change.operations.deployments.map(\.relation)

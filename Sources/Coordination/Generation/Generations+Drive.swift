@@ -63,7 +63,7 @@ extension Generations {
                 return .suspended(dataflow)
             case .command(var command, let target):
                 dataflow = target
-                if case .run(var plan) = command, knowStages(part.remotes) {
+                if case .run(var plan) = command {
                     plan.hasStages = true
                     command = .run(plan)
                 }
@@ -96,14 +96,6 @@ extension Generations {
             // The next generation reads which epochs the log has.
             mayBeginAgain = true
             throw CoordinationError(.superseded, error.message)
-        }
-    }
-
-    private func knowStages(_ members: [RemoteMember]) -> Bool {
-        members.allSatisfy { member in
-            state.cluster.registrations.contains {
-                $0.node == member.node && $0.description.wire.highest >= WireVersions.stages
-            }
         }
     }
 

@@ -180,7 +180,7 @@ struct OpenTopic: MemberCommand {
 }
 
 extension MemberPort {
-    /// - Parameter marks: is empty. Wire version 11 needs it in a call.
+    /// - Parameter marks: is always empty. The nodes of release 0.6.0 cannot decode a call without this argument.
     package distributed func openTopic(
         _ generation: Generation, _ topic: String, _ opening: TopicOpening, marks: [Int: Int]
     ) async throws {
@@ -341,7 +341,12 @@ struct RunStep: MemberCommand {
 
 extension MemberPort {
     package distributed func run(_ generation: Generation, _ plan: StepPlan) async throws -> [StepReport] {
-        try await perform(RunStep(plan: plan), generation)
+        // A driver of release 0.6.0 leaves this flag out once a member of its generation has left the cluster. Its
+        // workers would then wait for other barriers than those that this node sends.
+        guard plan.hasStages == true else {
+            throw CoordinationError(.superseded, "a member of this generation has left the cluster")
+        }
+        return try await perform(RunStep(plan: plan), generation)
     }
 }
 

@@ -96,7 +96,7 @@ struct RemoteMember: Member {
             return try FragmentAnswer.decode(bytes, from: "\(name.label) on \(node)")
         } catch {
             guard error.code == .refused else { throw error }
-            // A node of an earlier release sends its rows unprocessed.
+            // A node refuses a fragment that its release cannot decode. Then this node runs the fragment on its rows.
             let rows = try await self.rows(kind, of: name, asOf: epoch)
             return await Self.run(fragment, over: rows)
         }
@@ -112,12 +112,12 @@ struct RemoteMember: Member {
         }
     }
 
-    /// nil if it does not answer. One of an earlier build gives its facts.
+    /// Returns nil if the node does not answer.
     func sample() async -> MemberFacts? {
         do throws(CoordinationError) {
             return try await call(within: .seconds(2)) { try await $0.sample(generation) }
         } catch {
-            do throws(CoordinationError) { return try await facts() } catch { return nil }
+            return nil
         }
     }
 

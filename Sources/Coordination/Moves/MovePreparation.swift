@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Makes a snapshot before a join or a drain that cannot be a ``Move``, as with a node of an earlier release. So the pause is short.
+/// Makes a snapshot before a join or a drain that cannot be a ``Move``, so that the pause is short.
 ///
 /// If that takes too long or fails, the next generation begins without it.
 @NodeActor final class MovePreparation {

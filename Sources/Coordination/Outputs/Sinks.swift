@@ -102,9 +102,8 @@ internal import Logging
 
     private func openLog(of sink: SinkDefinition) async throws(CoordinationError) -> SinkRecord? {
         _ = behindSince(sink)
-        let isQuick: Bool = state.member(below: WireVersions.topics) == nil
         let log = try await context.retrying { () async throws(LogError) in
-            try await SinkLog(sink, context.log, isQuick: isQuick)
+            try await SinkLog(sink, context.log)
         }
         (logs[sink.id], opened[sink.id]) = (log, (log.number, log.last))
         return log.last

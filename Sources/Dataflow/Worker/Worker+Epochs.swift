@@ -11,10 +11,7 @@ extension Worker {
     ///   - watermarks: those of the tables at the end of the last epoch, in microseconds. A table without one is left out.
     ///   - clock: the last tick below this epoch's frontier, if there is any.
     ///   - changed: only these nodes get rows by a push or a seed. nil for any.
-    ///   - hasStages: false if some worker needs a barrier for each exchange, as those of wire version 11 do.
-    package func beginEpoch(
-        watermarks: [RelationID: Int64], clock: Int64? = nil, changed: Set<OperatorID>? = nil, hasStages: Bool = true
-    ) {
+    package func beginEpoch(watermarks: [RelationID: Int64], clock: Int64? = nil, changed: Set<OperatorID>? = nil) {
         precondition(isEpochComplete, "an epoch begins after the last one is complete")
         schedule.reset()
         kept.reclaim(givesUpRest: true)
@@ -25,23 +22,17 @@ extension Worker {
         defer { fed.removeAll(keepingCapacity: true) }
         var meets = changed == nil || !triggers.due.isEmpty
         var started: [Node] = triggers.take(clock: clock)
-        if hasStages {
-            outbox.begin(nil)
-        } else {
-            let tables: [Node] = moved.compactMap { sources[$0].flatMap { nodes[$0] } }
-            let first: [Node] = changed == nil ? Array(nodes.values) : fed + tables + started + triggers.watchers
-            outbox.begin(ExchangeBarriers(behind: workerCount > 1 ? first : []))
-        }
+        outbox.begin()
         for table in moved { started += triggers.expiring[table] ?? [] }
         fed += started
-        schedule.origins = changed == nil || !hasStages ? .max : fed.reduce(0) { $0 | $1.origins }
+        schedule.origins = changed == nil ? .max : fed.reduce(0) { $0 | $1.origins }
         started += triggers.watchers(reachedFrom: schedule.origins) { sources[$0].flatMap { nodes[$0] } }
         fed += started
         for node in fed {
             schedule.origins |= node.origins
             if node.feedsExchange || node.role == .exchange { meets = true }
         }
-        phase = .reading(meets: workerCount > 1 && (meets || !hasStages))
+        phase = .reading(meets: workerCount > 1 && meets)
         for node in started {
             begin(node)
             schedule.enqueue(node)
@@ -107,7 +98,7 @@ extension Worker {
         let watchers: [Node] = triggers.watchers.filter(\.isWaiting)
         let reached: [RelationID: Int64] = watchers.isEmpty ? [:] : watermarks()
         for node in watchers { (node.operation as? WatermarkOperator)?.reached = reached }
-        flush(through: meets ? outbox.firstStage : ExchangeMessage.lastStage)
+        flush(through: meets ? 0 : ExchangeMessage.lastStage)
     }
 
     /// Takes rows of another worker, or a barrier that all workers have reached.
@@ -122,7 +113,7 @@ extension Worker {
             begin(node)
             node.operation.receive(delta) { emit($0, from: node) }
             schedule.enqueue(node)
-        case .barrier(_, let next): if let stage = outbox.pass(next: next) { flush(through: stage) }
+        case .barrier(_, let next): flush(through: next)
         }
     }
 

@@ -1,7 +1,7 @@
 /// One worker's instance of the dataflow graph: all operators, for the vnodes that it owns. Synchronous and
 /// single-threaded.
 ///
-/// An epoch consists of ``beginEpoch(watermarks:clock:changed:hasStages:)``, any number of ``push(_:source:)`` and
+/// An epoch consists of ``beginEpoch(watermarks:clock:changed:)``, any number of ``push(_:source:)`` and
 /// ``receive(_:)`` in any order, ``finishSources(watermarks:)`` once, and more messages until ``isEpochComplete``. After each
 /// call the outbox has the messages for other workers, in order. The ``Schedule`` says when operators flush.
 package final class Worker {

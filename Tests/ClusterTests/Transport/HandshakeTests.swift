@@ -185,6 +185,12 @@ struct HandshakeTests {
         }
     }
 
+    @Test("release 0.6.0 is let in, and the release before it is not")
+    func previousReleases() {
+        #expect(WireVersions.current.negotiated(with: WireVersions(lowest: 11, highest: 12)) == 12)
+        #expect(WireVersions.current.negotiated(with: WireVersions(lowest: 10, highest: 11)) == nil)
+    }
+
     /// The bytes of version 1, as computed by hand and by an independent HMAC (Python's hmac module); they must decode for ever.
     @Test("golden bytes")
     func golden() throws {

@@ -17,11 +17,6 @@ final class Cluster {
     /// How many batches each worker's views had before the last epoch.
     private var marks: [[String: Int]] = []
 
-    /// false for the barriers of wire version 11.
-    var hasStages = true
-    /// The barriers of the last epoch.
-    private(set) var barriers: Set<Int> = []
-
     /// What one worker put out.
     final class RowOutputs: OutputProvider {
         var views: [String: [Delta]] = [:]
@@ -97,7 +92,7 @@ final class Cluster {
         marks = rowOutputs.map { $0.views.mapValues(\.count) }
         let changed = Set(pending.joined().map(\.0))
         for worker in workers {
-            worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed, hasStages: hasStages)
+            worker.beginEpoch(watermarks: watermarks, clock: clock, changed: changed)
         }
         for (index, worker) in workers.enumerated() { seeding(index, worker) }
         exchange(&pending)
@@ -106,7 +101,6 @@ final class Cluster {
     private func exchange(_ pending: inout [[(OperatorID, Delta)]]) {
         let count = workers.count
         var mail = WorkerMail(workers: count)
-        defer { barriers = mail.barriers }
         var finished = [Bool](repeating: false, count: count)
         while !workers.allSatisfy(\.isEpochComplete) {
             if moves?.stepsLeft == 0 { return }

@@ -229,28 +229,6 @@ import Testing
         #expect(cluster.workers[0].needs(of: OperatorID(1)) == nil)
     }
 
-    @Test func theLastReleaseGetsABarrierForEachExchangeThatCouldHaveRows() throws {
-        let cluster = Cluster(workers: 2, seed: 1)
-        cluster.hasStages = false
-        try cluster.install([
-            Self.source, Self.node(2, .source(table: "u"), [], Self.types, "u"),
-            Self.node(3, .exchange(key: [0]), [1], Self.types), Self.node(4, .exchange(key: [0]), [2], Self.types),
-            Self.node(5, .unionAll, [3, 4], Self.types), Self.node(6, .exchange(key: [1]), [5], Self.types),
-            Self.node(7, .view(.init(id: "v", key: [])), [6], Self.types),
-        ])
-        let row: Row = [.bigint(1), .bigint(2), .text("a")]
-        cluster.run([:])
-        #expect(cluster.barriers == [3, 4, 6], "new operators take part once")
-        cluster.run([OperatorID(2): [(row, 1)]])
-        #expect(cluster.barriers == [4, 6])
-        cluster.run([:], clock: 5)
-        #expect(cluster.barriers.isEmpty)
-        cluster.run([:], watermarks: ["t": 1])
-        #expect(cluster.barriers == [3, 6], "state behind the table may expire")
-        cluster.run([OperatorID(1): [(row, 1)]], watermarks: ["t": 1])
-        #expect(cluster.rows("v").entries.values.map(\.weight) == [2])
-    }
-
     @Test func statisticsCountRows() throws {
         let cluster = Cluster(workers: 2, seed: 1)
         try cluster.install([

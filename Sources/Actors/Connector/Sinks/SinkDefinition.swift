@@ -20,8 +20,9 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     package var input: Int64?
     /// See ``SinkHistory/forgetsUpTo``.
     package var forgetsUpTo: Int64?
-    /// Nodes of wire version 11 need this field in a call.
-    private var hasOlderNodes: Bool = false
+    /// Nothing reads this field, but the nodes of release 0.6.0 cannot decode a definition without it. It is optional
+    /// so that the next release can stop sending it.
+    private var hasOlderNodes: Bool? = false
     /// The columns that it had with former inputs, the oldest first.
     package var shapes: [SinkShape] = []
     /// How many nodes write at most.

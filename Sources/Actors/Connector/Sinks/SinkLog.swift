@@ -14,7 +14,6 @@ package actor SinkLog {
     private let writer: any LogWriter
     private let partition: TopicPartition
     private let deadLetters: TopicPartition
-    private let isQuick: Bool
     /// The offset of the last dead letter. nil until this has appended one.
     private var lastLetter: Int64?
     /// By the last epoch of the batch that has left them.
@@ -52,10 +51,7 @@ package actor SinkLog {
     }
 
     /// Fences earlier writers of the sink.
-    ///
-    /// - Parameter isQuick: whether all nodes know that a batch's record may be a ``QuickRecord``.
-    package init(_ sink: SinkDefinition, _ log: any EventLog, isQuick: Bool = false) async throws(LogError) {
-        self.isQuick = isQuick
+    package init(_ sink: SinkDefinition, _ log: any EventLog) async throws(LogError) {
         let (name, dead): (String, String) = Self.topics(of: sink, in: log)
         let partition = TopicPartition(name, 0)
         try await log.createTopic(name, TopicConfiguration(partitions: 1))
@@ -173,7 +169,7 @@ package actor SinkLog {
         async throws(LogError) -> [Int64]
     {
         var records: RecordSet = chunks
-        records.append(key: isQuick ? QuickRecord.quickKey : nil, value: record.encoded)
+        records.append(key: QuickRecord.quickKey, value: record.encoded)
         let epochs: [Epoch] = record.epochsWithRows
         let needed: Int64 = epochs.compactMap { left[$0]?.firstOffset }.min() ?? .max
         let own = PartitionAppend(partition: partition, records: records, neededFrom: needed)
