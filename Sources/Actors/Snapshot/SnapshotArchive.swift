@@ -1,3 +1,4 @@
+internal import Log
 internal import Glibc
 
 /// A snapshot as one file, for operators to keep.
@@ -113,16 +114,14 @@ package actor IncomingFiles {
         var rest = bytes[...]
         while !rest.isEmpty, let file = lacking.first {
             let path = "\(folder)/\(file.name)"
-            let descriptor = Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
-            guard descriptor >= 0 else { throw SnapshotError(path, "cannot be made", errno) }
-            defer { close(descriptor) }
-            let count = rest.prefix(file.bytes).withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else { throw SnapshotError(path, "cannot be written", errno) }
-            rest = rest.dropFirst(count)
-            lacking[lacking.startIndex].bytes -= count
-            guard count == file.bytes else { continue }
-            guard fsync(descriptor) == 0 else { throw SnapshotError(path, "cannot be synced", errno) }
+            let output = try DurableFile(path, .appending(mode: 0o600), failure: SnapshotError.init(failure:))
+            let part = rest.prefix(file.bytes)
+            guard !part.isEmpty else { throw SnapshotError(path, "cannot be written") }
+            try output.write(part)
+            rest = rest.dropFirst(part.count)
+            lacking[lacking.startIndex].bytes -= part.count
+            guard part.count == file.bytes else { continue }
+            try output.sync()
             lacking.removeFirst()
         }
     }
@@ -139,6 +138,6 @@ package actor IncomingFiles {
                 throw SnapshotError(path, "cannot be moved", errno)
             }
         }
-        try SnapshotFileWriter.sync(folder: store.folder)
+        try DurableFile.syncFolder(store.folder, failure: SnapshotError.init(failure:))
     }
 }

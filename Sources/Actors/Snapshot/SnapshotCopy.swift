@@ -1,3 +1,4 @@
+internal import Log
 internal import Glibc
 
 /// Files that go from one store to another, for backups and for copies of a log.
@@ -60,22 +61,19 @@ extension SnapshotStore {
     ) async throws(SnapshotError) {
         try Self.make(folder)
         let (path, hidden) = ("\(folder)/\(name)", "\(folder)/\(name)\(SnapshotFileWriter.hiddenEnding)")
-        let descriptor = Glibc.open(hidden, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        guard descriptor >= 0 else { throw SnapshotError(hidden, "cannot be made", errno) }
-        defer {
-            close(descriptor)
-            unlink(hidden)
+        let file = try DurableFile<SnapshotError>(hidden, .truncating(mode: 0o600)) { failure in
+            let isSaving: Bool = failure.step == .sync || failure.step == .rename
+            return isSaving ? SnapshotError(path, "cannot be saved", failure.code) : SnapshotError(failure: failure)
         }
+        defer { unlink(hidden) }
         var done = 0
         while done < count {
-            let written = try part(done).withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
-            guard written > 0 || errno == EINTR else { throw SnapshotError(hidden, "cannot be written", errno) }
-            done += max(written, 0)
+            let bytes = try part(done)
+            guard !bytes.isEmpty else { throw SnapshotError(hidden, "cannot be written") }
+            try file.write(bytes)
+            done += bytes.count
         }
         if let bucket { return try await bucket.put(name, from: hidden) }
-        guard fsync(descriptor) == 0, rename(hidden, path) == 0 else {
-            throw SnapshotError(path, "cannot be saved", errno)
-        }
-        try SnapshotFileWriter.sync(folder: folder)
+        try file.publish(as: path)
     }
 }

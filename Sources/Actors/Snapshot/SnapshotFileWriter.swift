@@ -1,3 +1,4 @@
+internal import Log
 package import Dataflow
 internal import Glibc
 
@@ -6,7 +7,7 @@ package final class SnapshotFileWriter {
     private let path: String
     private let owner: SnapshotFile.Owner
     private let packs: Bool
-    private let descriptor: Int32
+    private let file: DurableFile<SnapshotError>
     private var blocks: [SnapshotFile.Block] = []
     /// Bytes written.
     package private(set) var size = 0
@@ -52,14 +53,18 @@ package final class SnapshotFileWriter {
 
     package init(path: String, owner: SnapshotFile.Owner, packs: Bool = true) throws(SnapshotError) {
         (self.path, self.owner, self.packs) = (path, owner, packs)
-        let hidden = Self.hidden(path)
-        descriptor = Glibc.open(hidden, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        guard descriptor >= 0 else { throw SnapshotError(hidden, "cannot be made", errno) }
+        file = try DurableFile(Self.hidden(path), .truncating(mode: 0o600)) { failure in
+            switch failure.step {
+            case .write: SnapshotError(path, "cannot be written", failure.code)
+            case .sync: SnapshotError(path, "cannot be synced", failure.code)
+            case .rename: SnapshotError(path, "cannot get its name", failure.code)
+            case .open, .openFolder, .syncFolder: SnapshotError(failure: failure)
+            }
+        }
         try write(SnapshotFile.magic)
     }
 
     deinit {
-        close(descriptor)
         if !isFinished { unlink(Self.hidden(path)) }
     }
 
@@ -108,7 +113,7 @@ package final class SnapshotFileWriter {
         try write(frame)
         openBytes -= rows.bytes.count
         guard size - syncedSize >= Self.unsyncedBytesMax else { return }
-        guard fdatasync(descriptor) == 0 else { throw SnapshotError(path, "cannot be synced", errno) }
+        try file.syncData()
         syncedSize = size
     }
 
@@ -137,32 +142,26 @@ package final class SnapshotFileWriter {
         let numbers = [UInt64(size), UInt64(index.count), UInt64(SnapshotFile.checksum(index))]
         try write(index)
         try write(numbers.withUnsafeBytes { Array($0) } + SnapshotFile.magic)
-        guard fsync(descriptor) == 0 else { throw SnapshotError(path, "cannot be synced", errno) }
-        guard rename(Self.hidden(path), path) == 0 else { throw SnapshotError(path, "cannot get its name", errno) }
+        try file.publish(as: path)
         isFinished = true
-        // Its name must be on the disk, too.
-        try Self.sync(folder: path.lastIndex(of: "/").map { String(path[..<$0]) } ?? ".")
-    }
-
-    static func sync(folder: String) throws(SnapshotError) {
-        let descriptor = Glibc.open(folder.isEmpty ? "/" : folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw SnapshotError(folder, "cannot be opened", errno) }
-        defer { close(descriptor) }
-        guard fsync(descriptor) == 0 else { throw SnapshotError(folder, "cannot be synced", errno) }
     }
 
     private func write(_ bytes: [UInt8]) throws(SnapshotError) {
-        var done = 0
-        while done < bytes.count {
-            let count = bytes.withUnsafeBytes {
-                Glibc.write(descriptor, $0.baseAddress.map { $0 + done }, $0.count - done)
-            }
-            if count < 0 {
-                if errno == EINTR { continue }
-                throw SnapshotError(path, "cannot be written", errno)
-            }
-            done += count
-        }
+        try file.write(bytes[...])
         size += bytes.count
+    }
+}
+
+extension SnapshotError {
+    init(failure: FileFailure) {
+        let problem: String =
+            switch failure.step {
+            case .open: "cannot be made"
+            case .write: "cannot be written"
+            case .sync, .syncFolder: "cannot be synced"
+            case .rename: "cannot get its name"
+            case .openFolder: "cannot be opened"
+            }
+        self.init(failure.path, problem, failure.code)
     }
 }

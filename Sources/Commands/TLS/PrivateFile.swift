@@ -1,3 +1,5 @@
+internal import Binary
+internal import Log
 internal import Foundation
 internal import Glibc
 
@@ -30,16 +32,13 @@ package enum PrivateFile {
     package static func write(_ bytes: [UInt8], to path: String) throws(CommandFailure) {
         // A folder that cannot be made shows below.
         for slash in path.indices where path[slash] == "/" { mkdir(String(path[..<slash]), 0o700) }
-        var name: [CChar] = Array((path + ".XXXXXX").utf8CString)
-        let descriptor: Int32 = mkstemp(&name)
-        guard descriptor >= 0 else { throw CommandFailure("\(path) cannot be written: \(reason)") }
-        defer { close(descriptor) }
-        guard Glibc.write(descriptor, bytes, bytes.count) == bytes.count, fsync(descriptor) == 0,
-            rename(name, path) == 0
-        else {
-            defer { unlink(name) }
-            throw CommandFailure("\(path) cannot be written: \(reason)")
+        let draft: String = path + "." + Hex.padded(UInt32.random(in: .min ... .max), digits: 8)
+        let file = try DurableFile<CommandFailure>(draft, .new(mode: 0o600)) { failure in
+            CommandFailure("\(path) cannot be written: \(failure.reason.lowercased())")
         }
+        defer { unlink(draft) }
+        try file.write(bytes[...])
+        try file.publish(as: path)
     }
 
     private static var reason: String { String(cString: strerror(errno)).lowercased() }

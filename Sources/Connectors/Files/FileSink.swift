@@ -1,3 +1,4 @@
+internal import Log
 internal import Actors
 internal import Dataflow
 internal import Glibc
@@ -87,15 +88,13 @@ actor FileSink: SinkTarget {
             throw ConnectorError("\"\(path)\" exists already, so another sink writes to this folder, too")
         }
         let hidden = hiddenPath(of: batch.record)
-        let descriptor = Glibc.open(hidden, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o644)
-        guard descriptor >= 0 else { throw failure("create", hidden) }
-        defer { close(descriptor) }
+        let output = try DurableFile(hidden, .truncating(mode: 0o644), failure: Self.error(for:))
         do throws(ConnectorError) {
             let text = SinkText(batch, of: sink, format, rowsMax: Self.sliceRowsMax)
             var file: SinkFile = text.file()
-            for slice in 0..<text.sliceCount { try write(file.add(text.rows(ofSlice: slice)), to: descriptor, hidden) }
-            try write(file.finish(), to: descriptor, hidden)
-            guard fsync(descriptor) == 0 else { throw failure("sync", hidden) }
+            for slice in 0..<text.sliceCount { try output.write(file.add(text.rows(ofSlice: slice))[...]) }
+            try output.write(file.finish()[...])
+            try output.sync()
             try syncFolder()
             return nil
         } catch {
@@ -126,26 +125,20 @@ actor FileSink: SinkTarget {
 
     // MARK: Files
 
-    private func write(_ bytes: [UInt8], to descriptor: Int32, _ path: String) throws(ConnectorError) {
-        var done = 0
-        while done < bytes.count {
-            let count = bytes.withUnsafeBytes { buffer in
-                let rest = UnsafeRawBufferPointer(rebasing: buffer[done...])
-                return Glibc.write(descriptor, rest.baseAddress, rest.count)
-            }
-            if count < 0 {
-                if errno == EINTR { continue }
-                throw failure("write", path)
-            }
-            done += count
-        }
+    private func syncFolder() throws(ConnectorError) {
+        try DurableFile.syncFolder(folder, failure: Self.error(for:))
     }
 
-    private func syncFolder() throws(ConnectorError) {
-        let descriptor = Glibc.open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw failure("open", folder) }
-        defer { close(descriptor) }
-        guard fsync(descriptor) == 0 else { throw failure("sync", folder) }
+    private static func error(for failure: FileFailure) -> ConnectorError {
+        let verb: String =
+            switch failure.step {
+            case .open: "create"
+            case .write: "write"
+            case .sync, .syncFolder: "sync"
+            case .rename: "rename"
+            case .openFolder: "open"
+            }
+        return ConnectorError("cannot \(verb) \"\(failure.path)\": \(failure.reason)")
     }
 
     /// Removes files that earlier writers prepared but the log did not record. Those of later writers stay, because

@@ -1,3 +1,4 @@
+internal import Log
 internal import Actors
 internal import Foundation
 internal import Lake
@@ -22,28 +23,22 @@ struct FolderStore: FileStore {
     }
 
     private static func check(_ isDone: Bool) throws {
-        guard !isDone else { return }
-        let code: Int32 = errno
-        throw LakeError(
-            code == ENOENT ? .missing : code == EEXIST ? .conflict : .passing, String(cString: strerror(code)))
+        guard isDone else { throw Self.error(code: errno) }
+    }
+
+    private static func error(code: Int32) -> LakeError {
+        LakeError(code == ENOENT ? .missing : code == EEXIST ? .conflict : .passing, String(cString: strerror(code)))
     }
 
     private static func parent(_ path: String) -> String {
         "/" + path.split(separator: "/").dropLast().joined(separator: "/")
     }
 
-    private static func sync(_ folder: String) throws {
-        let descriptor: Int32 = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        try check(descriptor >= 0)
-        defer { close(descriptor) }
-        try check(fsync(descriptor) == 0)
-    }
-
     private static func make(_ folder: String) throws {
         guard access(folder, F_OK) != 0, folder != "/" else { return }
         try make(parent(folder))
         try check(mkdir(folder, 0o750) == 0 || errno == EEXIST)
-        try sync(parent(folder))
+        try DurableFile<LakeError>.syncFolder(parent(folder)) { Self.error(code: $0.code) }
     }
 
     func read(_ name: String, _ range: Range<Int>?) async throws -> [UInt8] {
@@ -69,17 +64,10 @@ struct FolderStore: FileStore {
             try Self.make(Self.parent(path))
             // What a crash leaves begins like the file, and is cleaned up like it.
             let draft: String = "\(path).\(UInt64.random(in: 0 ... .max)).tmp"
-            let descriptor: Int32 = open(draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o640)
-            try Self.check(descriptor >= 0)
-            defer { _ = (close(descriptor), unlink(draft)) }
-            var done: Int = 0
-            while done < bytes.count {
-                let written: Int = bytes[done...].withUnsafeBytes { pwrite(descriptor, $0.baseAddress, $0.count, done) }
-                try Self.check(written >= 0 || errno == EINTR)
-                done += max(written, 0)
-            }
-            try Self.check(fsync(descriptor) == 0 && (isNew ? link(draft, path) : rename(draft, path)) == 0)
-            try Self.sync(Self.parent(path))
+            let file = try DurableFile<LakeError>(draft, .new(mode: 0o640)) { Self.error(code: $0.code) }
+            defer { unlink(draft) }
+            try file.write(bytes[...])
+            try file.publish(as: path, replacing: !isNew)
         }
     }
 

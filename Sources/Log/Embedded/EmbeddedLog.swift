@@ -91,11 +91,7 @@ package final class EmbeddedLog: EventLog {
 
     /// Makes the names of new files durable.
     static func sync(_ directory: String) throws(LogError) {
-        let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        defer { Glibc.close(descriptor) }
-        guard descriptor >= 0, fsync(descriptor) == 0 else {
-            throw LogError(.storage, "cannot sync \(directory): \(String(cString: strerror(errno)))")
-        }
+        try DurableFile<LogError>.syncFolder(directory) { LogError(.storage, "cannot sync \(directory): \($0.reason)") }
     }
 
     /// Continues with a log in which commits are missing, after a person has accepted the loss. No other process may

@@ -79,16 +79,19 @@ package final class LogCopy {
         }
         try connection.execute("COMMIT")
         connection.close()
-        let descriptor = open(partial, O_RDONLY | O_CLOEXEC)
-        defer { close(descriptor) }
-        guard descriptor >= 0, fsync(descriptor) == 0 else { throw Self.failure("syncing \(partial)") }
-        guard rename(partial, directory + "/log.sqlite") == 0 else { throw Self.failure("renaming \(partial)") }
-        try EmbeddedLog.sync(directory)
+        let file = try DurableFile<LogError>(partial, .written) { failure in
+            switch failure.step {
+            case .open, .write, .sync: Self.failure("syncing \(failure.path)", code: failure.code)
+            case .rename: Self.failure("renaming \(failure.path)", code: failure.code)
+            case .openFolder, .syncFolder: LogError(.storage, "cannot sync \(failure.path): \(failure.reason)")
+            }
+        }
+        try file.publish(as: directory + "/log.sqlite")
     }
 
-    private static func failure(_ attempt: String) -> LogError {
-        let code: LogError.Code = errno == ENOSPC || errno == EDQUOT ? .diskFull : .storage
-        return LogError(code, "\(attempt): \(String(cString: strerror(errno)))")
+    private static func failure(_ attempt: String, code: Int32 = errno) -> LogError {
+        let kind: LogError.Code = code == ENOSPC || code == EDQUOT ? .diskFull : .storage
+        return LogError(kind, "\(attempt): \(String(cString: strerror(code)))")
     }
 
     private static func checkEmpty(_ directory: String) throws(LogError) {
