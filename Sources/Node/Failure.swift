@@ -2,7 +2,6 @@ internal import Commands
 internal import Coordination
 internal import Dataflow
 internal import Session
-internal import Synchronization
 
 /// Why a request was refused or failed, as clients see it.
 struct Failure: Error, CustomStringConvertible {
@@ -147,17 +146,5 @@ struct Failure: Error, CustomStringConvertible {
         if let position { text += " at character \(position)" }
         if let hint { text += "\n  hint: \(hint)" }
         return text
-    }
-}
-
-/// A value behind a mutex that closures can share.
-final class Mutexed<Value: Sendable>: Sendable {
-    private let mutex: Mutex<Value>
-
-    init(_ value: Value) { mutex = Mutex(value) }
-
-    @discardableResult
-    func with<Result: Sendable>(_ body: @Sendable (inout Value) -> Result) -> Result {
-        mutex.withLock { value in body(&value) }
     }
 }

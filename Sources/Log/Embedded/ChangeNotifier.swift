@@ -7,7 +7,7 @@ internal import Threads
 final class ChangeNotifier: Sendable {
     private let watchers = Watchers()
     private let file: Int32
-    private let signals = SharedMutex<Int>()
+    private let signals = Mutexed(0)
     private let lastCommit = Mutex(ContinuousClock.now)
     /// One end of a pipe. A write to it, or its closing, ends the watching thread, which owns the other end.
     private let stopWrite: Int32
@@ -28,7 +28,7 @@ final class ChangeNotifier: Sendable {
         }
         SystemThread.start("log-notify") { [stop = ends[0], watchers, signals] in
             Self.watch(inotify, stop) {
-                signals.mutex.withLock { $0 = ($0 ?? 0) + 1 }
+                signals.with { $0 += 1 }
                 watchers.yield()
             }
             Glibc.close(inotify)
@@ -42,7 +42,7 @@ final class ChangeNotifier: Sendable {
     }
 
     /// How often the file was seen to be touched.
-    var signalCount: Int { signals.mutex.withLock { $0 ?? 0 } }
+    var signalCount: Int { signals.with { $0 } }
 
     /// Call this after a commit. If no other process has the log open, a lone commit spares the way through the file.
     func signal(isAlone: @autoclosure () -> Bool = false) {

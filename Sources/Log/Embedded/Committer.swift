@@ -1,3 +1,4 @@
+import Threads
 import Glibc
 import Synchronization
 
@@ -18,10 +19,10 @@ final class Committer: Sendable {
         var finish: @Sendable (LogError?) -> Void
     }
 
-    typealias Offered = SharedMutex<(offer: AppendOffer, job: Job)>
+    typealias Offered = Mutexed<(offer: AppendOffer, job: Job)?>
 
     /// The job that comes last in the next transaction with users' records.
-    let offered = Offered()
+    let offered = Offered(nil)
     private let thread: LogThread<Job>
     private let checkpointer: LogThread<@Sendable (Checkpoint) -> Void>
     private let progress = CommitProgress()
@@ -217,7 +218,7 @@ private final class GroupCommit {
                 for job in group { outcomes.append(try run(job)) }
                 hasWritten = connection.changes > before
                 if hasWritten, group.contains(where: \.isForUsers) {
-                    extra = offered.mutex.withLock { $0?.offer.take() == true ? $0.take()?.job : nil }
+                    extra = offered.with { $0?.offer.take() == true ? $0.take()?.job : nil }
                     if let extra { outcomes.append(try run(extra)) }
                 }
                 try end(hasWritten, isForControl: group.contains(where: \.isForControl))

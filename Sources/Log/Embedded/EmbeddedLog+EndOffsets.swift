@@ -1,3 +1,4 @@
+import Threads
 import Synchronization
 
 /// Finds the partitions that have got records, at the cost of the new batches.
@@ -20,7 +21,7 @@ extension EmbeddedLog {
     package var controlStamp: Int64 { opening.controlCommit }
 
     func offer(_ offer: AppendOffer, writer: String, epoch: Int64) {
-        let accepted = SharedMutex<AppendOffer.Accepted>()
+        let accepted = Mutexed<AppendOffer.Accepted?>(nil)
         let job = Committer.Job(bytes: 0, isForUsers: false) {
             [notifier, now = options.now] connection throws(LogError) in
             var endOffsets = try Self.ends(since: offer.mark, signals: notifier.signalCount, connection)
@@ -29,12 +30,12 @@ extension EmbeddedLog {
             let written = try AppendTransaction(connection: connection, now: now()).run(
                 [(append, blob)], nil, writer, epoch)
             endOffsets.mark.commit? += 1
-            accepted.mutex.withLock { $0 = .init(firstOffset: written.places[0].firstOffset, mark: endOffsets.mark) }
+            accepted.with { $0 = .init(firstOffset: written.places[0].firstOffset, mark: endOffsets.mark) }
         } finish: { error in
-            guard let error else { return offer.finish(.success(accepted.mutex.withLock { $0 })) }
+            guard let error else { return offer.finish(.success(accepted.with { $0 })) }
             offer.finish(error.code == .indefinite ? .failure(error) : .success(nil))
         }
-        committer.offered.mutex.withLock { $0 = (offer, job) }
+        committer.offered.with { $0 = (offer, job) }
     }
 
     private static func ends(since mark: AppendCursor, signals: Int, _ connection: SQLiteConnection) throws(LogError)

@@ -1,3 +1,4 @@
+import Threads
 import Glibc
 import Synchronization
 
@@ -431,16 +432,16 @@ package final class EmbeddedLog: EventLog {
         committed: @escaping @Sendable (Value) -> Void = { _ in }
     ) async throws(LogError) -> Value {
         if isClosed.load(ordering: .sequentiallyConsistent) { throw LogError(.closed, "the log is closed") }
-        let box = SharedMutex<Value>()
+        let box = Mutexed<Value?>(nil)
         let error: LogError? = await withCheckedContinuation { continuation in
             let job = Committer.Job(
                 bytes: bytes, isForUsers: isForUsers, isForControl: isForControl,
                 work: { connection throws(LogError) in
                     let result = try work(connection)
-                    box.mutex.withLock { $0 = result }
+                    box.with { $0 = result }
                 },
                 finish: { error in
-                    if error == nil, let result: Value = box.mutex.withLock({ $0 }) { committed(result) }
+                    if error == nil, let result: Value = box.with({ $0 }) { committed(result) }
                     continuation.resume(returning: error)
                 })
             if !committer.submit(job) {
@@ -448,7 +449,7 @@ package final class EmbeddedLog: EventLog {
             }
         }
         if let error { throw error }
-        guard let result = box.mutex.withLock({ $0 }) else { preconditionFailure("a committed job left no result") }
+        guard let result = box.with({ $0 }) else { preconditionFailure("a committed job left no result") }
         return result
     }
 
@@ -473,13 +474,6 @@ package final class EmbeddedLog: EventLog {
         }
         return try result.get()
     }
-}
-
-/// A mutex that closures can share.
-final class SharedMutex<Value: Sendable>: Sendable {
-    let mutex: Mutex<Value?>
-
-    init() { mutex = Mutex(nil) }
 }
 
 /// A writer of an embedded log.

@@ -1,0 +1,2 @@
+// Many files of this module keep their state in a Mutexed.
+@_exported public import Threads
