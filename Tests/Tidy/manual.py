@@ -1,4 +1,4 @@
-"""Reads the manual, and checks what needs no node: its length, its links, and that each code block is run.
+"""Reads the manual, and checks what needs no node: its links, the files that it names, and that each code block is run.
 
 Tests/Processes/installing/test_manual.py runs the blocks of each page in order, in an empty folder. The words behind a fence say how:
 
