@@ -2,13 +2,18 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// The workers of one node in one generation, and what they share.
+/// The workers of one node in one generation. The pool lets the node treat them as one: each call goes to every worker,
+/// and their answers are combined.
+///
+/// The caller opens a dataflow, installs a ``DataflowSetup``, restores a snapshot if there is one, and calls
+/// ``run(_:)`` for each step. A dataflow runs one step at a time, and its graph changes only between steps. The
+/// ``Placement`` never changes: a new generation gets a new pool. After ``close(_:)`` every step fails.
 package final class WorkerPool: Sendable {
     package let placement: Placement
     package let connectors: ConnectorRegistry
     /// The workers of this node.
     package let local: Range<Int>
-    /// The threads end with the last pool that uses them.
+    /// The workers' threads. A later pool may reuse them, and they end with the last pool that does.
     package final class Threads: Sendable {
         fileprivate let executors: [WorkerExecutor]
 
@@ -18,7 +23,7 @@ package final class WorkerPool: Sendable {
 
         deinit { for executor in executors { executor.stop() } }
 
-        /// Watches the workers for so long. Returns the number of one that has work, and has not run at all meanwhile.
+        /// Watches the workers for `time`. Returns the number of a worker that had work but used no CPU time, if any.
         package func hangingWorker(within time: Duration) async -> Int? {
             let before: [Int64?] = executors.map(\.cpuTimeAtWork)
             guard before.contains(where: { $0 != nil }) else { return nil }
@@ -135,10 +140,10 @@ package final class WorkerPool: Sendable {
 
     // MARK: Snapshots
 
-    /// Writes what the workers have begun to write with the step before, a file each; returns once the files are on the
+    /// Stores the snapshot that the previous step has begun, one file for each worker. Returns once the files are on
     /// disk.
     ///
-    /// - Throws: if one of them cannot be written. Then the next snapshot must be whole.
+    /// - Throws: if a file cannot be written. The next snapshot must then be a full one.
     package func writeSnapshot(
         to store: SnapshotStore, run: String, epoch: Epoch
     ) async throws(SnapshotError) -> [SnapshotPart] {
@@ -156,12 +161,12 @@ package final class WorkerPool: Sendable {
         return parts.sorted { $0.worker < $1.worker }
     }
 
-    /// Nobody writes what the workers have begun to put out with the step before.
+    /// Abandons the snapshot that the previous step has begun.
     package func dropSnapshot() {
         for workerActor in workerActors { workerActor.snapshots.abandon(workerActor.snapshots.number) }
     }
 
-    /// Before the first step, once everything is installed: gives all workers what former ones kept.
+    /// Loads every worker's state from a snapshot. Call it after installing the operators and before the first step.
     package func restore(_ source: SnapshotSource, from store: SnapshotStore) async throws(SnapshotError) {
         let files: SnapshotStore.Fetched = try await store.fetch(source)
         let coldBytes: Int = files.coldBytes / placement.workerCount * local.count
@@ -187,7 +192,7 @@ package final class WorkerPool: Sendable {
         await store.noteRestore()
     }
 
-    /// The same for a source that ``SnapshotSource/isInMemory``.
+    /// Gives every worker the state that a paused dataflow has left in memory. See ``SnapshotSource/isInMemory``.
     package func takeOver(_ source: SnapshotSource) async throws(StateError) {
         for workerActor in workerActors { try await workerActor.takeOver(source) }
     }

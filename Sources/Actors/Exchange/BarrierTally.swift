@@ -8,7 +8,7 @@ internal import Dataflow
 ///
 /// Nodes are numbered as the members of the ``Placement``. A barrier must not overtake the rows that were sent before it.
 package struct BarrierTally: Sendable {
-    /// A barrier of one step.
+    /// Identifies one barrier in one step of a dataflow.
     package struct Edge: Hashable, Sendable {
         package var dataflow: DataflowID
         package var step: Int64
@@ -27,7 +27,7 @@ package struct BarrierTally: Sendable {
         case barrier(Edge)
         /// To the collector: the sender has sent all its rows, to these nodes.
         case sent(Edge, to: [Int], next: Int = ExchangeMessage.lastStage)
-        /// From the collector: so many nodes have sent rows to this one.
+        /// From the collector: `barriers` nodes have sent rows to this one.
         case expect(Edge, barriers: Int, next: Int = ExchangeMessage.lastStage)
 
         package var edge: Edge {
@@ -38,9 +38,9 @@ package struct BarrierTally: Sendable {
     }
 
     package struct Effects: Sendable {
-        /// By the node that gets them.
+        /// The notes to send, by the receiving node.
         package var notes: [Int: [Note]] = [:]
-        /// All rows before these barriers have reached this node's workers. Each has the least next stage of all workers.
+        /// The barriers whose rows have all reached this node's workers, each with the lowest next stage of any worker.
         package var complete: [(edge: Edge, next: Int)] = []
 
         package init() {}
@@ -56,7 +56,7 @@ package struct BarrierTally: Sendable {
     }
 
     private struct Collected {
-        /// The nodes that have not reported: their number, and the sum of their numbers, which names the last one.
+        /// How many nodes have not reported. `missingSum` adds up their numbers, so it identifies the last one left.
         var missing: Int
         var missingSum: Int
         var barriers: [Int: Int] = [:]
@@ -80,13 +80,13 @@ package struct BarrierTally: Sendable {
         self.workers = workers
     }
 
-    /// Whether it waits for nothing.
+    /// Whether no barrier is open.
     package var isEmpty: Bool { progress.isEmpty && collected.isEmpty }
 
     /// Every node opens a dataflow before any node begins a step of it.
     package mutating func open(_ dataflow: DataflowID) { dataflows.append(dataflow) }
 
-    /// What is left of a failed step goes, and so does what still arrives.
+    /// Forgets the dataflow's open barriers, which a failed step leaves. Later notes about the dataflow are ignored.
     package mutating func close(_ dataflow: DataflowID) {
         dataflows.removeAll { $0 == dataflow }
         progress.removeAll { $0.edge.dataflow == dataflow }

@@ -24,7 +24,7 @@ package struct ExchangeCounts: Sendable, Equatable {
     package init() {}
 }
 
-/// The counters themselves. Many threads update them once per frame, never per row.
+/// Holds the ``ExchangeCounts`` for the threads that update them. They do so once per frame, never per row.
 package final class ExchangeCounters: Sendable {
     private let counts = Mutex(ExchangeCounts())
 

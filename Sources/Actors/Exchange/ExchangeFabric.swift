@@ -15,6 +15,8 @@ package protocol ExchangeLink: AnyObject, Sendable {
     func processed(_ bytes: Int, from sender: Int, to receiver: Int)
 }
 
+/// Carries rows and barriers between workers, and slows a sender down when its receivers fall behind.
+///
 /// The exchange edges of one node's workers. Each worker has a mailbox, and a link leads to workers of other nodes. Each
 /// local sender has an account for each local receiver, with the bytes that were sent but not yet processed. It also has
 /// one for each other node, with the bytes that the link holds.
@@ -27,7 +29,7 @@ package final class ExchangeFabric: Sendable {
         let bytes = Atomic<Int>(0)
     }
 
-    /// The least limit of an account: some batches.
+    /// The lowest limit that an account may have. It leaves room for a few batches.
     package static let edgeBytesMin: Int = 256 << 10
 
     package let placement: Placement
@@ -39,10 +41,10 @@ package final class ExchangeFabric: Sendable {
     /// The member that runs each worker.
     package let members: [Int]
     private let mailboxes: [Mailbox]
-    /// By local sender: first those for local receivers, then those for members.
+    /// The accounts of each local sender: first one for each local receiver, then one for each member.
     private let accounts: [[Account]]
     private let link = Mutex<(any ExchangeLink)?>(nil)
-    /// The effects are empty between two updates, and keep their room.
+    /// The tally and a buffer for its effects. The buffer is empty between updates, and is kept to save allocations.
     private let barriers: Mutex<(tally: BarrierTally, effects: BarrierTally.Effects)>
 
     package init(placement: Placement, local: Range<Int>, executors: [WorkerExecutor], edgeBytesMax: Int) {
@@ -160,7 +162,7 @@ package final class ExchangeFabric: Sendable {
         }
     }
 
-    /// These `bytes` of a worker of this node count until they are drained.
+    /// Adds `bytes` to the account of a local sender. They count until ``drained(_:from:to:)`` is called.
     package func queued(_ bytes: Int, from sender: Int, to receiver: Int) {
         account(from: sender, to: receiver).bytes.add(bytes, ordering: .relaxed)
     }

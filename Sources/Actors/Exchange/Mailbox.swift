@@ -33,7 +33,7 @@ package final class Mailbox: Sendable {
         self.executor = executor
     }
 
-    /// The caller must ``wake()`` the worker afterwards.
+    /// Queues a message without waking the worker. The caller must call ``wake()`` afterwards.
     func add(_ message: WorkerMessage) { messages.withLock { $0.append(message) } }
 
     package func post(_ message: WorkerMessage) {
@@ -47,7 +47,7 @@ package final class Mailbox: Sendable {
         executor.wake()
     }
 
-    /// Exchanges its messages for an empty array, whose room it uses next.
+    /// Swaps the queued messages with an empty array, whose capacity the mailbox then reuses.
     func drain(into empty: inout [WorkerMessage]) {
         empty = messages.withLock { [empty] in exchange(&$0, with: empty) }
     }

@@ -13,12 +13,12 @@ package import Dataflow
 /// ```
 package struct NodeFrame: Sendable {
     package struct Rows: Sendable {
-        /// Its number is the exchange's id.
+        /// The step and the exchange that the rows belong to. The edge's number is the exchange's id.
         package var edge: BarrierTally.Edge
         package var sender: Int
         package var receiver: Int
         package var delta: Delta
-        /// How many bytes they took in their frame.
+        /// How many bytes the rows took in the frame that they were decoded from.
         package var bytes: Int = 0
 
         package init(edge: BarrierTally.Edge, sender: Int, receiver: Int, delta: Delta) {
@@ -30,7 +30,7 @@ package struct NodeFrame: Sendable {
     }
 
     package var rows: [Rows]
-    /// They come after the rows.
+    /// The notes about barriers. They are encoded after the rows, so they cannot overtake them.
     package var notes: [BarrierTally.Note]
 
     private enum Kind: UInt8 {
@@ -56,7 +56,7 @@ package struct NodeFrame: Sendable {
         }
     }
 
-    /// As many frames as it takes.
+    /// Encodes the messages, and begins a new frame whenever one has reached ``fullBytes``.
     package func encoded() -> [[UInt8]] {
         var frames: [[UInt8]] = []
         var bytes: [UInt8] = [Self.version]

@@ -1,6 +1,6 @@
 extension Actor {
-    /// Like `assumeIsolated`, for what runs in every epoch. That one allocates a closure for each call. This one does not,
-    /// as long as `body` captures nothing.
+    /// Works like `assumeIsolated`, but allocates no closure as long as `body` captures nothing. It is for code that
+    /// runs in every epoch.
     @inline(__always)
     nonisolated func onOwnThread<Argument, Value>(
         with argument: Argument, _ body: @escaping (isolated Self, Argument) -> Value

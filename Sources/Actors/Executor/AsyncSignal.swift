@@ -59,7 +59,8 @@ package final class AsyncSignal: Sendable {
         state.withLock { $0.deadline = nil }
     }
 
-    /// A timer takes almost a kilobyte until it fires, even if its signal is gone.
+    /// The longest time for which a timer is set. A timer takes almost a kilobyte until it fires, even if its signal is
+    /// gone.
     private static let alarmMax: Duration = .seconds(2)
 
     /// The alarms of waits that may last longer than ``alarmMax``. Nearly all such waits end long before, and a timer for each

@@ -3,13 +3,13 @@ internal import Synchronization
 
 /// The CPU time that roles have used on this node. Work that is ahead of its role's share rests.
 package enum CPUTime {
-    /// By role: when its share has made up for all its work so far.
+    /// For each role, the time at which its share will have paid for all its work so far.
     fileprivate static let evenAt = Mutex<[String: Int64]>([:])
     fileprivate static let cores = Atomic<Int>(1)
     /// Nanoseconds of unused share that a role keeps, so that a short query never rests.
     fileprivate static let savedMax: Int64 = 100_000_000
 
-    /// 100 % are so many cores.
+    /// Sets the number of cores that a share of 100 % stands for.
     package static func set(cores count: Int) { cores.store(max(count, 1), ordering: .relaxed) }
 }
 

@@ -6,7 +6,7 @@ internal import Synchronization
 /// A worker whose own thread is awake stays there. If the epoch turns out long, all go back to their own threads.
 final class SharedThread: Sendable {
     private let workers: [WorkerExecutor]
-    /// It starts with the first small epoch.
+    /// The shared thread, which is started for the first small epoch.
     private let thread = Mutex<WorkerExecutor?>(nil)
     private let nanosecondsLeft = Atomic<Int64>(0)
 

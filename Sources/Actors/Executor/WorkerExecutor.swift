@@ -27,7 +27,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     private var isAsleep: Bool = false
     /// The thread that runs the stepper while this one sleeps: see ``SharedThread``.
     private var host: WorkerExecutor?
-    /// Whether it is doing that now.
+    /// Whether the host is running the stepper now.
     private var isOnHost: Bool = false
     private var isStopping = false
     private var isStopped = false
@@ -38,7 +38,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     private let threadID = Atomic<UInt>(0)
     /// The clock of its own thread's CPU time.
     private let threadClock = Atomic<clockid_t>(0)
-    /// Twice the nanoseconds of work. While the thread works, it is odd, and lacks the time of the clock.
+    /// Twice the nanoseconds of work. While the thread works, the value is odd and a reader must add the clock's time.
     private let busy = Atomic<Int64>(0)
 
     package init(index: Int, name: String) {
@@ -62,7 +62,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         mutex.deallocate()
     }
 
-    /// For a thread that runs operators. Each calls the next, and takes up to 13 KiB. A page takes memory only once it is used.
+    /// The stack size of a thread that runs operators. Each operator calls the next, and takes up to 13 KiB. A page
+    /// takes memory only once it is used.
     package static let stackBytes: Int = 64 << 20
 
     private func start() {
@@ -148,8 +149,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         return end - start
     }
 
-    /// Runs a short `body` in the executor's isolation but on the caller's thread, which spares waking the worker's.
-    /// nil if that is awake.
+    /// Runs a short `body` in the executor's isolation but on the caller's thread, which spares waking the worker.
+    /// Returns nil without running `body` if the worker is awake.
     func whileAsleep<Value>(_ body: () -> Value) -> Value? {
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }

@@ -9,7 +9,7 @@ package struct MoveOrder: Hashable, Sendable, Codable {
         case copy(from: Int, to: Set<Int>)
         /// The tables that this generation spreads put the rows of these parts where they belong. See ``StateMove``.
         case spread(Range<Int>)
-        /// These workers find the parts of more of their keys.
+        /// These workers work out, for more of their keys, which part each key belongs to.
         case prepare(Set<Int>)
         /// The keys have these owners from now on.
         case transfer(owners: KeyOwners, isLast: Bool)
@@ -38,7 +38,7 @@ package struct MoveReport: Hashable, Sendable, Codable {
     /// See ``StateSender/sentBytes``.
     package var sentBytes: Int = 0
     package var scannedBytes: Int = 0
-    /// Whether the same order has more to do.
+    /// Whether the order must be repeated, because work is left.
     package var hasMore: Bool = false
 
     package init() {}

@@ -4,7 +4,8 @@ internal import Glibc
 package import Log
 internal import Synchronization
 
-/// What a worker was doing when a fault in the code or a kill ended its process.
+/// What a worker was doing when a crash or a kill ended its process. The node's next process reads the record from the
+/// ``CrashFile``, so that a view which keeps ending the process can be found and suspended.
 package struct CrashRecord: Hashable, Sendable, Codable {
     /// The relations that need the rows of the operator that was at work.
     package var relations: [RelationID]
@@ -14,11 +15,11 @@ package struct CrashRecord: Hashable, Sendable, Codable {
     package var to: String
     /// The records whose rows the operator had. nil if they came from another worker or from a barrier.
     package var records: Records?
-    /// Microseconds since 1970. It tells a second trap from a second report of the first.
+    /// When the record was made, in microseconds since 1970. It tells a second crash from a second report of the first.
     package var time: Int64
-    /// How things stood before a kill. nil for a fault in the code.
+    /// Why the ``Watchdog`` expected the process to be killed. nil for a crash in the code.
     package var kill: String?
-    /// Of a kill on a node of a cluster. All nodes that die in one generation count as one kill.
+    /// The generation, if a node of a cluster was killed. All nodes that die in one generation count as one kill.
     package var generation: Generation?
 
     package struct Records: Hashable, Sendable, Codable {
@@ -30,14 +31,14 @@ package struct CrashRecord: Hashable, Sendable, Codable {
         (self.relations, self.epoch, self.from, self.to, self.time) = (relations, epoch, from.token, to.token, time)
     }
 
-    /// Whether the workers had not got past an earlier trap yet.
+    /// Whether this crash happened before the workers got past the records of the `earlier` crash.
     package func repeats(_ earlier: CrashRecord) -> Bool {
         if generation != nil, generation == earlier.generation { return false }
         guard let begin = Frontier(token: from), let end = Frontier(token: earlier.to) else { return false }
         return from == earlier.from || !begin.covers(end)
     }
 
-    /// The records, as exactly as they are known.
+    /// Describes the input records for a message, as exactly as they are known.
     package var place: String {
         func text(_ partition: TopicPartition, _ offsets: Range<Int64>) -> String {
             offsets.count == 1
@@ -57,10 +58,11 @@ package struct CrashFile: Sendable {
     package let crash: CrashRecord
     private let path: String
 
-    /// Call it once the control log has the trap.
+    /// Deletes the file. Call it once the crash is recorded in the control log.
     package func remove() { unlink(path) }
 
-    /// From now on, traps of this process are noted at `path`. Returns what the last process noted there.
+    /// Makes this process record its crashes at `path`. Returns the record that the previous process left there, if
+    /// any.
     package static func watch(path: String) -> CrashFile? {
         target.withLock { $0 = path }
         _ = previous
@@ -73,7 +75,7 @@ package struct CrashFile: Sendable {
         }
     }
 
-    /// Runs `body`. A trap in it counts against what the dataflow is working on, or against nothing.
+    /// Runs `body`, and attributes a crash in it to the work of `dataflow`. With nil, a crash is not recorded.
     static func blaming<Result>(_ dataflow: WorkerDataflow?, _ body: () -> Result) -> Result {
         let before = pthread_getspecific(key)
         pthread_setspecific(key, dataflow.map { Unmanaged.passUnretained($0).toOpaque() })
@@ -119,8 +121,8 @@ package struct CrashFile: Sendable {
         return previous
     }()
 
-    /// It allocates memory, which a signal handler should not. But so the workers prepare nothing for it. If the trap
-    /// was inside the allocator, only the note is lost.
+    /// Records the crash. This allocates memory, which a signal handler should not do, but it spares the workers from
+    /// preparing a record for each batch. If the crash was inside the allocator, only the record is lost.
     private static func handle(_ number: Int32, _ code: Int32?) {
         if number == SIGILL || number == SIGTRAP, code ?? 0 > 0 { ThreadTrapHandler.endThread() }
         var before = previous[number] ?? sigaction()

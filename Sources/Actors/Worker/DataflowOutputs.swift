@@ -5,7 +5,8 @@ final class DiscardOutput: RowOutput {
     func consume(_ delta: Delta) {}
 }
 
-/// Creates the shards and sinks for the operators that a dataflow installs.
+/// Creates the shards that receive the output of newly installed operators. ``WorkerActor`` makes one for each
+/// ``DataflowSetup``, passes it to the operators' installation, and then collects the shards with ``take()``.
 final class DataflowOutputs: OutputProvider {
     private let worker: Int
     private let executor: WorkerExecutor
@@ -13,9 +14,9 @@ final class DataflowOutputs: OutputProvider {
     private(set) var sinks: [RelationID: BlackholeOutput] = [:]
     /// Views that keep no rows.
     private let copies: Set<RelationID>
-    /// The shards that sinks go on with.
+    /// The shards of unwritten changes that new sinks take over from earlier ones.
     var inherited: [RelationID: ViewShard]
-    /// The other shards go on as those of a dataflow that has paused.
+    /// Existing shards to reuse instead of creating new ones, such as those of a paused dataflow.
     var paused = ShardSet()
 
     init(worker: Int, executor: WorkerExecutor, copies: Set<RelationID>, inherited: [RelationID: ViewShard]) {
@@ -78,7 +79,7 @@ final class DataflowOutputs: OutputProvider {
         return shard
     }
 
-    /// What was created since the last call.
+    /// Returns the shards and sinks that were created since the last call.
     func take() -> (shards: ShardSet, sinks: [RelationID: BlackholeOutput]) {
         defer {
             shards = ShardSet()

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// Between nodes, a setup has one optional field for each part of any kind.
+/// On the wire, a setup is flat: each value that any ``DataflowSetup/Kind`` carries has its own optional field.
 extension DataflowSetup: Codable {
     private struct Message: Codable {
         var nodes: [GraphNode]

@@ -1,29 +1,31 @@
 package import Dataflow
 package import Log
 
-/// Operators that a worker installs into a dataflow between two steps, and their sources.
+/// A change to a dataflow's graph: the operators to install, the sources that feed them, and where their state comes
+/// from. Every worker gets the same setup, and installs it between two steps.
 package struct DataflowSetup: Hashable, Sendable {
     package var nodes: [GraphNode]
     /// Partitions that get a feed, or more tables for an existing feed.
     package var sources: [Source]
     /// Nodes whose state has moved, see ``StateMove``; nil for none.
     package var spread: Set<OperatorID>?
-    /// Records among which one has ended a process. nil for none.
+    /// Ranges of records that contain one which has crashed a process. nil if there are none.
     package var suspects: [CrashRecord.Records]?
     package var kind: Kind
     /// False while nodes of release 0.6.0 may take over the dataflow's state. See ``Worker/looksUpCountedRows``.
     package var looksUpCountedRows: Bool = true
 
     package enum Kind: Hashable, Sendable {
-        /// They run in the main dataflow. Some sinks go on with the changes that another dataflow has left.
+        /// The operators run in the main dataflow. The sinks in `inherited` take over the changes that another dataflow
+        /// has left.
         case live(inherited: [RelationID: DataflowID]? = nil)
         /// The main dataflow goes on with the shards of one that has paused. See ``SnapshotSource/isInMemory``.
         case takeover
         /// A sink goes on where another one of the main dataflow stops.
         case handover(SinkHandover)
-        /// Versions of views in the main dataflow begin to share their rows, or change places.
+        /// Versions of views in the main dataflow begin to share their rows, or swap the roles of lender and borrower.
         case leaseChange(LeaseChange)
-        /// They read the past, in a dataflow of their own.
+        /// The operators read past records, in a separate dataflow.
         case replay(Replay)
     }
 
@@ -42,7 +44,7 @@ package struct DataflowSetup: Hashable, Sendable {
         }
     }
 
-    /// `rows` are what upsert tables must be given before the first step.
+    /// Where a replay gets its first state. `rows` are what upsert tables must be given before the first step.
     package enum Start: Hashable, Sendable {
         case log(rows: SnapshotRows?)
         /// All operators and shards begin with the state of a snapshot.
@@ -54,21 +56,21 @@ package struct DataflowSetup: Hashable, Sendable {
 
     package enum Slice: Hashable, Sendable {
         case whole
-        /// To verify them.
+        /// Only some vnodes are computed, in order to verify their rows.
         case vnodes(VNodeSlice)
         case rows(PartialBackfill)
     }
 
     /// Views that a dataflow computes only to feed its own relations.
     package struct Copies: Hashable, Sendable, Codable {
-        /// Those that keep no rows here.
+        /// The views that keep no rows in this dataflow.
         package var views: Set<RelationID>
-        /// The relation that answers for the memory of all copies.
+        /// The relation that is charged for the memory of all copies.
         package var payer: RelationID
         /// nil unless the dataflow only finds out what a sink has written.
         package var departure: Departure?
 
-        /// What their memory is counted under, so that it does not count against the payer's own limit.
+        /// The id under which the copies' memory is counted, so that it does not count against the payer's own limit.
         var account: RelationID { RelationID(payer.rawValue + " (copies)") }
 
         package init(views: Set<RelationID>, payer: RelationID, departure: Departure? = nil) {
@@ -154,7 +156,7 @@ package struct DataflowSetup: Hashable, Sendable {
     }
 }
 
-/// Each is nil for the kinds that lack it.
+/// Shortcuts to the values inside ``kind``. Each is nil if the kind does not carry that value.
 extension DataflowSetup {
     package var replay: Replay? {
         get { if case .replay(let own) = kind { own } else { nil } }
@@ -184,7 +186,8 @@ extension DataflowSetup {
 }
 
 extension DataflowSetup.Start {
-    /// The same imports, but with these rows in the place of any others, and of a snapshot.
+    /// Returns a start with the same imports and the given `rows`. A start from a snapshot becomes a start from the
+    /// log.
     package func with(rows: SnapshotRows?) -> DataflowSetup.Start {
         if case .state(let imports, let donors, _) = self {
             .state(imports, donors: donors, rows: rows)

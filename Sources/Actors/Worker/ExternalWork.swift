@@ -1,13 +1,15 @@
 internal import Dataflow
 
-/// What a function that runs in another process tells the worker that has called it.
+/// Lets a function that runs in another process report waits and failures to the dataflow that called it. The dataflow
+/// is found through the calling thread, so the reports have no effect in a query.
 package enum ExternalWork {
     /// Whether this thread works for a view or a sink, and not for a query.
     package static var isForView: Bool { CrashFile.dataflow != nil }
 
-    /// The thread has waited for the process. That counts as its own work when slow views are looked for.
+    /// Records that the thread has waited for the other process. The wait counts as work when slow views are looked
+    /// for.
     package static func waited(nanoseconds: Int64) { CrashFile.dataflow?.outsideTime += nanoseconds }
 
-    /// The function gives no answer, and a replay might get one. So the views that need it are suspended.
+    /// Suspends the views that need the function, because it gave no answer now and might give one in a replay.
     package static func fail(_ reason: String) { CrashFile.dataflow?.suspendViewsAtWork(reason) }
 }

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// The shards that a worker has created, by their content.
+/// The shards that one worker keeps for a dataflow, grouped by what they hold. A relation can have several: a view has
+/// one for its rows and one for its row errors.
 package struct ShardSet: Sendable {
     /// Materialized views, by name.
     package var views: [RelationID: ViewShard] = [:]

@@ -1,17 +1,19 @@
 package import Dataflow
 package import Log
 
-/// A sink goes from one input to another between two epochs, while the main dataflow has the rows of both.
+/// Switches a sink from one input to another between two epochs, while the main dataflow has the rows of both. The
+/// target then receives only the rows that differ.
 ///
-/// The new sink gets the former one's changes, and the difference of both inputs as a change of the next epoch. Each
-/// worker computes that from its own shards. So equal rows may lie on different workers, and the next batch is netted.
+/// The new sink takes over the previous sink's unwritten changes, and gets the difference of the two inputs as a change
+/// of the next epoch. Each worker computes that difference from its own shards. Equal rows may lie on different
+/// workers, so the next batch is netted before it is written.
 package struct SinkHandover: Hashable, Sendable, Codable {
     /// The operators between a sink and the shards that it reads. None of them keeps state.
     package struct Path: Hashable, Sendable, Codable {
         package let sink: RelationID
         /// In topological order, so the sink's own node is the last.
         package let nodes: [GraphNode]
-        /// The nodes of views and of tables with a key that they read.
+        /// The nodes of the views and keyed tables that the path reads.
         package let inputs: [GraphNode]
 
         /// nil if the sink reads anything else, or through operators that are not its own.
@@ -39,7 +41,7 @@ package struct SinkHandover: Hashable, Sendable, Codable {
 
     package var former: Path
     package var next: Path
-    /// The last one that the workers have finished.
+    /// The last epoch that the workers have finished.
     package var epoch: Epoch
     /// true if it is proved that both inputs have the same rows, so that none is read. Otherwise nil.
     package var hasSameRows: Bool?
@@ -106,7 +108,7 @@ extension WorkerDataflow {
                 throw GraphError("the lane has no rows of \(input.owner.label)")
             }
             let end: Int32 = shard.assumeIsolated { $0.extent.slotEnd }
-            // Each part costs a look at the shard's later changes, and there are none.
+            // Each part costs a scan of the shard's later changes, but there are none between two epochs.
             for start in stride(from: 0, to: end, by: Int(Self.partSlots)) {
                 let rows: [Delta] = shard.assumeIsolated { shard in
                     shard.source.rows(
@@ -123,7 +125,7 @@ extension WorkerDataflow {
     private static let partSlots: Int32 = 1 << 16
 }
 
-/// Adds up rows within the budget of backlogs.
+/// Sums up the difference between two inputs. Its memory counts against the budget for backlogs.
 private final class Difference: RowOutput {
     private let table: ViewTable
     var takesBack: Bool = true

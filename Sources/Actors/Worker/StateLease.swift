@@ -4,7 +4,7 @@ package import Dataflow
 /// *lender*. The other one *borrows* its rows: it has no operators, and its shards show those of the lender.
 package struct StateLease: Hashable, Sendable, Codable {
     package var lender: RelationID
-    /// For each operator with state that the borrower lacks, the running one that does the same. Its view is among them.
+    /// Maps each stateful operator that the borrower lacks, including its view, to the lender's equivalent operator.
     package var equivalents: [OperatorID: OperatorID]
     /// For each version of a table that only the lender reads, the version that the borrower reads.
     package var tables: [RelationID: RelationID]
@@ -12,7 +12,7 @@ package struct StateLease: Hashable, Sendable, Codable {
     package var reshapings: [OperatorID: [Int?]] = [:]
     /// nil unless both are versions of a table with a key.
     package var rows: TableLease?
-    /// See ``EquivalenceTerms/needsNoRowErrors``. It matters when the state moves.
+    /// See ``EquivalenceTerms/needsNoRowErrors``. It is checked when the state moves to the borrower.
     package var needsNoRowErrors: Bool = false
 
     private enum CodingKeys: String, CodingKey {
@@ -40,10 +40,10 @@ package struct TableLease: Hashable, Sendable, Codable {
 }
 
 extension Sequence<StateLease> {
-    /// The ``StateLease/equivalents`` of all.
+    /// The ``StateLease/equivalents`` of all leases, merged.
     package var equivalents: [OperatorID: OperatorID] { merged(\.equivalents) }
 
-    /// The ``StateLease/reshapings`` of all.
+    /// The ``StateLease/reshapings`` of all leases, merged.
     package var reshapings: [OperatorID: [Int?]] { merged(\.reshapings) }
 
     fileprivate func merged<Key, Value>(_ pairs: (StateLease) -> [Key: Value]) -> [Key: Value] {
@@ -51,18 +51,18 @@ extension Sequence<StateLease> {
     }
 }
 
-/// What the main dataflow does with leases between two epochs.
+/// An order to the main dataflow to begin or to reverse leases. It is carried out between two epochs.
 package struct LeaseChange: Hashable, Sendable, Codable {
     package enum Step: Hashable, Sendable, Codable {
         /// The views of these nodes begin to borrow.
         case borrow([GraphNode])
-        /// The borrowers get operators, which take the state of their equivalents. These operators of the lenders go, and the lenders
-        /// borrow from then on.
+        /// The borrowers get operators, which take over the state of their equivalents. The lenders lose the operators
+        /// in `removing`, and borrow from then on.
         case reverse(removing: Set<OperatorID>)
     }
 
     package var step: Step
-    /// By borrower.
+    /// The leases, by the id of the borrower.
     package var leases: [RelationID: StateLease]
 
     private enum CodingKeys: String, CodingKey {
@@ -77,9 +77,9 @@ package struct LeaseChange: Hashable, Sendable, Codable {
 }
 
 extension WorkerDataflow {
-    /// Carries the step out. No state is copied, so the time does not depend on its size.
+    /// Begins or reverses leases. No state is copied, so the time does not depend on the size of the state.
     ///
-    /// - Parameter install: installs the borrowers' operators with `rowOutputs`. Afterwards, these have only the new shards.
+    /// - Parameter install: installs the borrowers' operators with `rowOutputs`, which afterwards hold only new shards.
     func lend(_ leaseChange: LeaseChange, _ rowOutputs: DataflowOutputs, _ install: () throws(GraphError) -> Void)
         throws(GraphError)
     {
@@ -107,7 +107,7 @@ extension WorkerDataflow {
                 into: Set(views.keys))
             for (borrower, lender) in pairs { borrower.assumeIsolated { $0.takeRows(of: lender) } }
             remove([], nodes: removed)
-            // The ways back to snapshots know the state by its former names.
+            // The undo logs know the state by its previous names, so they no longer apply.
             undos = []
             renamedState.formUnion(leaseChange.leases.values.equivalents.keys.map { "\($0.rawValue)" })
             watchedLenders.subtract(views.values.map(\.lender))
@@ -147,7 +147,7 @@ extension WorkerDataflow {
         return found
     }
 
-    /// Before a snapshot. The earlier ones have state that has moved under its former name, so this one must have all of it.
+    /// Makes the next snapshot save renamed state in full, because earlier snapshots have it under its previous name.
     func forgetSnapshots(ofRenamed tables: [StateTable]) {
         let names: Set<String> = exchange(&renamedState, with: [])
         for table in names.isEmpty ? [] : tables

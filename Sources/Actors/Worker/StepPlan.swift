@@ -2,8 +2,9 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// A *dataflow* runs on all workers. The main dataflow runs all active relations. Each other dataflow replays
-/// the sources of relations that are being built, until the main dataflow takes them over.
+/// Identifies a dataflow, which is a graph of operators that runs on all workers. The main dataflow runs all active
+/// relations. Each other dataflow replays the sources of relations that are being built, until the main dataflow adopts
+/// them.
 package struct DataflowID: Hashable, Sendable, Codable, Comparable {
     package var rawValue: Int
 
@@ -18,6 +19,8 @@ package struct DataflowID: Hashable, Sendable, Codable, Comparable {
 ///
 /// A dataflow's steps are numbered from 1 without gaps. Every exchange message carries its step's number, so early messages
 /// can wait. In the main dataflow, a step is an epoch, or a slice of the replay before the first epoch.
+///
+/// Most fields are optional, and nil means "none" or "no". The field names are part of the wire format.
 package struct StepPlan: Hashable, Sendable, Codable {
     package var dataflow: DataflowID
     package var step: Int64
@@ -36,9 +39,10 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var forgetBefore: Epoch
     /// Relations that leave the dataflow before the step. nil if there are none.
     package var setAside: [SetAside]?
-    /// Microseconds that one view may work on the step on a worker. Then it is given up for the others' sake; nil: as long as it takes.
+    /// The microseconds that one view may work on the step on one worker. A slower view is given up, so that it does
+    /// not delay the others. nil means no limit.
     package var viewTime: Int64?
-    /// Whether that holds for views that sinks read, too. Older drivers do not say so.
+    /// Whether ``viewTime`` also applies to views that sinks read.
     package var resumesSinks: Bool?
     /// In a replay: sinks whose changes up to the end of this step are kept apart from later ones, with the epoch that
     /// ends there.
@@ -51,13 +55,13 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var timeRules: [RelationID: [TimeRule]]?
     /// By table, its ``Succession/borders``, if the workers may not know all of them yet. nil for none.
     package var borders: [RelationID: [[Int: Int64]]]?
-    /// What the workers keep at the end of the step goes to a snapshot; nil for no.
+    /// Set if the workers must write a snapshot of their state at the end of the step.
     package var snapshot: SnapshotOrder?
     /// The source nodes that have new records. nil if any may have.
     package var changed: Set<OperatorID>?
     /// The bytes that single views may keep on a node. nil if none has a limit of its own.
     package var memoryLimits: [RelationID: Int]?
-    /// nil if no owner of a view has a limit.
+    /// The resource limits of the roles that own views. nil if no such role has a limit.
     package var shares: [RoleShare]?
     /// Whether this is the last step of a ``DataflowSetup/Departure``. nil if not.
     package var departs: Bool?
@@ -67,11 +71,12 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var superseded: Set<RelationID>?
     /// The step takes what the dataflow's imports have up to the end of this committed epoch. nil if it has no imports.
     package var importedUpTo: Epoch?
-    /// After so many microseconds, the rest of the imported tables' rows wait for the next step. nil to take all.
+    /// The microseconds that the step may spend on imported tables. Their other rows wait for the next step. nil means
+    /// no limit.
     package var importTime: Int64?
     /// Whether new views get the row errors of their donors (``DataflowSetup/Start``). nil if not.
     package var copiesErrors: Bool?
-    /// The expectations that hold views. nil for none.
+    /// The expectations whose violation holds a view back. nil if there are none.
     package var watched: Set<RelationID>?
     /// The relations whose dead letters can hold a view or a sink: see ``FailureRule``. nil for none.
     package var watchedLetters: Set<RelationID>?
@@ -80,11 +85,11 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var isBrief: Bool?
     /// The driver always sets this, because the workers of release 0.6.0 number their barriers differently without it.
     package var hasStages: Bool?
-    /// Set if it has so few records that one thread should run all of a node's workers.
+    /// Set if the step has so few records that one thread should run all of a node's workers.
     package var isSmall: Bool?
     /// Microseconds until the next epoch is due. nil if it may begin at once.
     package var nextIn: Int64?
-    /// nil unless vnodes are moving.
+    /// What the workers must do at the end of the step to move vnodes. nil unless vnodes are moving.
     package var move: MoveOrder?
     /// Set while a backfill may still write checkpoints.
     package var hasCheckpoints: Bool?
@@ -99,7 +104,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
         case copiesErrors, watched, watchedLetters, isBrief, hasStages, isSmall, nextIn, move, hasCheckpoints
     }
 
-    /// Whether the state at its end outlives the generation. Then the reports say all that a start needs.
+    /// Whether the state at the step's end outlives the generation. The reports then say all that a restart needs.
     var keepsState: Bool { snapshot != nil || move?.pauses == true }
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.
@@ -163,7 +168,7 @@ package struct SourceBound: Hashable, Sendable, Codable {
     }
 }
 
-/// A worker's report after a step.
+/// What one worker reports at the end of a step: how far it has read, and which sources and views have failed.
 package struct StepReport: Hashable, Sendable, Codable {
     package var worker: Int
     /// The totals since the dataflow began, for each owned partition and each table that reads it. See
@@ -176,13 +181,14 @@ package struct StepReport: Hashable, Sendable, Codable {
     /// Views that outgrew the node's memory, and the bytes that they kept there. nil if there are none. The step is not
     /// correct for them.
     package var overgrown: [RelationID: Int]?
-    /// For those of them whose function has given no answer, what has happened. nil if there are none.
+    /// The reasons for those views in ``overgrown`` that were given up for something other than the node's memory
+    /// limit, such as a function that gave no answer. nil if there are none.
     package var faults: [RelationID: String]?
-    /// Views that have worked for longer than the step's plan allows; nil for none. Their rows are not the step's.
+    /// The views that have exceeded ``StepPlan/viewTime``. Their rows lack this step. nil if there are none.
     package var slow: Set<RelationID>?
     /// Whether one of the dataflow's donors (``DataflowSetup/Start``) has row errors. nil if not.
     package var donorsErr: Bool?
-    /// nil without a ``StepPlan/importTime``.
+    /// How far the import of tables has come. nil without a ``StepPlan/importTime``.
     package var tapped: ImportedCount?
     /// Those of ``StepPlan/watched`` that have rows or dead letters on this worker. nil for none.
     package var violated: Set<RelationID>?
@@ -197,9 +203,9 @@ package struct StepReport: Hashable, Sendable, Codable {
     /// The ``CopyOutbox/needed`` of the worker's node after the step. nil while that node has no copy.
     package var copied: Int64?
 
-    /// Only in the answer to a partial backfill.
+    /// The result of a partial backfill. It is set only in the answer to the merge.
     package var spliced: PartialBackfillReport?
-    /// nil without a ``StepPlan/move``.
+    /// The result of ``StepPlan/move``. nil if the plan has no move.
     package var moved: MoveReport?
 
     package init(
@@ -249,15 +255,16 @@ package struct SourceReport: Hashable, Sendable, Codable {
     package var counters: SourceCounters
     /// The partition's watermark, in microseconds since 1970. nil without event time, or while any time may come.
     package var highestEventTime: Int64?
-    /// nil while no record has had a mark.
+    /// The highest event time of each origin. nil while no record has had an origin marker.
     package var origins: Origins?
     /// Set if the table has no event time, and its source has completed the first load for which look-ups wait.
     package var isLoaded: Bool?
     /// Fields that match no column, and how many records had each. nil if there are none.
     package var unknownFields: [String: Int64]?
-    /// It is among the unknown fields if some records were read from the archive's columns, which count no fields.
+    /// This name appears in ``unknownFields`` if some records were read from the archive's columns, where unknown
+    /// fields are not counted.
     package static let uncountedMark: String = "\u{1}"
-    /// Only for a snapshot, and only of a table in which records can be late.
+    /// The partition's ``TimeMap``. It is set only for a snapshot, and only if the table's records can be late.
     package var map: TimeMap?
 
     package init(

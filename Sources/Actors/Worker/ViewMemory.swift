@@ -1,11 +1,14 @@
 package import Dataflow
 internal import Synchronization
 
-/// How much memory the views of this node may use together, and how much each uses.
+/// Keeps the views of a node within its memory limit, so that one large view cannot end the process.
 ///
-/// If they exceed the limit, the last rows of views that are no longer kept up to date go first. Then one view is given
-/// up, and all others go on: a newcomer, or else the largest. Every worker with a share of that view learns its name, so
-/// that each can release its share. State on disk counts only against a view's own limit.
+/// All workers share one instance. Each reports its sizes with `note`, and gets back a ``Verdict`` that says what to
+/// release. Above the limit, the last rows of views that are no longer maintained go first. Then views are given up one
+/// by one until the rest fit: a view that is being built, else a recently added one, else the largest. A verdict holds
+/// until the view is admitted again, so every worker with a part of that view learns of it.
+///
+/// State on disk counts only against the limits of the view and of its role.
 package final class ViewMemory: Sendable {
     /// Identifies a worker's share.
     package struct Slot: Hashable, Sendable {
@@ -43,17 +46,17 @@ package final class ViewMemory: Sendable {
         var reasons: [RelationID: String] = [:]
         /// The views whose last rows were released.
         var released: Set<RelationID> = []
-        /// The last views that came, the newest last.
+        /// The most recently added groups of views, the newest last.
         var arrivals: [Arrival] = []
     }
 
-    /// Views that came together, and how many bytes the others used then.
+    /// Views that were added together, and how many bytes each other view used at that time.
     private struct Arrival {
         var views: Set<RelationID>
         var others: [RelationID: Int]
     }
 
-    /// Views that came before so many others are no newcomers.
+    /// How many arrivals are remembered. Views that were added earlier no longer count as new.
     private static let arrivalsMax = 32
 
     package let limit: Int
@@ -67,7 +70,7 @@ package final class ViewMemory: Sendable {
     /// The bytes of state that may stay in memory. The rest of the limit is for what an epoch adds.
     var hotBytesMax: Int { disk.map { min($0.memoryMax, limit / 5 * 4) } ?? limit }
 
-    /// So much may wait in the overflow file meanwhile. It is 0 unless the file is in use.
+    /// The bytes that may wait in the overflow file while state moves to disk. It is 0 unless the file is in use.
     private var overflowBytesMax: Int { ProcessMemory.overflowBytes > 0 ? ProcessMemory.overflowBytesMax / 4 : 0 }
 
     /// State takes a moment to leave memory. No view is given up meanwhile, unless the node itself is in danger.
@@ -137,8 +140,9 @@ package final class ViewMemory: Sendable {
         }
     }
 
-    /// A view that is still being built. Otherwise the newest one that frees enough, and uses more than any other has
-    /// gained since it came: so a view that grows beyond all bounds takes no later ones with it. Otherwise the largest.
+    /// Chooses the view to give up. A view that is still being built goes first. Next is the newest view that frees
+    /// enough and uses more than any other view has gained since it was added, so that a runaway view takes no later
+    /// views with it. Otherwise the largest view goes.
     private static func firstToGo(of views: [RelationID: Int], toFree excess: Int, _ state: State) -> RelationID? {
         let building = Set(state.used.filter { $0.key.dataflow != .main }.values.flatMap(\.keys))
         if let view = largest(views.filter { building.contains($0.key) }) { return view }
@@ -164,7 +168,7 @@ package final class ViewMemory: Sendable {
         bytes.max { ($0.value, $1.key) < ($1.value, $0.key) }?.key
     }
 
-    /// The worker's share there was released.
+    /// Forgets the sizes of a dataflow that a worker has closed.
     package func forget(_ place: Slot) {
         state.withLock { state in
             (state.used[place], state.all[place], state.onDisk[place]) = (nil, nil, nil)
@@ -172,7 +176,7 @@ package final class ViewMemory: Sendable {
         }
     }
 
-    /// The views are new, or are built again. Each worker says so.
+    /// Clears earlier verdicts on views that are new or are being rebuilt. Every worker calls this for the same views.
     package func admit(_ views: Set<RelationID>) {
         guard !views.isEmpty else { return }
         state.withLock { state in

@@ -3,7 +3,7 @@ internal import Glibc
 internal import Log
 internal import Synchronization
 
-/// What other threads can see of a dataflow's step.
+/// The part of a dataflow's running step that the ``Watchdog`` and the crash handler may read, from any thread.
 final class WatchedDataflow: Sendable {
     fileprivate struct Step {
         let plan: StepPlan
@@ -20,7 +20,7 @@ final class WatchedDataflow: Sendable {
     fileprivate let step = Mutex<Step?>(nil)
     private let working = Atomic<Bool>(false)
 
-    /// nil on a node that is alone.
+    /// The generation, or nil if the node is the only member.
     private let generation: Generation?
 
     init(_ activity: WorkerActivity, _ readers: OperatorReaders, _ placement: Placement) {
@@ -30,7 +30,7 @@ final class WatchedDataflow: Sendable {
         Self.all.withLock { $0 = $0.filter { $0.dataflow != nil } + [Known(dataflow: self)] }
     }
 
-    /// Whether it has the thread that it shares with other dataflows.
+    /// Whether this dataflow is the one that its worker's thread is running now.
     var isAtWork: Bool {
         get { working.load(ordering: .relaxed) }
         set { working.store(newValue, ordering: .relaxed) }
@@ -39,7 +39,7 @@ final class WatchedDataflow: Sendable {
     func begin(_ plan: StepPlan, from: Frontier) { step.withLock { $0 = Step(plan: plan, from: from) } }
     func end() { step.withLock { $0 = nil } }
 
-    /// nil between two steps.
+    /// Makes a crash record that blames `relations` for the running step. Returns nil between two steps.
     func crash(in relations: Set<RelationID>, kill: String? = nil) -> CrashRecord? {
         guard let step: Step = step.withLock({ $0 }) else { return nil }
         var crash = CrashRecord(
@@ -51,18 +51,20 @@ final class WatchedDataflow: Sendable {
     }
 }
 
-/// Notes the work that may be about to get the process killed: it takes the last memory, or it does not end.
+/// Finds out which view is to blame when the process is killed.
 ///
-/// Other work gets no note, so that two power cuts suspend no view.
+/// A kill runs no signal handler. So the watchdog samples the workers from its own thread, and writes a ``CrashRecord``
+/// in advance when a step takes the last memory or does not end. It removes the record when the danger has passed.
+/// Ordinary work gets no record, so that two power cuts suspend no view.
 package struct Watchdog {
     private var bytesLeft: Int = ProcessMemory.bytesLeft
     private var relievesAt: Int64 = 0
-    /// What the ``CrashFile`` has from it.
+    /// The record that the watchdog has last written to the ``CrashFile``.
     private static let noted = Mutex<CrashRecord?>(nil)
-    /// Milliseconds in one step. Steps are sized to take two seconds at most.
+    /// A view is suspect after this many milliseconds in one step. Steps are sized to take two seconds at most.
     private static let timeMax: Int = 10_000
 
-    /// Takes the calling thread.
+    /// Runs the watchdog on the calling thread until the process ends.
     package static func run() -> Never {
         var watchdog = Watchdog()
         while true {
@@ -74,7 +76,7 @@ package struct Watchdog {
         }
     }
 
-    /// The process ends because it was asked to.
+    /// Removes the watchdog's record, because the process is shutting down on request.
     package static func end() { noted.withLock { if $0 != nil { CrashFile.write(nil, isLast: true) } } }
 
     private mutating func relieve() {
@@ -91,7 +93,7 @@ package struct Watchdog {
             let relations: Set<RelationID> =
                 dataflow.isAtWork ? dataflow.activity.relations(among: dataflow.readers) : []
             dataflow.step.withLock { step in
-                // Dataflows below the main one work for queries, which no start repeats.
+                // Dataflows with negative ids work for queries, which a restart does not repeat.
                 guard step?.plan.dataflow ?? .main >= .main else { return }
                 if !relations.isEmpty {
                     step?.costs[relations, default: (0, 0)].time += pause

@@ -3,10 +3,15 @@ internal import Glibc
 internal import Log
 internal import Synchronization
 
-/// One worker of a node. It runs all dataflows for its vnodes, on its own thread.
+/// One worker of a node. It runs its share of every dataflow on one thread, so operators and shards need no locks.
 ///
-/// Control calls (dataflows, graphs) are actor calls between steps. Steps, exchanged rows and finished reads arrive in the
-/// mailbox. ``step()`` handles them, and the executor calls it without a hop. No batch causes a suspension.
+/// ``WorkerPool`` creates the workers of a generation. It opens a dataflow, installs operators, restores their state
+/// and then runs steps. These control calls are actor calls, and a dataflow's graph changes only between its steps.
+/// Steps, exchanged rows and finished reads arrive in the ``Mailbox``. The executor calls ``step()`` to handle them, so
+/// no batch of rows suspends a task.
+///
+/// An operator that works for long pauses now and then. Queries and other dataflows run inside that pause, higher up on
+/// the same stack. So a method may find a dataflow in the middle of a step.
 package actor WorkerActor {
     package nonisolated let index: Int
     private nonisolated let executor: WorkerExecutor
@@ -14,20 +19,20 @@ package actor WorkerActor {
     private let fabric: ExchangeFabric
     private let collector: StepCollector
     private let service: ReadService
-    /// Takes what the main dataflow writes for snapshots.
+    /// The queue for the blocks that this worker writes for a snapshot.
     nonisolated let snapshots: SnapshotQueue
-    /// How much the views of this node may keep. nil if nobody counts.
+    /// The node's memory budget for views. nil if memory is not limited.
     private let memory: ViewMemory?
     private let former: PreviousWorkers.Slot?
-    /// The dataflow of the last generation that this one goes on with, until it has its state.
+    /// The paused dataflow of the previous generation. It is kept until the main dataflow has taken over its state.
     private var paused: WorkerDataflow?
     /// Sorted by id, so the main dataflow comes first.
     private var dataflows: [WorkerDataflow] = []
     /// The changes of sinks that have left an input, until the next one is installed.
     private var departed: [DataflowID: (sink: RelationID, shard: ViewShard)] = [:]
-    /// Messages for the main dataflow and for the others, the oldest last.
+    /// The messages that were taken from the mailbox and are not handled yet. The oldest is last.
     private var mail = Mail()
-    /// The spare array for the mailbox. It is empty between two looks.
+    /// The array that is swapped with the mailbox's, to save allocations. It is empty outside `takeMail`.
     private var arrived: [WorkerMessage] = []
     /// When the current slice of work began, or when others last had a time slice.
     private nonisolated let timeSlice = TimeSlice()
@@ -35,7 +40,7 @@ package actor WorkerActor {
     private var isMainWorking = false
     /// The dataflows whose work is interrupted further down on this thread's stack.
     private var interrupted: [DataflowID] = []
-    /// The dataflows that read a snapshot. Nothing may look at their state meanwhile.
+    /// The dataflows that are being restored from a snapshot. Nothing may read their state meanwhile.
     private var restoring: Set<DataflowID> = []
     private var readable: [WorkerDataflow] {
         restoring.isEmpty ? dataflows : dataflows.filter { !restoring.contains($0.id) }
@@ -45,9 +50,10 @@ package actor WorkerActor {
     private var wakesAt: Int64 = 0
     /// The generation is over: calls that were under way change nothing, and the next step fails.
     private var isClosed = false
-    /// For the next generation's copies of views. After a failure, there is time to get it before that one begins.
+    /// Memory for the next generation's copies of views. A closed worker allocates it while it waits for that
+    /// generation.
     private weak var spare: SpareMemory?
-    /// Tells the same to a restore, which takes no calls until it is done.
+    /// Tells a running restore that the generation is over. A restore accepts no actor calls until it is done.
     nonisolated let isEnding = Atomic(false)
     nonisolated let activity = WorkerActivity()
 
@@ -89,7 +95,7 @@ package actor WorkerActor {
         return isBusy
     }
 
-    /// Whether a backfill is ahead of its roles' CPU time. The thread is woken when it may go on.
+    /// Whether a backfill must wait because its roles have used up their CPU share. A timer then wakes the thread.
     private func rests(_ dataflow: WorkerDataflow) -> Bool {
         let end: Int64 = dataflow.limits.restsUntil
         guard end > 0, case let now = MonotonicClock.nanoseconds, end > now else { return false }
@@ -102,7 +108,7 @@ package actor WorkerActor {
         return true
     }
 
-    /// Runs work of a dataflow, so that its views answer for the memory, the time and the traps of it.
+    /// Runs `body`, and attributes its memory, its CPU time and any crash to the dataflow's views.
     private func work<Value>(_ dataflow: WorkerDataflow, _ body: () -> Value) -> Value {
         dataflow.limits.beginWork()
         defer { dataflow.limits.chargeWork() }
@@ -129,13 +135,14 @@ package actor WorkerActor {
         return false
     }
 
-    /// Gives others a time slice during a dataflow's long slice: queries, control calls, and all other dataflows unless it is the main one.
+    /// Lets other work run in the middle of a dataflow's long slice: queries, control calls and, unless the main
+    /// dataflow is the interrupted one, the other dataflows.
     ///
-    /// So a view that is slow to build holds up nobody, even if one batch of its rows takes minutes. It also rests here for its
-    /// roles' share of the CPU.
+    /// So a view that is slow to build delays nothing else, even if one batch takes minutes. A backfill also waits here
+    /// when its roles have used up their CPU share.
     private func interrupt(_ id: DataflowID) {
         shared.releaseWorkers()
-        // Its work goes to its end, or nearly, after the dataflow was closed.
+        // An operator may still run, and pause, after its dataflow was closed.
         guard let dataflow = dataflows.first(where: { $0.id == id }), dataflow.isBesideMain || !restoring.contains(id)
         else {
             return
@@ -170,8 +177,8 @@ package actor WorkerActor {
         timeSlice.begin()
     }
 
-    /// Takes the rows for operators behind the one at work. Otherwise, workers that all multiply rows would pile them
-    /// up for each other.
+    /// While memory is short, delivers rows to the operators downstream of the paused one. Otherwise workers that all
+    /// multiply rows would pile them up in each other's mailboxes.
     private func receiveWithinWork(_ dataflow: WorkerDataflow) {
         guard dataflow.isRunning, !dataflow.isReceiving, !isClosed, ProcessMemory.isShort else { return }
         dataflow.isReceiving = true
@@ -191,8 +198,8 @@ package actor WorkerActor {
         }
     }
 
-    /// While memory is short, an operator waits for the workers that get its rows. It goes on if they take none, because
-    /// they may be waiting for this one.
+    /// Whether the paused operator should wait for other workers to process its rows, because memory is short. The wait
+    /// ends if they make no progress, since they may be waiting for this worker.
     private func waitsForReceivers(_ dataflow: WorkerDataflow, _ drained: inout (to: Int, at: Int64)) -> Bool {
         let bytes: Int = fabric.pendingBytes(from: index)
         guard bytes > 2 * dataflow.limits.stuckBytes + 4 * fabric.edgeBytesMax, ProcessMemory.isShort, !isClosed else {
@@ -204,17 +211,17 @@ package actor WorkerActor {
         return false
     }
 
-    /// In nanoseconds.
+    /// The nanoseconds for which a worker waits for receivers that make no progress.
     private static let timeout: Int64 = 100_000_000
 
-    /// Lets the main dataflow go on within a job that takes long: a query, say, one of whose rows does.
+    /// Lets the main dataflow work in the middle of a long job, such as a query with an expensive row.
     func yieldTimeSlice() {
         takeMail(isWithinStep: true)
         letMainWork()
         timeSlice.begin()
     }
 
-    /// Has the main dataflow work for the time of a time slice, unless it is at it.
+    /// Runs the main dataflow for one time slice, unless it is already running further down on the stack.
     private func letMainWork() {
         guard !isMainWorking, !isClosed else { return }
         timeSlice.begin()
@@ -227,7 +234,7 @@ package actor WorkerActor {
         }
     }
 
-    /// Each interrupted dataflow keeps its frames on the stack.
+    /// The most dataflows that may be interrupted at once. Each keeps its frames on the thread's stack.
     private static let interruptedMax: Int = 4
 
     /// Gives a short time slice to each dataflow beside the main one that is not interrupted, and to the writing of snapshots.
@@ -249,7 +256,8 @@ package actor WorkerActor {
 
     private func isOpen(_ dataflow: WorkerDataflow) -> Bool { !isClosed && readable.contains { $0 === dataflow } }
 
-    /// Sorts new messages. If a dataflow is busy and cannot take a message yet, it must not hold up its sender's main dataflow.
+    /// Moves new messages from the mailbox to `mail`. Within a step, rows for other dataflows are acknowledged at once,
+    /// so that a busy backfill does not congest the sender's main dataflow.
     private func takeMail(isWithinStep: Bool) {
         fabric.mailbox(of: index).drain(into: &arrived)
         guard !arrived.isEmpty else { return }
@@ -287,7 +295,8 @@ package actor WorkerActor {
         }
     }
 
-    /// Measures the views' memory once the process is large, and gives up views that have no room.
+    /// Measures the views once the process is large or a view has a limit. Then spills state to disk, and gives up the
+    /// views that do not fit.
     private func countMemory() {
         guard let memory, MonotonicClock.nanoseconds >= countsAgainAt else { return }
         let isLarge = isProcessLarge(beyond: memory.hotBytesMax / 2)
@@ -321,8 +330,8 @@ package actor WorkerActor {
         yieldTimeSlice()
     }
 
-    /// Asking the kernel costs a tenth of a small epoch. So it waits until the process could have grown that much, at a
-    /// few bytes a nanosecond.
+    /// Whether the process uses more than `limit` bytes. Asking the kernel costs a tenth of a small epoch, so the next
+    /// check waits until the process could have reached the limit, at a few bytes a nanosecond.
     private func isProcessLarge(beyond limit: Int) -> Bool {
         let now = MonotonicClock.nanoseconds
         guard now >= isSmallUntil else { return false }
@@ -342,13 +351,14 @@ package actor WorkerActor {
             shares: dataflow.isRunning ? dataflow.limits.shares : [],
             at: place)
         dataflow.releaseLastRows(of: verdict.lastRows)
-        // Another dataflow may be taken over without a further step, so nothing would report it.
+        // A backfill may be adopted without another step, and then no report would name the view.
         if dataflow.id == .main || dataflow.isRunning { dataflow.outgrow(verdict.overgrown, reasons: verdict.reasons) }
         dataflow.limitOverflow()
         dataflow.limitDeadLetters(workers: fabric.local.count)
     }
 
-    /// Nanoseconds between two counts; where there are many views, so many times what the last one took.
+    /// The pause between two memory counts is `countInterval` nanoseconds, or `countShare` times the last count's
+    /// duration if that is longer.
     private static let (countInterval, countShare): (Int64, Int64) = (20_000_000, 50)
 
     private func handle(_ message: WorkerMessage) {
@@ -406,13 +416,13 @@ package actor WorkerActor {
         memory?.forget(ViewMemory.Slot(worker: index, dataflow: id))
     }
 
-    /// Begins no more work. Returns whether the main dataflow has come to rest, or need not.
+    /// Stops the worker from starting new work. Returns whether ``close()`` can follow without losing reusable state.
     func halt() -> Bool {
         isClosed = true
         return !isMainWorking || dataflows.first?.undos.isEmpty != false
     }
 
-    /// Names the snapshot that has begun last.
+    /// Records the name of the latest snapshot, by which the next generation finds the matching undo log.
     func nameSnapshot(_ name: String) {
         if let undo = dataflows.first?.undos.last, undo.name == nil { undo.name = name }
     }
@@ -446,7 +456,7 @@ package actor WorkerActor {
             inherited[sink] = departed.removeValue(forKey: former)?.shard
             if inherited[sink] == nil { throw GraphError("no lane has left changes for sink \(sink.label)") }
         }
-        // What is left of the same sinks comes from builds that were given up.
+        // Changes that are still kept for these sinks come from builds that were given up.
         let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.id } else { nil } })
         departed = departed.filter { !names.contains($0.value.sink) }
         dataflow.copies = setup.copies
@@ -469,7 +479,7 @@ package actor WorkerActor {
         }
         if setup.imports != nil { try dataflow.importState(self.dataflow(.main), for: setup) }
         if let cut: VNodeSlice = setup.cut { dataflow.worker.keep(only: cut) }
-        // Other dataflows also have copies of the main dataflow's tables.
+        // A backfill also has copies of the main dataflow's tables. Only the tables that it builds get shards.
         let own: Set<RelationID> = Set(setup.sources.flatMap(\.tables).filter(\.keepsDeadLetters).map(\.schema.id))
         // A sink that departs takes the rows of these copies back.
         for node in setup.nodes where id == .main || own.contains(node.owner) || setup.copies?.departure != nil {
@@ -531,8 +541,8 @@ package actor WorkerActor {
             service: service, outside: source.topic.origin.outside)
     }
 
-    /// Before the first step of a dataflow, once everything is installed: takes back what former workers kept. Epochs go on
-    /// meanwhile, if it is not the main dataflow.
+    /// Loads a dataflow's state from a snapshot. Call it after installing the operators and before the first step.
+    /// Epochs continue while a dataflow other than the main one is restored.
     func restore(_ source: SnapshotSource, from fetched: SnapshotStore.Fetched, coldBytes: Int)
         async throws(SnapshotError)
     {
@@ -549,13 +559,13 @@ package actor WorkerActor {
                 self.isEnding.load(ordering: .relaxed)
             }
         } catch {
-            // That says nothing about the snapshot.
+            // A restore that was stopped by the end of the generation does not mean that the snapshot is damaged.
             guard isEnding.load(ordering: .relaxed) else { throw error }
             isClosed = true
         }
     }
 
-    /// The same for a source that ``SnapshotSource/isInMemory``.
+    /// Takes over the state that a paused dataflow has left in memory. See ``SnapshotSource/isInMemory``.
     func takeOver(_ source: SnapshotSource) throws(StateError) {
         guard !isClosed else { return }
         guard paused != nil || !dataflow(.main).owners.contains(Int32(index)) else {
@@ -570,7 +580,7 @@ package actor WorkerActor {
     func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from id: DataflowID) {
         guard let dataflow = dataflows.first(where: { $0.id == id }) else { return }
         precondition(!dataflow.isRunning, "removing from lane \(id.rawValue) within a step")
-        // The message that gives them up may still wait. Later, it would hit whatever has their ids by then.
+        // A `giveUp` message for them may still be in the mailbox. Later it would hit operators that reuse their ids.
         takeMail(isWithinStep: true)
         dataflow.remove(names, nodes: nodes)
         departed = departed.filter { !names.contains($0.value.sink) }
@@ -585,7 +595,7 @@ package actor WorkerActor {
         let main = dataflow(.main)
         let other = dataflow(id)
         precondition(!main.isRunning && !other.isRunning, "adopting within a step")
-        // The main dataflow's snapshots do not have what this one's checkpoints have.
+        // The main dataflow's snapshots lack what the backfill's checkpoints hold, so all of it is saved again.
         for table in other.stateTables { table.forgetSnapshots() }
         main.worker.adopt(nodes, from: other.worker)
         main.add(other.shards)
@@ -604,7 +614,7 @@ package actor WorkerActor {
         closeDataflow(id)
     }
 
-    /// Joins a slice with the rest. It was built in another dataflow, or by new versions in the main dataflow.
+    /// Merges the rows that a partial backfill has built, in the dataflow `id`, with the rest of the views' rows.
     func mergeSlice(_ partialBackfill: PartialBackfill, from id: DataflowID) throws(GraphError) -> StepReport {
         var report: StepReport = StepReport(worker: index, sources: [], bytesRead: [:])
         guard !isClosed else { return report }
@@ -661,7 +671,7 @@ package actor WorkerActor {
         return sample
     }
 
-    /// nil while a step runs. Ask again after its end.
+    /// Returns the load of this worker's vnodes. Returns nil while a step runs; ask again after the step.
     func load() -> VNodeLoad? {
         guard let main: WorkerDataflow = readable.first, main.id == .main else { return VNodeLoad() }
         if !main.isRunning, main.move.load == nil { main.measureLoad() }
@@ -682,6 +692,6 @@ package actor WorkerActor {
         return sizes
     }
 
-    /// What all dataflows keep.
+    /// The bytes of state that all dataflows keep in memory on this worker.
     var viewBytes: Int { readable.reduce(0) { $0 + $1.bytes } }
 }

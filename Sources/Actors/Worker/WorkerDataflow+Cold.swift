@@ -1,16 +1,16 @@
 internal import Dataflow
 
-/// What a dataflow knows about its state on disk.
+/// A dataflow's bookkeeping for spilling state to disk. State on disk is called cold, and state in memory hot.
 struct DataflowDisk {
-    /// nil if all stays in memory.
+    /// Where state is spilled to. nil if all state stays in memory.
     var disk: ColdDisk?
     /// Bytes that must leave memory.
     var surplus: Int = 0
     /// Nodes that will pass on all rows of some cold state in one step.
     var flooded: Set<OperatorID> = []
-    /// Operators that have gone to disk only because they are behind those.
+    /// The operators that were spilled only because they are downstream of ``flooded``. Small ones are reloaded later.
     var onTrial: [OperatorID] = []
-    /// In such a step, nothing waits for other workers. So the rows for them are a backlog.
+    /// Holds the rows for other workers during a flooded step, in which nothing waits for the receivers.
     var outbound: BacklogArea?
     /// Whether a snapshot's cold state stays on disk.
     var keepsFiles: Bool = false
@@ -22,7 +22,8 @@ struct DataflowDisk {
 extension WorkerDataflow {
     private static let longSpillBytes: Int = 128 << 20
 
-    /// The largest go first, and those with indexes last.
+    /// Spills ``DataflowDisk/surplus`` bytes to disk. The largest operators and views go first, and those with indexes
+    /// last.
     ///
     /// - Parameter pause: called between the parts of a view's rows.
     func spillSurplus(pause: () -> Void = {}) {
@@ -62,7 +63,7 @@ extension WorkerDataflow {
         ProcessMemory.giveBackFree()
     }
 
-    /// The ways back to snapshots would keep the memory of what has gone.
+    /// Records a spill. It drops the undo logs, which would keep the spilled state in memory, and rebuilds the indexes.
     func noteSpill() {
         undos = []
         cold.spilledInStep = step
@@ -98,8 +99,8 @@ extension WorkerDataflow {
             shards.views.compactMapValues { $0.assumeIsolated { $0.size.diskBytes } }, uniquingKeysWith: +)
     }
 
-    /// After a snapshot's other state is read: those of the tables that any former worker had on disk go there, and
-    /// take over the files. Returns their operators.
+    /// Restores the tables that any previous worker had on disk, by taking over their files. Call it after the rest of
+    /// the snapshot is read. Returns the operators of these tables.
     func attachCold(
         _ tables: [StateTable], _ source: SnapshotSource, from fetched: SnapshotStore.Fetched,
         _ inherited: (names: Set<String>, undo: StateUndo)?, _ isOver: @escaping () -> Bool
@@ -152,7 +153,7 @@ extension WorkerDataflow {
 }
 
 extension ViewShard {
-    /// On the shard's thread.
+    /// Whether the shard's rows are on disk. Use it only on the shard's thread.
     nonisolated var isCold: Bool { assumeIsolated { $0.source.isCold } }
 
     fileprivate nonisolated func spillOnOwnThread(to disk: ColdDisk, pause: () -> Void) {

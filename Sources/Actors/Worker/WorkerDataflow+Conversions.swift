@@ -3,13 +3,13 @@ internal import Log
 
 /// Gives the operators of a view that changes from now on what the former version has kept. See ``StateConversion``.
 extension WorkerDataflow {
-    /// The names of the tables that get their rows here, and not from the snapshot's tables of their former names.
+    /// The names of the state tables that a conversion fills, and that are therefore not loaded directly.
     func convertedTables(_ source: SnapshotSource) -> Set<String> {
         guard !source.conversions.isEmpty else { return [] }
         return Set(source.conversions.flatMap { tables(of: $0.successor).map(\.name) })
     }
 
-    /// Runs the steps that read the snapshot.
+    /// Runs the conversion steps that read the snapshot.
     func convert(_ source: SnapshotSource, from fetched: SnapshotStore.Fetched, _ isOver: @escaping () -> Bool)
         throws(SnapshotError)
     {
@@ -42,7 +42,7 @@ extension WorkerDataflow {
         }
     }
 
-    /// Runs the steps that read other operators, once all of these have their state.
+    /// Runs the conversion steps that read other operators. All of these operators must have their state by now.
     func refill(_ source: SnapshotSource) throws(SnapshotError) {
         for conversion in source.conversions {
             let successors: [StateTable] = tables(of: conversion.successor)
@@ -75,7 +75,7 @@ extension WorkerDataflow {
         }
     }
 
-    /// Those of an operator or of a view. Empty if this dataflow does not have the node.
+    /// The state tables of an operator or a view. The result is empty if this dataflow does not have the node.
     private func tables(of id: OperatorID) -> [StateTable] {
         let view: String? = worker.view(at: id).map { Self.table(ofView: $0.id) }
         return stateTables.filter { $0.name == view || $0.name.hasPrefix("\(id.rawValue).") }
@@ -83,7 +83,8 @@ extension WorkerDataflow {
 }
 
 extension SnapshotSource {
-    /// One for each operator. A view also lists those of the views that it reads.
+    /// The conversions, one for each operator. A view also lists those of the views it reads, so duplicates are
+    /// dropped.
     var conversions: [StateConversion] {
         var seen: Set<OperatorID> = []
         return (successors ?? [:]).sorted { $0.key < $1.key }.flatMap { $0.value.conversions ?? [] }.filter {

@@ -18,7 +18,7 @@ struct DataflowImports {
 }
 
 extension WorkerDataflow {
-    /// The main dataflow must be between two epochs.
+    /// Opens the setup's imports from the main dataflow, which must be between two epochs.
     func importState(_ main: WorkerDataflow, for setup: DataflowSetup) throws(GraphError) {
         for stateImport in setup.imports ?? [] {
             let shard: ViewShard? = stateImport.view.flatMap { main.shards.views[$0] }
@@ -39,14 +39,14 @@ extension WorkerDataflow {
         }
     }
 
-    /// Another dataflow no longer reads its imports.
+    /// Closes the imports that another dataflow had opened on this dataflow's operators.
     func release(_ imports: DataflowImports) {
         guard !imports.rows.isEmpty else { return }
         worker.close(imports.rows.map(\.rows))
         lent.removeAll { own in imports.rows.contains { $0.rows === own } }
     }
 
-    /// Passes on one batch. Returns false if the step has got all.
+    /// Pushes one batch of imported rows into the operators. Returns false if the step needs no more.
     func advanceImports(upTo epoch: Epoch, atMost time: Int64?) -> Bool {
         if imports.rows.contains(where: { $0.rows.pushDifference(into: worker, source: $0.standIn) }) { return true }
         // Only tables may pause. A join needs all rows of a constant side in its first step.
@@ -79,7 +79,7 @@ extension WorkerDataflow {
         }
     }
 
-    /// These take that back from a checkpoint.
+    /// The state tables through which a checkpoint restores what the imports had already given.
     var importTables: [StateTable] {
         imports.rows.map { standIn, imported in
             StateTable(

@@ -1,16 +1,17 @@
 internal import Dataflow
 
-/// The limits of a dataflow's views, as its last step has them.
+/// The memory and CPU limits of a dataflow's views, taken from the plan of its latest step.
 struct DataflowLimits {
     /// The bytes that single views may keep on a node.
     var memory: [RelationID: Int] = [:]
     var shares: [RoleShare] = []
-    /// Of a backfill: the roles whose CPU time it takes, and until when it rests for them.
+    /// The roles that are charged for a backfill's CPU time. The backfill waits until `restsUntil` to stay in their
+    /// share.
     var payers: [RoleShare] = []
     var restsUntil: Int64 = 0
     /// The thread's CPU time when the work began that is not charged yet. nil while none is under way, or nobody pays.
     var workBegan: Int64?
-    /// So many bytes for other workers have not drained when it waited for them in this step.
+    /// The bytes that other workers had not processed when this worker last gave up waiting for them in this step.
     var stuckBytes: Int = 0
 
     mutating func beginWork() { workBegan = payers.isEmpty ? nil : ThreadClock.nanoseconds }
@@ -25,19 +26,20 @@ struct DataflowLimits {
 
     var countsBytes: Bool { !memory.isEmpty || shares.contains { $0.memory != nil || $0.disk != nil } }
 
-    /// The percent of CPU time that a view has, or the least that any has.
+    /// The CPU share of a view, in percent. Without a view, the smallest share of any role.
     func cpu(of view: RelationID? = nil) -> Int64 {
         Int64(shares.filter { view.map($0.views.contains) ?? true }.compactMap(\.cpu).min() ?? 100)
     }
 
-    /// As if each view had only its share of the CPU.
+    /// Scales each view's time to what it would have taken with only its share of the CPU.
     func stretched(_ times: [RelationID: Int64]) -> [RelationID: Int64] {
         Dictionary(uniqueKeysWithValues: times.map { ($0, $1 * 100 / cpu(of: $0)) })
     }
 }
 
 extension WorkerDataflow {
-    /// Nanoseconds. Views beyond their share slow their role's queries and backfills down, but never stop them.
+    /// Views above their share delay their role's queries and backfills by at most this many nanoseconds, so these
+    /// never stop.
     private static let restForViewsMax: Int64 = 100_000_000
 
     func takeLimits(of plan: StepPlan) {
@@ -48,7 +50,8 @@ extension WorkerDataflow {
         limits.beginWork()
     }
 
-    /// At the end of a step of the main dataflow, which never rests.
+    /// Charges the views' CPU time to their roles at the end of a step. The main dataflow itself never waits for a
+    /// share.
     func chargeViews() {
         guard id == .main, limits.cpu() < 100 else { return }
         let times: [RelationID: Int64] = worker.timeByRelation
@@ -57,8 +60,8 @@ extension WorkerDataflow {
         }
     }
 
-    /// Dead letters may lie on disk, but each new one is looked up among them. Once that table exceeds the machine's
-    /// memory, the worker would do nothing but wait for pages.
+    /// Suspends the views that have too many dead letters. Dead letters may lie on disk, but each new one is looked up
+    /// among them. Once they exceeded the machine's memory, the worker would only wait for pages.
     func limitDeadLetters(workers: Int) {
         let most: Int = ProcessMemory.machineBytes / 192
         for (view, shard) in shards.errors where isRunning && shards.views[view] != nil {

@@ -11,7 +11,8 @@ extension WorkerDataflow {
         let followers: Set<OperatorID>
     }
 
-    /// Before the first step. `new` are the dataflow's own shards.
+    /// Restricts the operators and feeds to the slice. Call it before the first step. `new` are the dataflow's own
+    /// shards.
     func narrow(to partialBackfill: PartialBackfill, beside main: WorkerDataflow, new: ShardSet, tables: [TableSchema])
         throws(GraphError)
     {
@@ -33,12 +34,14 @@ extension WorkerDataflow {
         own.assumeIsolated { $0.dismiss(closed, remembers: false) }
     }
 
-    /// Of the main dataflow, between two steps. If it has built the slice itself, that was for new versions, which take the
-    /// rest from the old ones. Otherwise its own slice is replaced.
+    /// Merges the slice that `builder` has built. Call it on the main dataflow, between two steps.
+    ///
+    /// If the main dataflow is the builder, the slice belongs to new versions of views, which take their other rows
+    /// from the old versions. Otherwise the slice replaces the main dataflow's own.
     func mergeSlice(_ partialBackfill: PartialBackfill, from builder: WorkerDataflow) throws(GraphError)
         -> PartialBackfillReport
     {
-        // Neither can follow what happens now.
+        // Neither the undo logs nor an unfinished snapshot can track the merge.
         undos = []
         while snapshot?.state.advance() == true {}
         var report = PartialBackfillReport()
@@ -95,7 +98,7 @@ extension WorkerDataflow {
         return rows
     }
 
-    /// A new version gets the old one's table, and the errors that it has not met itself.
+    /// Gives a new version of a view the old version's rows, and the row errors that it has not met itself.
     private func complete(
         _ built: ViewShard, from former: ViewShard, _ prefilter: SlicePrefilter, _ difference: [Delta]
     ) {
@@ -113,7 +116,7 @@ extension WorkerDataflow {
         }
     }
 
-    /// When a step begins: makes the changes that the last partial backfill has found.
+    /// Applies the corrections that the last partial backfill has found. It is called when a step begins.
     func correct() {
         guard !corrections.isEmpty else { return }
         for correction in exchange(&corrections, with: []) {

@@ -5,7 +5,8 @@ internal import Log
 extension WorkerDataflow {
     /// The messages of shared reads travel as rows of edges from this number on.
     private static let firstSharedEdge: Int = 1 << 61
-    /// So many records of a topic are shared. Fewer are only if as many again are waiting, because then each costs much.
+    /// Reading a topic is shared from this many records in a step. It is shared for fewer records only if at least as
+    /// many are still waiting, which shows that each record is expensive.
     private static let sharedRecordsMin: Int64 = 1 << 16
     /// The payload that a worker takes at a time, of all topics together.
     private static let sharedBytes: Int = 16 << 20
@@ -43,7 +44,7 @@ extension WorkerDataflow {
         return reads
     }
 
-    /// It depends only on what all workers know.
+    /// Chooses the topics whose reading is shared. It uses only what all workers know, so all reach the same result.
     private func sharedTopics(_ plan: StepPlan, from reached: Frontier) -> [(name: String, shares: [Int: ReadShares])] {
         guard plan.bounds.contains(where: { $1.end - reached[$0] >= 2 * ReadShares.recordsMin }) else { return [] }
         var vnodes: [Int] = Array(repeating: 0, count: workerCount)

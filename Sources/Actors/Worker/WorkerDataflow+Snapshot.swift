@@ -1,13 +1,13 @@
 package import Dataflow
 internal import Log
 
-/// What a dataflow keeps: written at the end of a step, and taken back before the first one.
+/// Saves a dataflow's state to a snapshot at the end of a step, and restores it before the first step.
 extension WorkerDataflow {
     /// All tables: those of the operators, then the rows of views, errors, dead letters and what sinks have not
     /// written.
     var stateTables: [StateTable] { worker.stateTables + shardTables }
 
-    /// Those of views come first.
+    /// The state tables of all shards. Those of views come first.
     private var shardTables: [StateTable] { rowTables() + sinkTables }
 
     /// The rows of views, errors and dead letters. For `epoch`, see ``ViewTable/stateTable(name:place:epoch:)``.
@@ -53,7 +53,7 @@ extension WorkerDataflow {
 
     static func table(ofView name: RelationID) -> String { "\(ShardSet.Kind.views.rawValue)/\(name.rawValue)" }
 
-    /// Begins to write what is kept now, between two steps.
+    /// Begins a snapshot of the present state. Call it between two steps; ``writeOn(besideWork:)`` writes the rest.
     func beginSnapshot(_ order: SnapshotOrder, to queue: SnapshotQueue) {
         spillDerivedViews()
         let tables = stateTables
@@ -116,7 +116,7 @@ extension WorkerDataflow {
     /// beside it the turns are long enough for one.
     private static let writeTimes: (quiet: Int64, busy: Int64) = (1_000_000, 4_000_000)
 
-    /// Writes on a little; whether there is more to do at once.
+    /// Writes the next part of the running snapshot. Returns whether more can be written at once.
     func writeOn(besideWork: Bool) -> Bool {
         guard let (state, queue, number) = snapshot else { return false }
         guard !queue.isFull else { return false }
@@ -131,7 +131,7 @@ extension WorkerDataflow {
         return false
     }
 
-    /// Before the first step: takes back what the dataflow's operators and shards kept at the end of an epoch.
+    /// Restores the state that the operators and shards had at the end of an epoch. Call it before the first step.
     func restore(_ source: SnapshotSource, from fetched: SnapshotStore.Fetched, isOver: @escaping @Sendable () -> Bool)
         throws(SnapshotError)
     {
@@ -177,7 +177,7 @@ extension WorkerDataflow {
         if id != .main {
             for stateImport in imports.rows { stateImport.rows.skipEarlier() }
             for shard in shards.sinks.values { shard.assumeIsolated { $0.forgetVersions() } }
-            // The main dataflow's next snapshot adds to others, which do not have these tables.
+            // The main dataflow's next snapshot builds on earlier ones, which lack these tables.
             for table in stateTables { table.forgetSnapshots() }
         } else if source.successors == nil {
             savedRows = stateTables.reduce(0) { $0 + $1.continueLoadedFiles() }
@@ -295,8 +295,8 @@ extension Inheritance {
 extension SnapshotSource {
     var reshapings: [EquivalenceTerms.Reshaping] { (successors ?? [:]).values.flatMap { $0.terms?.reshapings ?? [] } }
 
-    /// The tables under the names that it has them by. Several successors may have one equivalent, so they are read in rounds, in each of
-    /// which a name is there once.
+    /// Renames the tables to their names in the snapshot. Several successors may read the same saved table, so the
+    /// result is split into rounds, and a name occurs at most once in a round.
     func underFormerNames(_ tables: [StateTable]) -> [[StateTable]] {
         guard successors != nil else { return [tables] }
         var rounds: [[StateTable]] = [[]]
@@ -311,7 +311,7 @@ extension SnapshotSource {
         return rounds
     }
 
-    /// The name under which it has a table of a dataflow.
+    /// The name under which the snapshot has one of the dataflow's state tables.
     func formerName(ofTable name: String) -> String {
         let number: Substring = name.prefix { $0 != "." }
         for (id, successor) in successors ?? [:] {

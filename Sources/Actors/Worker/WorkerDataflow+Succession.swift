@@ -4,7 +4,7 @@ internal import Reading
 
 /// New versions of tables that keep the verdicts of their former versions: see ``Succession``.
 extension WorkerDataflow {
-    /// Before a step: these tables have begun or ceased to serve.
+    /// Gives new borders to the tables that have begun or ceased to serve. Call it before a step.
     func catchUp(withBorders borders: [RelationID: [[Int: Int64]]]) {
         for (topic, tables) in storedTables {
             for (index, table) in tables.enumerated() {
@@ -39,8 +39,8 @@ extension WorkerDataflow {
             loadedFrom: table.loadedAt?.dropFirst(partition.partition).first)
     }
 
-    /// Gives the tables that have just come the dead letters of their predecessors, and those with a key their rows. A dataflow beside
-    /// the main one leaves that to its adoption.
+    /// Gives newly installed tables the dead letters of their predecessors, and lends keyed tables their rows. A
+    /// backfill postpones this until the main dataflow adopts it.
     func succeed(with tables: [DataflowSetup.Table]) {
         guard id == .main else { return borrowingTables = tables.filter { $0.lease != nil } }
         for table in tables {

@@ -2,11 +2,16 @@ internal import Dataflow
 internal import Glibc
 internal import Log
 
-/// One dataflow of a worker, with its graph, feeds, shards and running step. See ``DataflowID``.
+/// One worker's share of a dataflow: its operators, the feeds that read its partitions, the shards that hold its
+/// results, and the step that is running. ``DataflowID`` explains which dataflows there are.
 ///
-/// It lives on the worker's thread. A step begins, feeds rows from seeds, and then reads batches from all feeds in turn
-/// and handles exchange messages between them. When the sources have ended, it handles messages until every barrier has
-/// come. Then it finishes.
+/// ``WorkerActor`` owns it and uses it only on the worker's thread. For each step, the actor calls ``begin(_:)``, then
+/// ``advance()`` until the step is complete, and then ``finish(_:)`` for the report. A step first feeds in seeds. Then
+/// it reads batches from the feeds in turn, and handles exchange messages between the batches. It is complete when all
+/// feeds have reached their bounds and every barrier has arrived.
+///
+/// Steps run one at a time, in the order of their numbers. Messages for the next step wait until it begins here. After
+/// a step has failed, the dataflow drops all messages.
 final class WorkerDataflow {
     let id: DataflowID
     let worker: Worker
@@ -28,16 +33,16 @@ final class WorkerDataflow {
     /// nil unless it has copies of other dataflows' views.
     var copies: DataflowSetup.Copies?
     var imports = DataflowImports()
-    /// The imports of other dataflows at this one's operators.
+    /// The rows that other dataflows are importing from this dataflow's operators.
     var lent: [ImportedRows] = []
     var limits = DataflowLimits()
 
     /// What a partial backfill has found to differ in the rows of views. The next step makes these changes.
     var corrections: [Correction] = []
-    /// This table takes its dead letters from its former version, so checkpoints leave them out.
+    /// The table that takes its dead letters from its previous version. Checkpoints leave these dead letters out.
     var amended: RelationID?
     private var running: Running?
-    /// That of the last step. The next one uses its room.
+    /// The finished step's object, which the next step reuses to save allocations.
     private var ended: Running?
     /// See ``StepPlan/viewTime``.
     private var viewTime: Int64?
@@ -54,7 +59,7 @@ final class WorkerDataflow {
     private var hasFailed = false
     /// Views that outgrew this node's memory, and the bytes that they kept here.
     private var overgrown: [RelationID: Int] = [:]
-    /// Those of them that were given up for another reason.
+    /// The reasons for those views in `overgrown` that were not given up for the node's memory limit.
     private var faults: [RelationID: String] = [:]
     /// Nanoseconds for which the step has waited for functions in other processes.
     var outsideTime: Int64 = 0
@@ -68,9 +73,9 @@ final class WorkerDataflow {
     /// Messages for other workers, in order, and the bytes of their rows.
     private var waiting: [OutboundMessage] = []
     private var waitingBytes = 0
-    /// What is being written of the state at the end of an earlier step.
+    /// The snapshot of an earlier step that is still being written.
     var snapshot: (state: StateSnapshot, queue: SnapshotQueue, number: Int)?
-    /// The most rows that a snapshot stood for, from the last whole one on. Rows in the place of dropped ones are no growth.
+    /// The highest row count of any snapshot since the last full one. Only rows beyond it count as growth.
     var savedRows = 0
     /// The operators and shards that have taken over the state of others since the last snapshot began.
     var renamedState: Set<String> = []
@@ -79,14 +84,14 @@ final class WorkerDataflow {
     /// The tables that begin to borrow rows when the main dataflow adopts them.
     var borrowingTables: [DataflowSetup.Table] = []
 
-    /// Where the state goes when the generation ends. nil on a node that is alone for good.
+    /// Where the state is left for the next generation. nil on a node that never joins a cluster.
     var former: PreviousWorkers.Slot?
-    /// The ways back to the last two snapshots, the older one first. The newer one may never be committed.
+    /// The undo logs that lead back to the last two snapshots, the older first. The newer may never be committed.
     var undos: [StateUndo] = []
     var cold = DataflowDisk()
     var move = DataflowMove()
     let watched: WatchedDataflow
-    /// Whether it has messages in hand that later ones must not overtake.
+    /// Whether queued messages are being delivered. Later messages must not overtake them.
     var isReceiving: Bool = false
     /// Messages of a step that has not begun here, in order of arrival.
     private var early: [(from: Int, step: Int64, message: ExchangeMessage, bytes: Int)] = []
@@ -105,7 +110,7 @@ final class WorkerDataflow {
 
         init(_ plan: StepPlan) { self.plan = plan }
 
-        /// Goes on with another step. All its feeds must have finished.
+        /// Reuses this object for another step. All feeds of the previous step must have finished.
         func restarted(with plan: StepPlan) -> Running {
             self.plan = plan
             next = 0
@@ -152,13 +157,13 @@ final class WorkerDataflow {
         worker.refuse = { [weak self] in self?.suspendViewsAtWork($0) }
     }
 
-    /// Whether it shares its thread with the main dataflow. Replays on workers of their own have dataflows below that.
+    /// Whether the dataflow shares its thread with the main one. Replays on separate workers have negative ids.
     var isBesideMain: Bool { id > .main }
     var isRunning: Bool { running != nil }
     var workerCount: Int { fabric.workerCount }
     var owners: [Int32] { worker.owners }
 
-    /// What to note if the process ends now.
+    /// The record to write if the process crashes now. nil between two steps.
     var crash: CrashRecord? {
         guard var crash: CrashRecord = watched.crash(in: worker.relationsAtWork) else { return nil }
         crash.records = (pushing as? StoredFeed).map {
@@ -167,10 +172,10 @@ final class WorkerDataflow {
         return crash
     }
 
-    /// The dataflow goes on after this epoch.
+    /// Makes a restored dataflow continue after `epoch`.
     func resume(at epoch: Epoch) { finishedEpoch = epoch }
 
-    /// Call this after a change of the graph.
+    /// Connects each relation's row errors to its error shard. Call this after every change of the graph.
     func routeErrors() {
         worker.route { owner in shards.errors[owner].map { ShardOutput($0) } }
     }
@@ -196,7 +201,7 @@ final class WorkerDataflow {
         step = plan.step
         takeLimits(of: plan)
         watched.begin(plan, from: reached)
-        // Without a snapshot, nothing of it is of use.
+        // If no restore has taken the previous generation's state by now, that state is useless. Free it.
         if step == 1 { _ = former?.take() }
         for part in plan.setAside ?? [] { setAside(part) }
         shardClock.begin(epoch: plan.epoch, forgetBefore: plan.forgetBefore)
@@ -271,7 +276,7 @@ final class WorkerDataflow {
 
     func receive(_ message: ExchangeMessage, step: Int64, bytes: Int, from sender: Int) {
         if hasFailed {
-            // The other workers do not know this yet.
+            // The other workers keep sending until they learn of the failure.
             fabric.processed(bytes, from: sender, to: index)
             return
         }
@@ -292,7 +297,7 @@ final class WorkerDataflow {
         fabric.processed(bytes, from: sender, to: index)
     }
 
-    /// Gives the senders back the room of messages for a step that will not begin.
+    /// Drops the messages for a step that will never begin, and acknowledges their bytes to the senders.
     func dropEarly() {
         for message in exchange(&early, with: []) { fabric.processed(message.bytes, from: message.from, to: index) }
     }
@@ -321,7 +326,7 @@ final class WorkerDataflow {
 
     /// Removes the operators, shards and sinks of relations. Operators that other relations share stay.
     func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>) {
-        // They would keep the memory of what goes.
+        // The undo logs would keep the removed operators' memory alive.
         if !nodes.isEmpty { undos = [] }
         worker.remove(nodes)
         worker.reown(names)
@@ -361,7 +366,7 @@ final class WorkerDataflow {
         return bytes
     }
 
-    /// What operators and views keep on this worker.
+    /// The bytes that operators and shards keep in memory on this worker.
     var bytes: Int {
         let lastRows = bytesOfLastRows.values.reduce(0, +)
         return [shards.views, shards.tables].joined().reduce(worker.stateBytes + lastRows) {
@@ -388,7 +393,7 @@ final class WorkerDataflow {
         overgrown.merge(new) { $1 }
         for name in new.keys { faults[name] = reasons[name] }
         giveUp(Set(new.keys))
-        // Such a dataflow is of use only as a whole.
+        // A dataflow with copies is useless once any of its views is missing.
         if let copies { giveUp(copies.views.union(shards.views.keys).union(shards.sinks.keys)) }
     }
 
@@ -401,7 +406,7 @@ final class WorkerDataflow {
         outgrow(reasons.mapValues { _ in 0 }, reasons: reasons)
     }
 
-    /// A loop is unlikely to end soon. So views may take only half a second of this step.
+    /// Limits views to half a second in this step. It is called when a loop is unlikely to end soon.
     private func hurry() {
         viewTime = viewTime.map { min($0, 500_000) }
         looksForSlowAt = .min
@@ -416,10 +421,8 @@ final class WorkerDataflow {
         return !slow.isEmpty
     }
 
-    /// Gives up views that work on the step for longer than they may: it goes on without them, and its report names them. Also from within the
-    /// work of an operator.
-    ///
-    /// The last view stays, because it holds up nobody.
+    /// Gives up the views that have exceeded ``StepPlan/viewTime``. The step continues without them, and its report
+    /// names them. This may be called from within an operator. The last view stays, because it delays no other.
     func giveUpSlow() {
         if isRunning, cpuTime.thread != pthread_self() {
             cpuTime = (pthread_self(), ThreadClock.nanoseconds)
@@ -427,9 +430,9 @@ final class WorkerDataflow {
         guard looksForSlowAt < .max, MonotonicClock.nanoseconds >= looksForSlowAt,
             isRunning, let limit = viewTime
         else { return }
-        // A look takes longer the more views there are.
+        // Each check costs time for every view, so checks are spaced out.
         looksForSlowAt = MonotonicClock.nanoseconds + limit * 10 * limits.cpu() / 8
-        // A node that others keep from working is not slow.
+        // Only CPU time counts, so that a view is not blamed when other processes starve the node.
         guard ThreadClock.nanoseconds + outsideTime - cpuTime.start >= limit * 10 * limits.cpu() else { return }
         let before = worker.dependents(of: slow.union(overgrown.keys))
         // The pace of epochs soon adapts to the disk, so a view whose state was there already may take three times as long.
@@ -446,7 +449,8 @@ final class WorkerDataflow {
             let others: Bool = all.contains { !gone.contains($0) && !before.contains($0) }
             if others, !isRead || running?.plan.resumesSinks == true { new.insert(name) }
         }
-        // What they share with a sink or with the last view goes on, so giving them up must spare enough without that.
+        // Operators that are shared with a sink or a remaining view keep running. So a view is given up only if that
+        // saves enough time without them.
         var count = 0
         repeat {
             count = new.count
@@ -564,10 +568,10 @@ final class WorkerDataflow {
         return .success(hasAdvanced || isDone)
     }
 
-    /// The least bytes of rows for one message to each other node. A message costs as much as some hundred rows.
+    /// Rows are held back until there are this many bytes, because one message costs as much as some hundred rows.
     private var sentBytesMin: Int { max(1, fabric.placement.members.count - 1) * (64 << 10) }
 
-    /// Adds a message of the dataflow's own to those for the next flush.
+    /// Queues a message that comes from the dataflow and not from an operator. The next flush sends it.
     func post(_ message: ExchangeMessage, to target: Int, before barrier: Int = DataflowMove.barrier) {
         if case .rows(_, let rows) = message { waitingBytes += rows.byteCount }
         waiting.append(OutboundMessage(target: target, message: message, barrier: barrier))
@@ -592,7 +596,7 @@ final class WorkerDataflow {
         if waiting.isEmpty { waiting = outbox }
     }
 
-    /// A function that is not pure takes back other rows than it gave.
+    /// Suspends the views that were told to retract rows they never had, if an impure plugin function can be the cause.
     private func suspendViewsThatLackRows() {
         for name in exchange(&shardClock.lacking, with: [])
         where shards.views[name]?.assumeIsolated({ $0.lacksRows }) == true {

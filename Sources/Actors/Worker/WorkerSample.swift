@@ -1,12 +1,13 @@
 package import Dataflow
 internal import Synchronization
 
-/// What one worker keeps and has done.
+/// One worker's sizes and operator statistics at one moment, for monitoring.
 package struct WorkerSample: Sendable {
     package var views: [RelationID: ViewShard.Size] = [:]
     package var backlogs: [RelationID: ViewShard.Size] = [:]
     package var tables: [RelationID: ViewShard.Size] = [:]
-    /// Of the main dataflow, and of the others. An operator may come twice.
+    /// The statistics of the main dataflow's operators; `aside` has those of other dataflows. An operator may occur
+    /// twice.
     package var operators: [OperatorStatistics] = []
     package var aside: [OperatorStatistics] = []
     /// Whether the figures are old, because the worker is in the middle of a long batch.
@@ -22,7 +23,8 @@ final class WorkerSampler: Sendable {
 
     init(_ workerActor: WorkerActor) { self.workerActor = workerActor }
 
-    /// If the worker does not answer, its last sample, with the time of the operator that is at work.
+    /// Returns a fresh sample. If the worker does not answer in time, returns its last sample plus the time of the
+    /// operator that is running.
     func sample() async -> WorkerSample {
         let signal = AsyncSignal()
         let isFirst: Bool = state.withLock { state in
