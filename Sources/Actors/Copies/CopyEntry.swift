@@ -2,12 +2,14 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// One step by which another node's copy follows the shards of a relation. See docs/decisions/0140-copies-of-shards.md.
+/// One change to the read-only copy that another node keeps of a relation's shards. A ``CopyFeed`` makes entries, and
+/// ``ShardCopies`` applies them in order. See docs/decisions/0140-copies-of-shards.md.
 struct CopyEntry: Sendable {
     enum Action: Sendable {
         /// The copy drops all relations.
         case reset
-        /// A shard begins. Its `rows` are those of this epoch, and its `changes` those of later ones.
+        /// The copy of a shard begins. Later `rows` entries hold its rows at `epoch`, and `changes` the epochs after
+        /// it.
         case begin(types: [DataType], key: [Int], epoch: Epoch)
         case rows
         /// All shards of the relation have all their rows.
@@ -22,7 +24,7 @@ struct CopyEntry: Sendable {
     var kind: ShardSet.Kind = .views
     var deltas: [Delta] = []
 
-    /// Whether a copy that lacks it would give wrong rows.
+    /// Whether a copy that lacks this entry would answer queries with wrong rows.
     var changesAnswers: Bool {
         switch action {
         case .reset, .changes, .drop: true
@@ -53,7 +55,7 @@ package final class CopyOutbox: Sendable {
     /// The number of the last entry that a copy must have before it answers.
     package var needed: Int64 { state.withLock { $0.needed } }
 
-    /// It grows with each reset. Entries of an earlier round are dropped.
+    /// Counts the resets. Entries that were made for an earlier round are dropped.
     var round: Int { state.withLock { $0.round } }
 
     package func reset() {

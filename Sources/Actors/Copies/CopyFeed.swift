@@ -1,12 +1,14 @@
 internal import Dataflow
 internal import Log
 
-/// Makes the entries by which another node copies one worker's shards. It lives on that worker's thread.
+/// Keeps another node's copy of one worker's shards up to date, by adding entries to the ``CopyOutbox``.
 ///
-/// A relation's changes follow from the epoch on at which its copy begins. Its rows of that epoch come chunk by chunk meanwhile.
-/// The two add up in any order.
-// SAFETY: only a dataflow and its shards refer to the feed, and all of them run on their worker's thread. It is `Sendable` because
-// the shards are actors of their own. Other threads see only the outbox, which has a lock.
+/// Once a relation's copy begins at some epoch, the changes of every later epoch are sent at the end of its step.
+/// Meanwhile ``sendMore(of:asOf:room:)`` sends the rows of the first epoch chunk by chunk. Rows and changes add up in
+/// any order.
+///
+/// SAFETY: only a dataflow and its shards refer to the feed, and all of them run on their worker's thread. It is
+/// `Sendable` because the shards are actors of their own. Other threads see only the outbox, which has a lock.
 final class CopyFeed: @unchecked Sendable {
     private typealias Shards = [(kind: ShardSet.Kind, shard: ViewShard)]
 
@@ -36,12 +38,12 @@ final class CopyFeed: @unchecked Sendable {
     private var waiting: [(id: RelationID, bytes: Int)]?
     /// Whether the dataflow's shards may have been replaced, or may have lent their rows.
     var needsReview: Bool = false { didSet { if needsReview { waiting = nil } } }
-    /// Nothing begins before this time, in nanoseconds.
+    /// No new copy begins before this time, in nanoseconds.
     private var restsUntil: Int64 = 0
 
     /// An epoch that reads more bytes on one worker is part of a backlog. Copies would only slow that down.
     private static let stepBytesMax: Int = 2 << 20
-    /// The same for the bytes that an epoch changes in one relation.
+    /// A relation's copy is dropped if one epoch changes more than this many bytes in one of its shards.
     private static let changeBytesMax: Int = 8 << 20
     private static let restAfterBacklog: Int64 = 2_000_000_000
     private static let chunkBytes: Int = 512 << 10
@@ -75,7 +77,8 @@ final class CopyFeed: @unchecked Sendable {
         return outbox.needed
     }
 
-    /// nil if the shards cannot tell them, or if they are too many.
+    /// The entries for a relation's changes in this step. nil if the shards no longer have them, or if they are too
+    /// large.
     private func changes(of id: RelationID, _ own: Followed, _ plan: StepPlan) -> [CopyEntry]? {
         var entries: [CopyEntry] = []
         // Nothing has changed between the last epoch that was sent and the one before this.
@@ -93,7 +96,7 @@ final class CopyFeed: @unchecked Sendable {
         return entries
     }
 
-    /// Drops the relations whose shards are other ones now.
+    /// Drops the copies of relations whose shards were replaced or can no longer be copied.
     private func review(_ set: ShardSet) -> [CopyEntry] {
         if exchange(&round, with: outbox.round) != round { for id in followed.keys { _ = drop(id) } }
         guard exchange(&needsReview, with: false) else { return [] }
@@ -117,7 +120,7 @@ final class CopyFeed: @unchecked Sendable {
         return CopyEntry(action: .drop, relation: id, worker: worker)
     }
 
-    /// nil if they cannot be copied.
+    /// The shards of a relation. nil if it has none, or if one of them cannot be copied.
     private static func shards(of id: RelationID, in set: ShardSet) -> Shards? {
         let shards: Shards = [ShardSet.Kind.views, .errors, .deadLetters].compactMap { kind in
             set.shard(kind, of: id).map { (kind, $0) }

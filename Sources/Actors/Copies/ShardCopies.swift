@@ -34,7 +34,7 @@ package actor ShardCopies {
 
     deinit { executor.stop() }
 
-    /// Drops all rows, until the other node begins anew.
+    /// Drops all copies. Only a reset from the other node is accepted afterwards.
     package func removeAll() {
         inbox.withLock { $0 = Inbox() }
         removeShards()
@@ -45,7 +45,8 @@ package actor ShardCopies {
         complete = Array(repeating: [], count: workers.count)
     }
 
-    /// Returns false if earlier entries are missing, or did not fit their shards. The other node must then begin anew.
+    /// Queues a batch. Returns false if earlier entries are missing, or did not fit their shards. The other node must
+    /// then start again with a reset.
     package nonisolated func accept(_ batch: CopyBatch) async -> Bool {
         let waitingBytes: Int? = inbox.withLock { inbox in
             // A call is repeated if its connection breaks.

@@ -1,12 +1,13 @@
 internal import Dataflow
 internal import Log
 
-/// What a dataflow knows of a move of vnodes.
+/// A dataflow's progress in moving the state of vnodes between workers. See ``MoveOrder``.
 struct DataflowMove {
     enum Phase {
-        /// The step's operators are not done. Other workers may be, and their messages wait.
+        /// This worker's operators have not finished the step. Messages from workers that have finished wait in
+        /// `early`.
         case waiting(early: [ExchangeMessage])
-        /// It has sent its rows. These tables take those of the others, by their codes.
+        /// This worker has sent its rows, and is receiving those of the others. The tables are keyed by their codes.
         case receiving([Int: (node: OperatorID?, table: StateTable)], renewed: [OperatorID])
         case done
     }
@@ -16,18 +17,21 @@ struct DataflowMove {
     var failure: String?
     /// The tables that this generation spreads, and the nodes that were spread before.
     var spreading: (tables: Set<String>, done: Set<OperatorID>) = ([], [])
-    /// Once it has paused: what the sinks have not written, by table. Their shards go on changing, so it is a copy.
+    /// The changes that sinks had not written when the dataflow paused. They are copied, because the shards still
+    /// change.
     var unwritten: [(table: String, rows: Delta)]?
-    /// Set when somebody wants the bytes of the vnodes. They are found between two steps.
+    /// Set when the load of the vnodes was asked for during a step. It is measured at the step's end.
     var wantsLoad: Bool = false
     var load: VNodeLoad?
 
-    /// The rows travel as those of an exchange, before a barrier of their own. The number of their edge names the table and the list.
+    /// Moved rows travel like the rows of an exchange, followed by a barrier with this number. Their edge's number
+    /// identifies the state table and the list in it.
     static let barrier: Int = 1 << 30
     static let firstCode: Int = 1 << 62
     static let listsMax: Int = 1 << 12
 
-    /// FNV-1a of the name. Workers may have given up different tables, so they cannot count them.
+    /// Identifies a state table by the FNV-1a hash of its name. Tables cannot simply be numbered, because workers may
+    /// have given up different ones.
     static func code(of table: String) -> Int {
         let hash: UInt64 = FNV1a.hash64(table.utf8)
         return firstCode + Int(hash & (1 << 50 - 1)) * listsMax
@@ -43,10 +47,10 @@ struct DataflowMove {
 
 /// Carries out a ``MoveOrder``, once the operators have finished the step.
 extension WorkerDataflow {
-    /// Returns whether it is done.
+    /// Sends this worker's rows on the first call. Returns true once the rows of all other workers have arrived.
     func advance(_ order: MoveOrder, in epoch: Epoch) -> Bool {
         if case .waiting(let early) = move.phase {
-            // Neither can follow what happens now.
+            // Neither the undo logs nor an unfinished snapshot can track a move.
             undos = []
             while snapshot?.state.advance() == true {}
             let renewed: [OperatorID] = send(order, in: epoch)
@@ -97,7 +101,7 @@ extension WorkerDataflow {
         rowTables(changingIn: epoch).map { (nil, [$0]) } + worker.movingOperators.map { ($0.id, $0.tables) }
     }
 
-    /// Returns the operators that were made anew.
+    /// Sends the rows that the order takes from this worker. Returns the operators that had to be recreated.
     private func send(_ order: MoveOrder, in epoch: Epoch) -> [OperatorID] {
         let all = movingTables(in: epoch)
         for table in all.flatMap(\.tables) { table.prepareMove(isLeaving: order.leaving.contains(index)) }
@@ -157,9 +161,10 @@ extension WorkerDataflow {
         }
     }
 
-    /// Before the first step: goes on with the state of a dataflow that has paused. Its shards were taken when the graph was installed.
+    /// Takes over the state of a paused dataflow, before the first step. The shards were already taken over when the
+    /// graph was installed.
     ///
-    /// - Parameter paused: nil on a node that joins.
+    /// - Parameter paused: nil on a node that is joining.
     func takeOver(_ paused: WorkerDataflow?, _ source: SnapshotSource) throws(StateError) {
         worker.restore(clock: source.clock) { _ in }
         for shard in paused == nil ? shards.all : Array(shards.sinks.values) {
@@ -180,7 +185,7 @@ extension WorkerDataflow {
         for table in stateTables where move.spreading.tables.contains(table.name) { table.forgetSnapshots() }
     }
 
-    /// Between two steps.
+    /// Measures the state and the rows of each vnode. Call it between two steps.
     func measureLoad() {
         var load = VNodeLoad()
         let own: [Int] = owners.indices.filter { owners[$0] == index }

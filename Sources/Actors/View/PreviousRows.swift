@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// The rows of a view whose table has gone to its new version, which differs only in a slice.
+/// Lets queries still read the old version of a view after the new version has taken its table. The two versions differ
+/// only in a slice of their rows, so only that slice is stored twice.
 ///
-/// Earlier epochs are in the table's history. The last one is the table's rows outside of the slice, and its own inside.
+/// Earlier epochs are read from the table's history. The old version's last epoch consists of the table's rows outside
+/// the slice and of ``slice``.
 final class PreviousRows: ShardRows {
     let table: ViewTable
     /// The last epoch of the view. The changes of the slice belong to it.
@@ -11,9 +13,9 @@ final class PreviousRows: ShardRows {
     let forgotten: Int64
     let slice: ViewTable
     let prefilter: SlicePrefilter
-    /// It never has any: see ``ViewShard/Indexing/hasRoom``.
+    /// The indexes are always empty, because the shard has cleared ``ViewShard/Indexing/hasRoom``.
     var indexes: RowIndexes { slice.indexes }
-    /// What takes the new version's slice back to this one's.
+    /// The changes that turn the new version's slice back into the old version's.
     var undoing: [Delta] = []
     private let firstRestores: Int
 
@@ -33,7 +35,6 @@ final class PreviousRows: ShardRows {
     var key: [Int] { table.key }
     var cold: ColdRows? { table.cold }
     var findsByKey: Bool { table.findsByKey }
-    /// The rows of the slice have moved to the first slot.
     var rowBytes: Int { table.rowBytes }
     var layout: Int { table.layout + 1 }
     var slotEnd: Int32 { max(table.slotEnd, 1) }

@@ -1,9 +1,10 @@
 internal import Dataflow
 internal import Log
 
-/// The epoch of a dataflow's shards. Only shards that have changed lately are told when they can forget, so an epoch costs
-/// nothing for the others.
-// SAFETY: a dataflow and its shards share one thread, and nobody else has it.
+/// Tells all shards of a dataflow the current epoch, and which old versions they may forget. Only shards that have
+/// changed recently are visited, so an epoch costs nothing for the others.
+///
+/// SAFETY: a dataflow and its shards share one thread, and nothing else refers to the clock.
 final class ShardClock: @unchecked Sendable {
     /// The epoch of arriving rows.
     private(set) var epoch: Epoch = ViewShard.replayEpoch
@@ -11,7 +12,7 @@ final class ShardClock: @unchecked Sendable {
     private(set) var forgetBefore: Epoch = .min
     /// Set by a shard that has too many old rows to free them in one go.
     var isBehind: Bool = false
-    /// The relations whose shards have lacked rows during this step.
+    /// The relations whose shards were told in this step to retract rows that they do not have.
     var lacking: Set<RelationID> = []
     /// The shards that keep changes.
     private var changed: [Weak] = []

@@ -1,7 +1,8 @@
 package import Dataflow
 internal import Log
 
-/// A shard builds an index a little at a time: when it learns of it, or when a query needs it. No snapshot has it.
+/// A shard's indexes. The shard builds an index a little at a time, when it learns of the index or when a query needs
+/// it. Snapshots do not contain indexes.
 extension ViewShard {
     /// Drops all other indexes, and builds these. `whenReleased` is called if they lose their room in memory.
     package func keep(indexes orders: [[SortKey]], whenReleased: @escaping @Sendable () -> Void) async {
@@ -19,14 +20,14 @@ extension ViewShard {
         if left == nil { source.cold?.keep(indexes: indexing.orders) }
     }
 
-    /// It has taken the rows of another shard, with that one's indexes.
+    /// Adjusts the indexes after the shard has taken over another shard's rows, together with that shard's indexes.
     func takeOverIndexes() {
         guard !indexing.orders.isEmpty else { return }
         dropOtherIndexes()
         Task { await buildIndexes() }
     }
 
-    /// The rows have gone to disk.
+    /// Builds the indexes again after the rows have moved to disk.
     func rebuildIndexes() {
         guard source.isCold, left == nil, lender == nil, !indexing.orders.isEmpty else { return }
         indexing.hasRoom = true
@@ -45,7 +46,7 @@ extension ViewShard {
 
     private var keyOrder: [SortKey] { RowAccess.order(ofKey: source.key) }
 
-    /// Whether a query has made it keep an index in the order of its key.
+    /// Whether a query has made the shard keep an index in key order.
     private var keepsKeyOrder: Bool { lender?.assumeIsolated { $0.keepsKeyOrder } ?? indexing.keepsKeyOrder }
 
     var keyOrderIndex: KeyOrderIndex {
@@ -77,20 +78,20 @@ extension ViewShard {
         var whenReleased: @Sendable () -> Void = {}
     }
 
-    /// What the memory of the indexes is counted under, and how much it is. nil if there are none.
+    /// The id under which the indexes' memory is counted, and their size. nil if there are no indexes.
     var indexMemory: (account: RelationID, bytes: Int)? {
         guard lender == nil, !source.indexes.isEmpty else { return nil }
         return (RelationID("\(id.rawValue) (indexes \(indexing.number))"), source.indexes.byteCount)
     }
 
-    /// Views need the memory. Queries read all rows from now on.
+    /// Frees the indexes because views need the memory. Queries scan all rows from now on.
     func releaseIndexes() {
         indexing.hasRoom = false
         source.indexes.clear()
         indexing.whenReleased()
     }
 
-    /// A query waits for an index that lacks no more. Otherwise it is quicker to read all rows.
+    /// A query waits for an index that lacks at most this many slots. Otherwise it is quicker to scan all rows.
     private static let awaitedSlots: Int = 1 << 17
 
     /// The rows that an index names: see ``IndexScan/slots(of:for:first:most:)`` and ``ShardRows/rows(asOf:indexed:needed:)``.

@@ -12,8 +12,8 @@ extension ViewShard {
     private static let timeSliceLength: Int64 = 4_000_000
     /// Nanoseconds after which work that was waiting before the scan gets the thread.
     private static let yieldInterval: Int64 = 1_000_000
-    /// A query whose part takes more time slices leaves the worker's thread. Time slices are counted instead of time, so that a
-    /// wait for the CPU does not make a query slow.
+    /// A query moves to its own thread if one part takes more than this many time slices. Time slices are counted
+    /// instead of time, so that a wait for the CPU does not make a query count as slow.
     private static let timeSlicesMax = 4
 
     /// The result of a query's fragment on the shard's rows at a finished epoch. nil if that epoch was forgotten. What
@@ -58,7 +58,8 @@ extension ViewShard {
         return try await SlowScan(worker: worker).rows(of: self, asOf: epoch, fragment, access, in: reservation)
     }
 
-    /// Rows of slots that are picked at random, but the same each time. Their weights add up to all rows.
+    /// Samples rows from pseudo-random slots, which are the same each time. The weights add up to the shard's row
+    /// count.
     private func sample(asOf epoch: Epoch) async -> [Delta]? {
         let end: Int32 = source.slotEnd
         var picked: [Delta] = []
@@ -150,7 +151,7 @@ extension ViewShard {
             }
             try push(part.rows)
             await fragment.shares?.rest(after: MonotonicClock.nanoseconds - began)
-            // A yield goes by way of another thread, and costs more than a part.
+            // A yield goes through another thread and costs more than a part, so it is not done after every part.
             if start != starts.last, executor.isWanted || MonotonicClock.nanoseconds - yielded > Self.yieldInterval {
                 await Task.yield()
                 yielded = MonotonicClock.nanoseconds
@@ -162,7 +163,7 @@ extension ViewShard {
 
 /// A thread of low priority for one query that takes long over a shard's rows.
 private actor SlowScan {
-    /// How many may read one worker's shards at once.
+    /// How many slow scans may read one worker's shards at once.
     static let most = 16
     private static let niceness: Int32 = 5
 

@@ -1,12 +1,12 @@
 internal import Dataflow
 internal import Log
 
-/// The changes of a sink whose columns a release has changed. Those in former columns lie in shards of their own, which
-/// get no more rows, and are cut and taken together with this one.
+/// Keeps the unwritten changes of a sink whose columns a release has changed. Changes with earlier columns lie in
+/// separate shards, which get no more rows. They are cut and taken together with the sink's current shard.
 extension ViewShard {
-    /// The shard for a sink's changes.
+    /// Returns the shard for a sink's changes.
     ///
-    /// - Parameter inherited: that of its former input, on the caller's thread.
+    /// - Parameter inherited: the shard from the sink's previous input. It must live on the caller's thread.
     static func ofSink(
         _ sink: OperatorKind.Sink, types: [DataType], after inherited: ViewShard?, worker: Int, executor: WorkerExecutor
     ) -> ViewShard {

@@ -1,25 +1,30 @@
 package import Dataflow
 package import Log
 
-/// The rows of a view that one worker holds, versioned by epoch. It can also hold the dead letters of a table or view,
-/// or the changes that a sink has not written.
+/// The rows of a view that one worker holds, versioned by epoch, so that a query can read a finished epoch while the
+/// next one is computed. A shard can also show the rows of a keyed table, hold dead letters, or hold the changes that a
+/// sink has not written.
 ///
-/// It lives on its worker's executor. So the dataflow's outputs reach it without a hop (``ShardOutput``), and queries
-/// run as jobs between two steps. A shard of dead letters is like any other, but has no graph behind it.
+/// The dataflow adds changes through a ``ShardOutput``, and the ``ShardClock`` says which epoch they belong to and
+/// which versions may be forgotten. A query names an epoch, and gets nil if that epoch is no longer kept. A query that
+/// reads in several parts pins its epoch first. A sink calls ``take(after:upTo:)`` for each batch.
+///
+/// A shard lives on its worker's executor. So the dataflow reaches it without suspending, and queries run as jobs on
+/// the same thread. Its `nonisolated` methods that assume isolation must be called on that thread.
 package actor ViewShard {
     package nonisolated let id: RelationID
     package nonisolated let worker: Int
     nonisolated let executor: WorkerExecutor
     private var table: ViewTable
-    /// Of a table with a key: the rows of its operator. They take the place of `table`, which stays empty.
+    /// For a keyed table, the rows of its operator. They replace `table`, which stays empty.
     private var upserted: TableRows?
-    /// Of a view whose new version has taken its table. They take the place of `table` too.
+    /// For a view whose new version has taken its table, the rows that queries read instead of `table`.
     private(set) var left: PreviousRows?
-    /// The former versions that read `table`, as long as they are there.
+    /// The old versions of the view that still read `table`. Its history is kept as long as they exist.
     private var predecessors: [Predecessor] = []
-    /// Of a view that borrows the rows of its other version (``StateLease``). They take the place of `table` too.
+    /// For a view that borrows the rows of its other version (``StateLease``), the shard to read instead of `table`.
     private(set) var lender: ViewShard?
-    /// Of a table that borrows: the lender's rows in its own columns.
+    /// For a table that borrows, the lender's rows in the borrower's columns.
     private(set) var borrowed: BorrowedRows?
     var indexing: Indexing = Indexing()
     private var clock: ShardClock = ShardClock()
@@ -43,7 +48,7 @@ package actor ViewShard {
         table = ViewTable(types: types, key: key, in: home)
     }
 
-    /// What queries read.
+    /// The rows that queries read, wherever they are stored.
     var source: any ShardRows {
         if let borrowed { return borrowed }
         if let lender { return lender.assumeIsolated { Source(rows: $0.source) }.rows }
@@ -56,7 +61,7 @@ package actor ViewShard {
 
     private var hasHistory: Bool { upserted?.hasHistory ?? table.hasHistory }
 
-    /// From now on, it is the shard of a table with a key.
+    /// Makes this the shard of a keyed table, which shows the rows of the table's operator.
     func show(_ rows: TableRows) {
         upserted = rows
         rows.epochOfChange = { [unowned self] in
@@ -68,14 +73,14 @@ package actor ViewShard {
         }
     }
 
-    /// Whether its clock knows that it keeps changes.
+    /// Whether the shard is on its clock's list of shards that keep old versions.
     var isNoted: Bool = false
 
-    /// Whether a query has read it.
+    /// Whether any query has read the shard.
     private var wasRead: Bool = false
 
-    /// The worker has stopped, and the next one may take over a table's operator. If the table is small or was read, it
-    /// gets a copy, so that queries go on here meanwhile.
+    /// Releases a keyed table's rows when the worker stops, so that the next worker can take over the operator. A table
+    /// that is small, on disk or was read stays readable here meanwhile.
     func leave() {
         guard let upserted else { return }
         let stays: Bool = wasRead || upserted.isCold || upserted.rowCount <= 1 << 16
@@ -101,7 +106,7 @@ package actor ViewShard {
         return hasHistory
     }
 
-    /// Whether it was to give back rows that it never got. Without a key, another worker may have them.
+    /// Whether the shard was told to retract rows that it never got. Without a key, another worker may have these rows.
     var lacksRows: Bool { table.negativeCount > 0 && !table.key.isEmpty }
 
     func apply(_ delta: Delta) {
@@ -121,7 +126,8 @@ package actor ViewShard {
             ? source.rows(asOf: epoch.rawValue, slots: 0..<Int32.max, needed: nil, prefilter: RowPrefilter()) : nil
     }
 
-    /// The same for operators that read the view from the next epoch on. They may be as new as the view itself.
+    /// The rows at `epoch`, for operators that read the view from the next epoch on. Unlike a query, this may read an
+    /// epoch from before the view became visible.
     func seed(asOf epoch: Epoch) -> [Delta]? {
         guard hasChanges(after: epoch) else { return nil }
         // A table's rows live until the greatest epoch.
@@ -134,7 +140,7 @@ package actor ViewShard {
         keeps(epoch) && keeps(end) ? source.changes(from: epoch.rawValue, to: end.rawValue) : nil
     }
 
-    /// The relation has only just come: queries at this epoch or an earlier one may not see its rows.
+    /// Hides a new relation's rows from queries at `epoch` and earlier.
     func begin(after epoch: Epoch) { absentUpTo = epoch }
 
     /// Whether a query can read this epoch.
@@ -178,14 +184,14 @@ package actor ViewShard {
 
     // MARK: Copies on another node
 
-    /// Set while another node gets its changes, and once that node also has all its rows.
+    /// The feed is set while another node gets the shard's changes. `hasCopy` is set once that node has all its rows.
     weak var copyFeed: CopyFeed?
     var hasCopy: Bool = false
 
     /// Whether its rows are its own, are kept up to date, and are in memory.
     var canBeCopied: Bool { lender == nil && left == nil && last == nil && !source.isCold }
 
-    /// The same as ``keeps(_:)``, but no query is asking.
+    /// Whether the epoch can be read. Unlike ``keeps(_:)``, this does not count as a read by a query.
     func hasRows(asOf epoch: Epoch) -> Bool { epoch > absentUpTo && hasChanges(after: epoch) }
 
     func changesToCopy(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
@@ -219,7 +225,8 @@ package actor ViewShard {
     var finalRows: Rows { Rows(table: table) }
     var blockSizes: [SpareMemory.Size] { table.blockSizes }
 
-    /// On the shard's thread: see ``ViewTable/inherit(_:name:place:_:on:spare:)``.
+    /// Takes over the previous generation's rows; see ``ViewTable/inherit(_:name:place:_:on:spare:)``. Call it on the
+    /// shard's thread.
     nonisolated func inherit(
         _ former: Rows, name: String, place: StatePlacement, _ undo: StateUndo, on worker: Worker, spare: SpareMemory?
     )
@@ -229,7 +236,7 @@ package actor ViewShard {
             former.table, name: name, place: place, undo, on: worker, spare: spare)
     }
 
-    /// Before the first epoch: what a snapshot has are the rows at the end of this one.
+    /// Declares that the restored rows are those at the end of `epoch`. Call it before the first step.
     func resume(at epoch: Epoch) {
         forgotten = epoch
         countedErrors = nil
@@ -283,7 +290,7 @@ package actor ViewShard {
     /// The changes in columns that the sink had before, by ``SinkShape/lastInput``.
     var formers: [Int64: ViewShard] = [:]
 
-    /// Where the changes were cut last, and what is forgotten. Only a shard without rows may be given these.
+    /// The epochs up to which changes were last taken and forgotten. Set them only on a shard without rows.
     var cuts: (taken: Epoch?, forgotten: Epoch) {
         get { (taken?.upTo, forgotten) }
         set {
@@ -300,20 +307,21 @@ package actor ViewShard {
     /// All rows that an input has given, if the sink is to leave it.
     private var given: (rows: ViewTable, areNew: Bool)?
 
-    /// From now on, ``leaveInput()`` takes back what comes. Only rows that `areNew` are changes.
+    /// Starts to remember arriving rows, so that ``leaveInput()`` can retract them. They also count as changes for the
+    /// sink only if `areNew` is set.
     func rememberRows(areNew: Bool) { given = (ViewTable(types: table.types, key: table.key, in: table.home), areNew) }
 
-    /// The rows that it remembers, for a checkpoint.
+    /// The remembered rows, as a state table for a checkpoint.
     func givenTable(_ name: String) -> StateTable? { given?.rows.stateTable(name: name, place: .anywhere) }
 
-    /// The changes go on with another input, in another dataflow.
+    /// Retracts the remembered rows, because the sink continues with another input in another dataflow.
     func leaveInput() {
         for delta in given?.rows.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch.rawValue) }
         given = nil
         forgetVersions()
     }
 
-    /// All changes that were not taken will be taken together.
+    /// Merges the untaken changes of all epochs, so that the sink takes them in one batch.
     func forgetVersions() {
         table.forget(before: .max)
         forEachFormer { $0.forgetVersions() }
@@ -410,14 +418,14 @@ package actor ViewShard {
 
     // MARK: Slices
 
-    /// What `choose` leaves of the newest rows. It gets a few at a time.
+    /// Returns the newest rows, passed through `choose` a few at a time.
     func newestRows(_ choose: (Delta) -> Delta = { $0 }) -> [Delta] {
         var found: [Delta] = []
         table.forEachPart(asOf: .max) { found.append(choose($0)) }
         return found.filter { $0.count > 0 }
     }
 
-    /// Adds rows as if it had always had them.
+    /// Adds rows to all versions, as if the shard had always had them.
     func adopt(_ rows: Delta) {
         table.adopt(rows)
         countedErrors = nil
@@ -427,9 +435,9 @@ package actor ViewShard {
 
     private struct Predecessor { weak var rows: PreviousRows? }
 
-    /// Between two steps: it has only a slice, and takes the table of its former version, which has all other rows.
+    /// Completes a shard that holds only a slice, by taking the table of the view's old version. Call it between steps.
     ///
-    /// - Parameter difference: what makes that one's slice this one's.
+    /// - Parameter difference: the changes that turn the old version's slice into this shard's slice.
     func succeed(_ former: ViewShard, _ prefilter: SlicePrefilter, difference: [Delta]) {
         // SAFETY: both shards are on this thread.
         nonisolated(unsafe) var taken: (table: ViewTable, predecessors: [Predecessor]) = (table, [])
@@ -448,14 +456,14 @@ package actor ViewShard {
             old.table = ViewTable(types: rows.types, key: rows.key)
         }
         (table, predecessors) = taken
-        // Snapshots know it by the former name.
+        // Snapshots know the table by the old version's name, so it must be saved again in full.
         table.stateTable(name: "", place: .unmovable).forgetSnapshots()
         clock.note(self)
         difference.forEach(apply)
     }
 
-    /// Of some of its rows, those in which two versions can differ, if an amendment has replaced one after this epoch.
-    /// Or else the others.
+    /// Filters `rows` by the slice of an amendment that replaced a version after `epoch`. With `differ`, it returns the
+    /// rows in which the two versions can differ; without it, the other rows.
     func rows(of rows: Delta, differingAfter epoch: Epoch, _ differ: Bool) -> Delta? {
         guard let former: PreviousRows = left ?? predecessors.last?.rows, former.epoch == epoch.rawValue else {
             return differ ? rows : nil
@@ -465,10 +473,10 @@ package actor ViewShard {
 
     // MARK: Leases
 
-    /// From now on, it shows the rows of a shard on the same thread.
+    /// Makes this shard show the rows of `other`, which must live on the same thread.
     func borrow(from other: ViewShard) { lender = other }
 
-    /// The same for two versions of a table with a key.
+    /// Makes a keyed table's shard show the rows of the table's other version, mapped to its own columns.
     func borrow(from other: ViewShard, as columns: ColumnOrigins) {
         guard let upserted, let rows = other.assumeIsolated({ Source(rows: $0.source) }).rows as? TableRows else {
             return
@@ -478,9 +486,9 @@ package actor ViewShard {
         indexing.hasRoom = false
     }
 
-    /// Between two steps: it takes the rows of its lender, which borrows them from then on.
+    /// Reverses a lease between two steps: this shard takes the rows of its lender, which borrows them from then on.
     ///
-    /// - Parameter rows: for a table, whose operator has moved the rows already: what the lender shows from now on.
+    /// - Parameter rows: what the lender shows from now on, for a table whose operator has already moved the rows.
     func takeRows(of other: ViewShard, leaving rows: BorrowedRows? = nil) {
         if borrowed.take() != nil { indexing.hasRoom = true }
         let empty: Rows = finalRows
@@ -504,10 +512,11 @@ package actor ViewShard {
 
     // MARK: Queries
 
-    /// The epoch of each query that is reading. The driver knows only those that were asked on its own node.
+    /// The epoch of each query that is reading. The shard tracks them because the driver knows only its own node's
+    /// queries.
     private var pinned: [Epoch] = []
 
-    /// An epoch that can still be read stays so until it is unpinned.
+    /// Keeps a readable epoch from being forgotten until it is unpinned.
     func pin(_ epoch: Epoch) {
         if let lender { lender.assumeIsolated { $0.pin(epoch) } } else { pinned.append(epoch) }
     }
@@ -567,7 +576,7 @@ package actor ViewShard {
         }
     }
 
-    /// The bytes of a table's rows count as those of its operator.
+    /// The shard's rows and memory. The bytes of a keyed table's rows are counted with its operator.
     package var size: Size {
         if let lender { return Size(rows: lender.assumeIsolated { $0.size.rows }) }
         if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
@@ -576,7 +585,7 @@ package actor ViewShard {
             rows: table.rowCount, bytes: table.byteCount + (given?.rows.byteCount ?? 0), diskBytes: table.diskBytes)
     }
 
-    /// The same for a view, with each row counted once.
+    /// The size of a view's shard, with duplicate rows counted once.
     package var distinctSize: (rows: Int, bytes: Int) {
         lender?.assumeIsolated { $0.distinctSize } ?? (table.distinctCount, table.byteCount)
     }
@@ -590,10 +599,10 @@ package actor ViewShard {
         }
     }
 
-    /// Of row errors. nil until it is asked for.
+    /// Caches ``errorCounts``. nil until they are asked for.
     private var countedErrors: RowErrorCounts?
 
-    /// For a shard of row errors.
+    /// Counts the rows of a shard of row errors by their kind.
     var errorCounts: RowErrorCounts {
         if let lender { return lender.assumeIsolated { $0.errorCounts } }
         if let countedErrors { return countedErrors }
@@ -603,7 +612,7 @@ package actor ViewShard {
         return counts
     }
 
-    /// For a shard of row errors. Its `rows` leave out those that wait for an answer.
+    /// The size of a shard of row errors. Its `rows` leave out those that wait for a recorded function's answer.
     var sizeOfErrors: Size {
         if let lender { return lender.assumeIsolated { $0.sizeOfErrors } }
         var size: Size = backlogSize
@@ -613,7 +622,7 @@ package actor ViewShard {
         return size
     }
 
-    /// The sizes of shards of the same worker. So a status of thousands of views takes one hop.
+    /// The sizes of other shards of the same worker, so that the status of thousands of views takes one actor call.
     package func sizes(of shards: [RelationID: ViewShard]) -> [RelationID: Size] {
         shards.mapValues { shard in
             shard.assumeIsolated { shard in
@@ -624,7 +633,7 @@ package actor ViewShard {
         }
     }
 
-    /// The same for dead letters and the changes of sinks, added up by relation.
+    /// The sizes of the same worker's dead letters and unwritten changes, added up by relation.
     package func backlogs(of set: ShardSet) -> [RelationID: Size] {
         var sizes: [RelationID: Size] = [:]
         for (id, shard) in set.errors {
@@ -638,7 +647,7 @@ package actor ViewShard {
         return sizes
     }
 
-    /// The memory of rows that no more will join.
+    /// The bytes that the rows occupy, without spare capacity.
     var usedBytes: Int { table.usedByteCount }
 }
 

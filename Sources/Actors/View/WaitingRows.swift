@@ -2,7 +2,7 @@ package import Dataflow
 
 /// A row that waits for the answer of a recorded function is kept among the row errors, but it is no dead letter.
 extension Delta {
-    /// Of row errors: those of rows that wait, or else the others.
+    /// Filters row errors: returns those that wait for an answer if `waiting` is set, and otherwise the others.
     package func rowErrors(waiting: Bool) -> Delta {
         let code: [UInt8] = Array(RecordedFunction.waiting.text.utf8)
         return kept { row in columns[0].withRaw(row) { $0.elementsEqual(code) } == waiting }
@@ -11,7 +11,7 @@ extension Delta {
     fileprivate var totalWeight: Int { (0..<count).reduce(0) { $0 + Int(weight(at: $1)) } }
 }
 
-/// Counts the row errors that are treated apart from the others.
+/// Counts a relation's row errors by kind: rows that wait for a recorded function, and dead letters.
 package struct RowErrorCounts: Sendable {
     private(set) var waiting: Int = 0
     private(set) var dead: Int = 0
@@ -32,11 +32,11 @@ package struct RowErrorCounts: Sendable {
             }.totalWeight
     }
 
-    /// The holds that the dead letters set off.
+    /// The holds that these dead letters trigger.
     package var holds: Set<FailureHold> { FailureHold.setOff(by: dead, ofResults: ofResults) }
 }
 
-/// For a sink of a view's dead letters.
+/// Filters the output for a sink of a view's dead letters, so that it gets no rows that only wait for an answer.
 final class WithoutWaitingRows: RowOutput {
     private let rowOutput: any RowOutput
 
