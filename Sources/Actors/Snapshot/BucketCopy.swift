@@ -1,10 +1,11 @@
 internal import Glibc
 internal import Synchronization
 
-/// A local copy of one of a bucket's snapshot files. It has only the chunks that were asked for, and no name.
+/// A sparse local copy of a snapshot file in a bucket, so that a node downloads only the parts that it needs. The local
+/// file is unlinked, and disappears with this object.
 ///
-/// No chunk is downloaded twice. A request goes on when its caller is cancelled, and a later caller waits for that request.
-/// So a recovery that interrupts the fetch ahead uses what is already on its way.
+/// No chunk is downloaded twice. A request continues when its caller is cancelled, and a later caller waits for that
+/// request. So a recovery that interrupts a prefetch uses what is already on its way.
 package final class BucketCopy: Sendable {
     let name: String
     let size: Int
@@ -15,13 +16,13 @@ package final class BucketCopy: Sendable {
     private enum Chunk { case missing, requested, here }
 
     private static let chunkBytes: Int = 32 << 10
-    /// One request has so many neighbouring chunks at most, and so many requests run at once.
+    /// The most neighbouring chunks in one request. At most `requestsMax` requests of one fetch run at once.
     private static let chunksPerRequest: Int = 128
     private static let requestsMax: Int = 8
     /// How often a caller looks whether the request of another caller has ended.
     private static let pollInterval: Duration = .milliseconds(1)
 
-    /// Begins without any chunk.
+    /// Creates an empty copy, into which no chunk has been downloaded.
     package init(_ name: String, size: Int, from bucket: any SnapshotBucket, in folder: String) throws(SnapshotError) {
         var path: [CChar] = Array("\(folder)/fetch-XXXXXX".utf8CString)
         let file: Int32 = mkstemp(&path)
@@ -51,7 +52,7 @@ package final class BucketCopy: Sendable {
         bytes.lowerBound / chunkBytes..<(bytes.upperBound + chunkBytes - 1) / chunkBytes
     }
 
-    /// What messages call the file.
+    /// The file's address, for messages.
     var address: String { bucket.address + name }
 
     func has(_ bytes: Range<Int>) -> Bool {
@@ -122,7 +123,7 @@ package final class BucketCopy: Sendable {
         try outcome.result.withLock { $0 }?.get()
     }
 
-    /// The same for a thread that may block.
+    /// Fetches the ranges like ``fetch(_:)``, but blocks the calling thread. It throws once `isOver` returns true.
     func waitFor(_ ranges: [Range<Int>], isOver: () -> Bool) throws(SnapshotError) {
         guard !ranges.allSatisfy(has) else { return }
         let outcome = Outcome()

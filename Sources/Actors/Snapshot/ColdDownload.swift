@@ -12,7 +12,7 @@ final class ColdDownload: ColdSource {
         var underWay: Int = 0
         /// No earlier chunk is missing.
         var next: Int = 0
-        /// Of the last request.
+        /// The error of the last request, or nil if it succeeded.
         var failure: SnapshotError?
     }
 
@@ -22,16 +22,17 @@ final class ColdDownload: ColdSource {
     private let state: Mutex<State>
 
     private static let chunkBytes: Int = 1 << 20
-    /// So many requests run for chunks that nobody needs yet, and for those that will be needed soon.
+    /// The most requests at once for chunks that nobody needs yet (`idleMax`), and for chunks needed soon (`soonMax`).
     private static let (idleMax, soonMax): (Int, Int) = (2, 16)
-    /// The requests of all files. While there are many, none begins for a chunk that nobody needs.
+    /// Counts the running requests of all files. While there are many, none begins for a chunk that nobody needs.
     private static let requests: Atomic<Int> = Atomic(0)
-    /// A reader waits so long for a bucket that fails.
+    /// How long a reader waits for a bucket that keeps failing.
     private static let timeout: Duration = .seconds(60)
 
-    /// Fetches the file's index, on a thread that may block.
+    /// Opens the file and fetches its index. It blocks the calling thread.
     ///
-    /// - Parameter fillsAll: whether the rest follows unasked. That is of no use for a copy that has the node's vnodes already.
+    /// - Parameter fillsAll: whether the other chunks are downloaded in the background. That is useless for a copy that
+    /// already has the node's vnodes.
     static func open(_ copy: BucketCopy, on disk: ColdDisk?, fillsAll: Bool) throws(SnapshotError) -> ColdRun {
         do throws(StateError) {
             let download = ColdDownload(copy, fillsAll: fillsAll)
@@ -82,7 +83,7 @@ final class ColdDownload: ColdSource {
             state.chunks[chunk] = .underWay
             state.underWay += 1
             let pause: Duration = state.failure == nil ? .zero : .seconds(1)
-            // It ends with the run's last user.
+            // The reference is weak, so the download stops when the file's last user is gone.
             Task { [weak self, copy] in
                 do {
                     if pause > .zero { try await Task.sleep(for: pause) }

@@ -1,7 +1,9 @@
 internal import Dataflow
 internal import Synchronization
 
-/// What a node's workers leave to those of its next generation.
+/// Hands state in memory from a node's workers to those of its next generation, which then need not load all of it from
+/// a snapshot. Each worker leaves its state in its ``Slot`` when it closes, and the next worker with that number takes
+/// it out once.
 package final class PreviousWorkers: Sendable {
     // SAFETY: the former worker has stopped, and one new worker takes all of it. Queries may still read the views' tables,
     // and then these are only read.
@@ -20,7 +22,7 @@ package final class PreviousWorkers: Sendable {
     }
 
     private let paused = Mutex<[Int: Paused]>([:])
-    /// By the worker's number on its node.
+    /// The states that workers have left, by the worker's number on its node.
     private let states = Mutex<[Int: State]>([:])
     /// How many tables were taken over since the process began.
     private let taken = Atomic(0)
@@ -29,13 +31,13 @@ package final class PreviousWorkers: Sendable {
 
     package var tablesTaken: Int { taken.load(ordering: .relaxed) }
 
-    /// The node has no part in the next generation.
+    /// Frees everything that was left. Call it when the node has no part in the next generation.
     package func removeAll() {
         states.withLock { $0 = [:] }
         paused.withLock { $0 = [:] }
     }
 
-    /// One worker's place.
+    /// One worker's access to the state that is left under its number.
     struct Slot: Sendable {
         let all: PreviousWorkers
         let number: Int

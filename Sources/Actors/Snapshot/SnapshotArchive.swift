@@ -1,7 +1,7 @@
 internal import Log
 internal import Glibc
 
-/// A snapshot as one file, for operators to keep.
+/// The format in which `dataprism snapshot export` writes a whole snapshot into one file.
 ///
 /// ```
 /// "dpsnaps1" | the label's length: u64 | its CRC-32: u64 | label | the snapshot's files, one after the other
@@ -13,12 +13,12 @@ package enum SnapshotArchive {
     /// A longer label is not written, so a greater length is damage.
     package static let labelBytesMax: Int = 64 << 20
 
-    /// What comes before the files.
+    /// Encodes the part of an archive that comes before the files.
     package static func head(label: [UInt8]) -> [UInt8] {
         magic + [UInt64(label.count), UInt64(SnapshotFile.checksum(label))].withUnsafeBytes { Array($0) } + label
     }
 
-    /// The label in an archive's first bytes, and what follows it. nil if they are too few.
+    /// Splits an archive's first bytes into the label and the rest. Returns nil if the label is not complete yet.
     package static func split(_ bytes: [UInt8]) throws(SnapshotError) -> (label: [UInt8], rest: [UInt8])? {
         guard magic.starts(with: bytes.prefix(magic.count)) else {
             throw SnapshotError("it does not begin like a file of `dataprism snapshot export`")
@@ -37,7 +37,7 @@ package enum SnapshotArchive {
     }
 }
 
-/// Reads files of a store chunk by chunk, on the store's thread.
+/// Reads the files of a snapshot for an export, chunk by chunk and on the store's thread.
 package actor OutgoingFiles {
     private nonisolated let store: SnapshotStore
     private var files: ArraySlice<SnapshotFile> = []
@@ -59,7 +59,7 @@ package actor OutgoingFiles {
         return files.map(\.size)
     }
 
-    /// nil after the last chunk.
+    /// Returns the next chunk, or nil after the last one.
     package func next() throws(SnapshotError) -> [UInt8]? {
         guard let file = files.first else { return nil }
         let bytes = try file.bytes(at: offset, count: min(1 << 20, file.size - offset))
@@ -69,7 +69,8 @@ package actor OutgoingFiles {
     }
 }
 
-/// Takes files chunk by chunk, on a store's thread. They wait in a folder of their own until they are checked.
+/// Receives the files of an imported snapshot, chunk by chunk and on the store's thread. They stay in a separate folder
+/// until they are verified and published, so a failed import leaves nothing in the store.
 package actor IncomingFiles {
     private nonisolated let store: SnapshotStore
     private let folder: String
@@ -94,7 +95,7 @@ package actor IncomingFiles {
         close(lock)
     }
 
-    /// Takes the folder, and removes what a killed process has left there.
+    /// Locks the import folder, and removes what a killed process has left there.
     package func open() async throws(SnapshotError) {
         try SnapshotStore.make(folder)
         let descriptor = Glibc.open(folder + "/lock", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)

@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Glibc
 
-/// Snapshots share the files of cold state with the workers, and with each other. A worker's newest file names them.
+/// Cold state is the state that workers have spilled to disk. Its files are shared between the workers and any number
+/// of snapshots. A worker's newest snapshot file names those that the snapshot needs.
 extension SnapshotFile {
     /// What is read of a snapshot: all, only what was in memory, or only what was on disk.
     enum Share { case all, hot, cold }
@@ -55,9 +56,9 @@ extension SnapshotFile {
 }
 
 extension SnapshotStore {
-    /// Stores the files of these blocks that are not here yet, and has a worker's file name all.
+    /// Stores the cold files of these blocks that the store lacks, and lists all of them in the worker's file.
     ///
-    /// - Returns: by name, the bytes that were stored now.
+    /// - Returns: for each file's name, the bytes that were stored now; 0 if the store had the file already.
     func share(_ blocks: [StateBlock], by writer: SnapshotFileWriter, _ owner: SnapshotFile.Owner)
         async throws(SnapshotError) -> [String: Int]
     {
@@ -92,7 +93,8 @@ extension SnapshotStore {
         } catch { throw SnapshotError("the state on disk cannot be written anew: \(error)") }
     }
 
-    /// On the same file system, the file only gets a name. The worker's own file syncs the folder afterwards.
+    /// Stores one cold file. On the same file system this only makes a hard link, and the folder is synced later, when
+    /// the worker's own file is finished.
     private func store(_ run: ColdRun, as name: String) async throws(SnapshotError) {
         let path: String = "\(folder)/\(name)"
         if let descriptor: Int32 = run.descriptor {
@@ -115,7 +117,7 @@ extension SnapshotStore {
         }
     }
 
-    /// What workers read of a snapshot.
+    /// The files of a snapshot, made available to the workers that restore it.
     struct Fetched: Sendable {
         fileprivate let local: LocalFiles
         /// The workers' files, if they are in a bucket.
@@ -132,8 +134,10 @@ extension SnapshotStore {
         }
     }
 
-    /// Blocks of cold state are checked when they are read, unless damage has ended the last process: then a snapshot
-    /// that has it must not be taken again.
+    /// Makes a snapshot's files available for a restore.
+    ///
+    /// Blocks of cold state are normally verified only when they are read. If damaged state has ended the previous
+    /// process, they are verified now, so that the damaged snapshot is not restored again.
     func fetch(_ source: SnapshotSource) async throws(SnapshotError) -> Fetched {
         let (hot, cold): ([String], [String]) = (source.files.flatMap { $0 }, source.cold ?? [])
         var copies: [String: BucketCopy] = [:]

@@ -1,9 +1,9 @@
 internal import Log
 internal import Glibc
 
-/// Files that go from one store to another, for backups and for copies of a log.
+/// Copies files from one store to another, for backups and for copies of a log.
 extension SnapshotStore {
-    /// For messages.
+    /// The bucket's address or the folder, for messages.
     package nonisolated var address: String { bucket?.address ?? folder }
 
     /// Copies a file of a snapshot, and checks all of it on the way. A node may delete it meanwhile.
@@ -55,7 +55,9 @@ extension SnapshotStore {
         return sizes
     }
 
-    /// - Parameter part: some bytes from an offset on.
+    /// Stores `count` bytes under a name, whole or not at all.
+    ///
+    /// - Parameter part: returns the next bytes, from the given offset on.
     func write(
         _ name: String, count: Int, _ part: (Int) throws(SnapshotError) -> ArraySlice<UInt8>
     ) async throws(SnapshotError) {

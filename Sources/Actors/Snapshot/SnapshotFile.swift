@@ -4,7 +4,9 @@ package import Dataflow
 internal import Glibc
 package import Log
 
-/// What one worker kept at one barrier, as far as the worker's files before it do not have it.
+/// Reads one file of a snapshot. The file holds the state that one worker had at the end of one epoch, except what the
+/// worker's earlier files already have. Its index lets a reader fetch only the tables and vnodes that it needs, and
+/// every frame's checksum is verified before use. ``SnapshotFileWriter`` writes this format:
 ///
 /// ```
 /// "dpstate1" | frames | index, a frame | its place: u64 | its length: u64 | its CRC-32: u64 | "dpstate1"
@@ -12,19 +14,19 @@ package import Log
 /// A frame is zstd's and holds deltas (``DeltaCodec``): rows of one table, or keys that have gone. The index has two:
 /// whose file it is, and where each frame lies, with its CRC-32 and what it has. Numbers are little-endian.
 package struct SnapshotFile {
-    /// Whose state it is, and as of when.
+    /// Identifies a snapshot file by the worker that wrote it and the epoch of its state.
     package struct Owner: Hashable, Sendable, Codable {
-        /// The workers' time together: no other workers, of whatever log, have the same text.
+        /// Identifies one run of the workers. No other run, of any log, has the same text.
         package var run: String
         package var epoch: Epoch
-        /// −1 for what is of all workers.
+        /// The worker's number, or −1 for the file that describes the whole snapshot.
         package var worker: Int
 
         package init(run: String, epoch: Epoch, worker: Int) {
             (self.run, self.epoch, self.worker) = (run, epoch, worker)
         }
 
-        /// nil if no snapshot has a file of this name.
+        /// Parses a file's name. Returns nil if it is not the name of a snapshot file.
         package init?(file: String) {
             let parts = file.dropLast(SnapshotStore.ending.count).split(separator: "-")
             guard parts.count >= 3, let epoch = Int64(parts[2]) else { return nil }
@@ -37,7 +39,7 @@ package struct SnapshotFile {
         package var file: String { "\(run)-\(epoch)" + (worker < 0 ? "" : "-\(worker)") + SnapshotStore.ending }
     }
 
-    /// A frame.
+    /// The index entry of one frame: what the frame holds, and where it lies in the file.
     struct Block {
         var table: String
         var kind: StateBlock.Kind
@@ -47,34 +49,34 @@ package struct SnapshotFile {
         var length: Int
         var checksum: UInt32
 
-        /// Later lists only add to the keys of the first one.
+        /// Whether the block's rows are new keys. The rows of later lists only add to the keys of the first list.
         var hasKeys: Bool { kind == .rows && list == 0 }
         var bytes: Range<Int> { offset..<offset + length }
     }
 
     static let magic = Array("dpstate1".utf8)
     static let footerBytes = 32
-    /// One part in so many of a table's bytes tells how many keys it will have.
+    /// The number of a table's keys is estimated from this fraction of its bytes: one sixteenth.
     private static let samples = 16
-    /// A frame's bytes at most, once they are taken apart: a number larger than that is no size.
+    /// The most bytes that a frame has after decompression. A larger size means damage.
     static let frameBytesMax: UInt64 = 8 << 30
 
     package let path: String
     package let owner: Owner
-    /// In order of their offsets.
+    /// The file's frames, in the order of their offsets.
     let blocks: [Block]
     private let file: OpenFile
     private let copy: BucketCopy?
-    /// Set if it is a file of cold state instead. Such a one has no blocks, and no owner.
+    /// Set if this is a file of cold state. Such a file has no blocks and no owner.
     let run: ColdRun?
     var size: Int { file.size }
 
-    /// Reads the index.
+    /// Opens a local file and reads its index.
     package init(path: String) throws(SnapshotError) { try self.init(path: path, try OpenFile(path), copy: nil) }
 
-    /// Of a copy that has its index. Other blocks are fetched when they are read.
+    /// Opens a bucket's file whose index has been fetched. Other blocks are fetched when they are read.
     ///
-    /// - Parameter path: what messages call the file.
+    /// - Parameter path: the file's name in messages.
     init(_ copy: BucketCopy, path: String) throws(SnapshotError) {
         try self.init(path: path, try OpenFile(copy, path: path), copy: copy)
     }
@@ -109,7 +111,7 @@ package struct SnapshotFile {
         (self.owner, self.blocks) = (owner, blocks)
     }
 
-    /// Gives a worker what the file has for it: the tables in the order of their names' list.
+    /// Passes the blocks that `loader` wants to it, table by table in the order of `tables`.
     package func load(_ tables: [String], into loader: StateLoader, isOver: () -> Bool = { false })
         throws(SnapshotError)
     {
@@ -212,7 +214,7 @@ package struct SnapshotFile {
         return Owner(run: run, epoch: Epoch(epoch), worker: Int(worker))
     }
 
-    /// nil if a frame is not where one can be.
+    /// Decodes the index. Returns nil if an entry is invalid, or lies outside the file.
     private static func blocks(_ delta: Delta, end: Int) -> [Block]? {
         var blocks: [Block] = []
         for row in 0..<delta.count {
@@ -239,7 +241,7 @@ package struct SnapshotFile {
 
     // MARK: frames
 
-    /// How hard zstd tries, as its level.
+    /// The zstd levels for different contents.
     enum CompressionLevel: Int32 {
         case text = -1
         /// Packed numbers hardly compress.
@@ -248,7 +250,7 @@ package struct SnapshotFile {
         case least = -10_000
     }
 
-    /// The bytes as a frame.
+    /// Compresses the bytes into one zstd frame.
     static func frame(_ bytes: [UInt8], _ effort: CompressionLevel = .text) -> [UInt8] {
         let context = ZSTD_createCCtx()
         defer { ZSTD_freeCCtx(context) }
@@ -283,7 +285,7 @@ package struct SnapshotFile {
         }
     }
 
-    /// A file that is read at any place.
+    /// An open file that can be read at any offset.
     final class OpenFile: Sendable {
         private let path: String
         let descriptor: Int32
@@ -331,7 +333,7 @@ package struct SnapshotFile {
     }
 }
 
-/// A snapshot's file that cannot be written or is not to be trusted.
+/// Says that a snapshot's file cannot be read or written, or is damaged.
 package struct SnapshotError: Error, Equatable, CustomStringConvertible {
     package var message: String
     /// The file could not be fetched now. That says nothing about the file, so another try may work.

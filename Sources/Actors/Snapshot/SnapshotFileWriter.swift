@@ -2,22 +2,23 @@ internal import Log
 package import Dataflow
 internal import Glibc
 
-/// Writes a ``SnapshotFile``. It has its name once it is whole and on the disk; until then it has a hidden one.
+/// Writes a ``SnapshotFile``. The caller adds blocks and then calls ``finish()``. The file has a temporary name until
+/// it is complete and synced, so a reader never finds a partial file under the final name.
 package final class SnapshotFileWriter {
     private let path: String
     private let owner: SnapshotFile.Owner
     private let packs: Bool
     private let file: DurableFile<SnapshotError>
     private var blocks: [SnapshotFile.Block] = []
-    /// Bytes written.
+    /// How many bytes have been written.
     package private(set) var size = 0
     private var isFinished = false
-    /// Rows that wait for more of their kind, in the order in which they began.
+    /// The frames that are still being filled, each with rows of one ``Key``.
     private var open: [(key: Key, bytes: [UInt8], vnodes: ClosedRange<Int>)] = []
     private var places: [Key: Int] = [:]
     private var openBytes = 0
     private var syncedSize = 0
-    /// For each table, how many of its next frames are only copied.
+    /// For each table, how many of its next frames get the lowest compression level.
     private var copiesLeft: [String: Int] = [:]
 
     struct Key: Hashable {
@@ -44,9 +45,9 @@ package final class SnapshotFileWriter {
         }
     }
 
-    /// Bytes of a frame before it is compressed, and of all frames that wait for more.
+    /// A frame is written once it has `frameBytes` before compression. All are written once they total `openBytesMax`.
     private static let (frameBytes, openBytesMax) = (64 << 10, 4 << 20)
-    /// If a frame of numbers shrinks by less than a quarter, so many more of its table are only copied.
+    /// If a frame of numbers shrinks by less than a quarter, this many more frames of its table are hardly compressed.
     private static let copies = 15
     /// Bytes go to the disk in steps of this size. The log's syncs may have to wait for such a step.
     private static let unsyncedBytesMax = 2 << 20
@@ -89,7 +90,7 @@ package final class SnapshotFileWriter {
         openBytes += block.bytes.count
         if openBytes > Self.openBytesMax { return try writeOpen() }
         guard open[place].bytes.count >= Self.frameBytes else { return }
-        // Its place is taken by the last one.
+        // The last open frame moves into the full frame's position.
         let full = open[place]
         open.swapAt(place, open.count - 1)
         open.removeLast()
@@ -133,7 +134,7 @@ package final class SnapshotFileWriter {
         (open, places) = ([], [:])
     }
 
-    /// Gives the file its name. All of it is on the disk then.
+    /// Writes the index, syncs the file and gives it its final name.
     package func finish() throws(SnapshotError) {
         try writeOpen()
         var bytes: [UInt8] = []

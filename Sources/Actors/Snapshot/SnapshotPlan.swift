@@ -1,9 +1,9 @@
 package import Dataflow
 package import Log
 
-/// What all workers do after a step, if they are told to: begin to write what they keep.
+/// Tells all workers to begin a snapshot of their state at the end of a step.
 package struct SnapshotOrder: Hashable, Sendable, Codable {
-    /// Nothing that was written before counts.
+    /// Whether the snapshot is a full one, which builds on no earlier files.
     package var isWhole: Bool
 
     /// Nothing reads these four fields, but the nodes of release 0.6.0 cannot decode an order without the first three.
@@ -22,7 +22,7 @@ package struct SnapshotPart: Hashable, Sendable, Codable {
     package var worker: Int
     package var file: String
     package var bytes: Int
-    /// About so many of them replace nothing in earlier files.
+    /// About how many of the bytes are new state, and replace nothing in earlier files.
     package var grown: Int?
     /// The files of cold state that it names, and the bytes of those that are new. nil for none.
     package var cold: [String]?
@@ -52,20 +52,20 @@ package struct SnapshotRows: Hashable, Sendable, Codable {
     }
 }
 
-/// The state that new workers begin with, as former ones have written it.
+/// Describes the snapshot from which new workers restore their state, and how that state maps to their operators.
 package struct SnapshotSource: Hashable, Sendable, Codable {
-    /// The epoch whose end it is of, and the last tick of the clock below.
+    /// The epoch at whose end the snapshot was taken. `clock` is the last tick of the clock before that.
     package var epoch: Epoch
     package var clock: Int64?
-    /// Per vnode the number of its former worker.
+    /// For each vnode, the number of the worker that owned it when the snapshot was written.
     package var owners: [Int32]
     /// The files of each former worker, the newest first.
     package var files: [[String]]
-    /// The files of cold state that those name. nil for none.
+    /// The files of cold state that ``files`` refer to. nil if there are none.
     package var cold: [String]?
     /// Per sink where its last batch began and ended, as far as that is not after `epoch`.
     package var cuts: [RelationID: [Epoch]]
-    /// nil if the main dataflow takes everything.
+    /// Set if only some upsert tables are restored. nil if all state is.
     package var only: SnapshotRows?
     /// The nodes that were spread when it was written (``StateMove``), in order. nil for none.
     package var spread: [OperatorID]?
@@ -73,12 +73,12 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var dataflow: DataflowID?
     /// Whether more nodes are spread now, although all vnodes may have their former owners. nil if not.
     package var isSpreadFurther: Bool?
-    /// Relations that it lacks, and that begin with the state of their former versions. nil for none.
+    /// The relations that the snapshot lacks, and that begin with the state of their previous versions. nil for none.
     package var successors: [RelationID: Inheritance]?
 
     /// Set if there are no files, because the workers have paused at that epoch and still have their state.
     package var isInMemory: Bool?
-    /// In a ``packed`` one: how many former workers there are.
+    /// The number of workers that wrote the snapshot. It is set only in a ``packed`` source.
     private var formerWorkers: Int?
 
     private enum CodingKeys: String, CodingKey {
@@ -89,8 +89,8 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
         case isInMemory, formerWorkers
     }
 
-    /// For the way to another node. A cluster with more vnodes may have thousands of workers, and all its nodes can
-    /// find their files' names from those of the first.
+    /// A shorter form for sending to another node, which lists only the first worker's files. A cluster with more
+    /// vnodes may have thousands of workers, and the names of their files follow from those of the first.
     package var packed: SnapshotSource {
         guard owners.count > VNode.standardCount else { return self }
         var packed: SnapshotSource = self

@@ -1,13 +1,17 @@
 internal import Dataflow
 internal import Synchronization
 
-/// What a worker has written of its state, on its way to the worker's file: of one snapshot after the other.
+/// Carries a worker's encoded state to the ``SnapshotStore``, which writes it on another thread.
 ///
-/// A worker that is ahead of the disk pauses. Only keys that it must write before it changes them come beyond the
-/// limit, and tables that are written at once. These wait as a backlog. If that has no room, the snapshot is given up.
+/// The worker calls ``begin()``, ``put(_:_:)`` and ``end(_:growth:)``, and the store calls ``next(_:)``. The queue
+/// serves one snapshot after the other, and ignores calls with an earlier snapshot's number.
+///
+/// A worker that is ahead of the disk pauses. The limit is exceeded only by keys that must be saved before they change,
+/// and by tables that are written at once. These wait as a backlog. If the backlog has no room, the snapshot is given
+/// up.
 final class SnapshotQueue: Sendable {
     private struct State {
-        /// Counts snapshots. Whoever still reads an earlier one gets nothing more.
+        /// The number of the current snapshot. A reader of an earlier one gets nothing more.
         var number = 0
         /// The bytes of a chunk are in `kept` if it is a backlog.
         var blocks: [(chunk: SnapshotFileWriter.Chunk, kept: ColumnBuffer?)] = []
@@ -17,9 +21,9 @@ final class SnapshotQueue: Sendable {
         /// The worker has put everything in.
         var isEnded = false
         var growth = 0.0
-        /// The worker is gone, and with it what it has not put in.
+        /// Whether the worker has closed before it finished the snapshot.
         var isCut = false
-        /// Nobody takes anything out: what comes until the end is dropped.
+        /// Whether the store has stopped reading. Later blocks of the snapshot are dropped.
         var isAbandoned = false
         /// The disk was too slow for the changes that came.
         var isOverfull = false
@@ -30,16 +34,16 @@ final class SnapshotQueue: Sendable {
     /// Called when there is room again.
     private let wake: @Sendable () -> Void
 
-    /// Before the end, fewer bytes do not wake the writer. It takes the core from a worker each time.
+    /// The store is woken only for this many bytes, or at the end, because each wake-up takes a core from a worker.
     private static let wakeBytes = 512 << 10
-    /// Bytes of rows from which on the worker pauses.
+    /// The worker pauses when this many bytes wait.
     private static var bytesMax: Int { min(16 << 20, (ProcessMemory.bytesMax ?? .max) / 64) }
     /// Bytes of rows that wait at most, unless they can go to disk.
     private static let bytesMost = 256 << 20
 
     init(wake: @escaping @Sendable () -> Void) { self.wake = wake }
 
-    /// Another snapshot begins.
+    /// Begins the next snapshot, and drops what is left of the previous one.
     func begin() {
         state.withLock { $0 = State(number: $0.number + 1) }
         signal.notify()
@@ -48,9 +52,10 @@ final class SnapshotQueue: Sendable {
     /// The number of the snapshot that is being put in.
     var number: Int { state.withLock { $0.number } }
 
-    /// Encodes the rows on the worker's thread: they are in its cache, and their memory serves for the next ones.
+    /// Adds a block. The rows are encoded on the worker's thread, where they are still in the CPU's cache.
     ///
-    /// Another dataflow may still be writing one that has failed. Its `number` tells its rows apart.
+    /// Another dataflow may still be writing a snapshot that has failed. Its blocks have another `number`, and are
+    /// dropped.
     func put(_ block: StateBlock, _ number: Int) {
         guard number == self.number else { return }
         if block.cold != nil { return state.withLock { $0.cold.append(block) } }
@@ -83,7 +88,7 @@ final class SnapshotQueue: Sendable {
 
     var isFull: Bool { state.withLock { $0.bytes >= Self.bytesMax } }
 
-    /// At the end: the share of the rows by which the state has grown. The others replace earlier ones.
+    /// The fraction of the finished snapshot's rows that are new state. The other rows replace earlier ones.
     var growth: Double { state.withLock { $0.growth } }
 
     func end(_ number: Int, growth: Double) {
@@ -92,7 +97,7 @@ final class SnapshotQueue: Sendable {
         signal.notify()
     }
 
-    /// There will be no end.
+    /// Ends the snapshot as incomplete, because the worker is closing.
     func cut() {
         state.withLock { ($0.isCut, $0.isEnded) = (true, true) }
         signal.notify()
@@ -106,7 +111,7 @@ final class SnapshotQueue: Sendable {
         }
     }
 
-    /// What has come of a snapshot since the last call; waits for more. nil once that was everything that comes.
+    /// Waits for the next chunks of a snapshot. Returns nil when no more will come.
     func next(_ number: Int) async -> [SnapshotFileWriter.Chunk]? {
         while true {
             let (blocks, isEnded) = state.withLock { state -> ([SnapshotFileWriter.Chunk], Bool) in
@@ -133,7 +138,7 @@ final class SnapshotQueue: Sendable {
         }
     }
 
-    /// Nobody takes out what is still to come of a snapshot.
+    /// Drops the snapshot's waiting and future blocks, because nobody will read them.
     func abandon(_ number: Int) {
         state.withLock { state in
             if state.number == number {

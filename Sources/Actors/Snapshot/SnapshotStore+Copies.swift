@@ -6,12 +6,13 @@ internal import Synchronization
 /// A node keeps parts of the newest snapshot on its own disk: those that it has written, and those of the vnodes that it would get
 /// if another node failed.
 extension SnapshotStore {
-    /// Each of them takes a descriptor.
+    /// The most files that are kept. Each takes a file descriptor.
     private static let keptCopiesMax = Int(getdtablesize()) / 8
 
-    /// Copies of these files. Those of workers' files have their indexes, and the kept ones may have more.
+    /// Returns local copies of these files. The copies of workers' files have at least their indexes.
     ///
-    /// - Parameter keeps: whether new copies are kept from the start, so that a recovery finds what has been fetched of them.
+    /// - Parameter keeps: whether new copies are kept from the start, so that a recovery finds what was already
+    /// fetched.
     func copies(of files: [String], from bucket: any SnapshotBucket, keeps: Bool = false) async throws(SnapshotError)
         -> [String: BucketCopy]
     {
@@ -70,7 +71,7 @@ extension SnapshotStore {
             let blocks: [SnapshotFile.Block] = try SnapshotFile(copy, path: copy.address).blocks
             return blocks.filter { $0.vnodes.contains { $0 < vnodes.count && vnodes[$0] } }.map(\.bytes)
         }
-        // Reading the index blocks.
+        // Reading the index blocks the thread, so it runs on a dedicated one.
         let found: Result<[Range<Int>], SnapshotError> = await Task(executorPreference: DedicatedThread()) {
             Result { () throws(SnapshotError) in
                 try ColdDownload.open(copy, on: nil, fillsAll: false).bytes(ofVNodes: vnodes)
@@ -79,7 +80,7 @@ extension SnapshotStore {
         return try found.get()
     }
 
-    /// Call it before the local file of a worker is deleted.
+    /// Keeps a file that this node has uploaded, for a later recovery. Call it before the local file is deleted.
     func keepWritten(_ name: String, from bucket: any SnapshotBucket) {
         let isOfWorker: Bool = SnapshotFile.isCold(name) || SnapshotFile.Owner(file: name)?.worker ?? -1 >= 0
         guard keepsCopies, keptCopies.count < Self.keptCopiesMax, isOfWorker else { return }

@@ -3,9 +3,14 @@ internal import Glibc
 package import Log
 internal import Synchronization
 
-/// The files of snapshots, in a folder or a bucket. All work on them is done on one thread of its own.
+/// Writes, reads and deletes the files of snapshots, in a folder or a bucket. It has its own thread, so that its
+/// blocking I/O delays neither workers nor other tasks.
 ///
-/// With a bucket, the folder is this node's own. Files have names there only while they are written or read: see ``BucketCopy``.
+/// A snapshot consists of one ``SnapshotFile`` for each worker, the files of cold state, and one file of texts. A file
+/// appears under its name only when it is complete. The callers decide which files are still needed.
+///
+/// With a bucket, the folder is private to this node, and files have names there only while they are written or read.
+/// See ``BucketCopy``.
 package actor SnapshotStore {
     package nonisolated let folder: String
     package nonisolated let bucket: (any SnapshotBucket)?
@@ -18,7 +23,7 @@ package actor SnapshotStore {
     var keepsCopies: Bool = false
     /// For the kept files, the vnodes whose blocks were last fetched in full.
     var vnodesAhead: [String: [Bool]] = [:]
-    /// The epoch of the snapshot whose parts it has all fetched ahead. nil for none. Asking does not wait for a file.
+    /// The epoch of the snapshot whose parts have all been prefetched, or nil. Reading this never waits for the store.
     package nonisolated var epochAhead: Epoch? { ahead.withLock { $0 } }
     nonisolated let ahead = Mutex<Epoch?>(nil)
 
@@ -39,7 +44,7 @@ package actor SnapshotStore {
 
     // MARK: Writing
 
-    /// Writes what a worker puts out, until it has ended.
+    /// Writes one worker's file from `queue`, and returns when the worker has ended the snapshot.
     func write(_ queue: SnapshotQueue, _ owner: SnapshotFile.Owner) async -> Result<SnapshotPart, SnapshotError> {
         let number = queue.number
         do throws(SnapshotError) {
@@ -92,8 +97,8 @@ package actor SnapshotStore {
         keepWritten(file, from: bucket)
     }
 
-    /// Files that are brought in leave so many bytes of a disk free, or a twentieth of a small one: the log may need them.
-    /// New snapshots take what there is, because no record can be deleted without them.
+    /// Downloads and imports leave this many bytes of a disk free, or a twentieth of a small disk, for the log. New
+    /// snapshots may use all space, because no record can be deleted without them.
     private static let freeBytesMin: UInt64 = 1 << 30
 
     /// Makes the folder, and checks that its disk has room.
@@ -113,7 +118,7 @@ package actor SnapshotStore {
         while end < folder.endIndex {
             end = folder[folder.index(after: end)...].firstIndex(of: "/") ?? folder.endIndex
             guard mkdir(String(folder[..<end]), 0o700) != 0, errno != EEXIST else { continue }
-            // A part that is there may still refuse to say so: only the whole must be there.
+            // `mkdir` may refuse a parent that exists with another error. Only a failure for the folder itself counts.
             guard end == folder.endIndex else { continue }
             throw SnapshotError(
                 "the folder of snapshots, \"\(folder)\", cannot be made: \(String(cString: strerror(errno)))")
@@ -136,7 +141,7 @@ package actor SnapshotStore {
         }
     }
 
-    /// So many files are fetched from a bucket at once.
+    /// The most files that are fetched from a bucket at once.
     static let fetchesMax = 8
 
     func local(_ files: [String]) async throws(SnapshotError) -> LocalFiles {
@@ -157,7 +162,7 @@ package actor SnapshotStore {
         return local
     }
 
-    /// An open file can be read even if it is deleted.
+    /// Opens a file. It stays readable after its downloaded copy has been deleted.
     private func open(_ name: String) async throws(SnapshotError) -> SnapshotFile {
         let local = try await local([name])
         defer { withExtendedLifetime(local) {} }
@@ -177,7 +182,7 @@ package actor SnapshotStore {
     /// Notes that workers have read their files.
     func noteRestore() { hasWorked = true }
 
-    /// Whether this is the place of a snapshot: its text is here, which the driver has read.
+    /// Whether this store holds the snapshot. It looks for the snapshot's file of texts, which the driver has read.
     package func holds(_ source: SnapshotSource) async -> Bool {
         let text = source.name.dropLast("-0\(Self.ending)".count) + Self.ending
         do { return try await names().contains(String(text)) } catch { return false }
@@ -191,12 +196,12 @@ package actor SnapshotStore {
         }
     }
 
-    /// The names of all that is there.
+    /// The names of all files in the store.
     package func names() async throws(SnapshotError) -> Set<String> {
         if let bucket { Set(try await bucket.sizes(prefix: "").keys) } else { Set(try Self.files(in: folder)) }
     }
 
-    /// Whether a file is there as it was written, by another node maybe.
+    /// Whether the store has a file of the expected size. Another node may have written it.
     package func has(_ part: SnapshotPart) async throws(SnapshotError) -> Bool {
         if let bucket { return try await bucket.sizes(prefix: part.file)[part.file] == part.bytes }
         var status = stat()
@@ -243,8 +248,8 @@ package actor SnapshotStore {
 
     // MARK: Deleting
 
-    /// Deletes those of `files` that are of snapshots, unless their name begins with a higher number than `last`.
-    /// Returns how many were deleted.
+    /// Deletes the snapshot files among `files`, except those whose name begins with a later term than `last`. Returns
+    /// how many were deleted.
     package func collect(_ files: Set<String>, upTo last: Term) async throws(SnapshotError) -> Int {
         try await delete(
             files.filter { name in
