@@ -51,7 +51,12 @@ struct LoginCommand: AsyncParsableCommand {
             var client: NodeClient = try NodeClient(url, kept)
             let password: String = try Self.secret("Password of \(user): ", "password")
             client.authorization = "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
-            guard try await client.row("SHOW ALL ACCESS")["user"] == user else {
+            var loggedIn = try await client.row("SHOW ALL ACCESS")["user"]
+            if loggedIn != user {
+                // After `ALTER ROLE … SET role`, a session begins with that role as its current user.
+                loggedIn = try await client.row("SELECT session_user")["session_user"]
+            }
+            guard loggedIn == user else {
                 throw CommandFailure("\(url.text) has no users and asks for no log-in; CREATE USER makes the first one")
             }
             kept.token = try await client.row(terms.statement(name: "login", user: nil))["token"]
