@@ -2,11 +2,11 @@ package import Lake
 package import Log
 internal import Synchronization
 
-/// The archive of one topic.
+/// The archived segments of one topic, and the description of its Iceberg table.
 package struct ArchivedTopic: Sendable {
-    /// This is a stored format.
+    /// Everything about the topic but its segments. This is a stored format.
     package struct Head: Sendable, Codable, Equatable {
-        /// Its name below a log's folder. No other topic ever has it.
+        /// The topic's folder within the log's folder. No other topic ever has this name.
         package let folder: String
         /// nil once the topic was dropped. Its files are deleted then.
         package var topic: String?
@@ -20,9 +20,9 @@ package struct ArchivedTopic: Sendable {
     }
 
     package var head: Head
-    /// By partition. Each begins where the one before it ends.
+    /// The segments of each partition, in order. Each begins where the one before it ends.
     package var segments: [Int: [ArchiveSegment]] = [:]
-    /// It changes whenever anything else does.
+    /// The offset of the last change to this topic. It changes whenever anything else here does.
     package var version: Int64 = 0
 
     /// The segment that has an offset, and those behind it. Empty if none has it.
@@ -40,11 +40,14 @@ package struct ArchivedTopic: Sendable {
     }
 }
 
-/// Which files the archive has. It is the fold of the topic `_dataprism.archive`, so backups of the log have it.
+/// Knows which files the archive has. The index is stored as changes in the topic `_dataprism.archive`, so that backups
+/// of the log include it, and every node rebuilds it by applying these changes in order.
+///
+/// Any node may call ``read()`` to catch up. Only one writer appends at a time: ``openWriter()`` fences the others.
 package final class ArchiveIndex: Sendable {
     /// A record of that topic. This is a stored format.
     package enum Change: Sendable, Codable {
-        /// All that came before no longer counts. The same append says it again, in fewer records.
+        /// Discards all earlier changes. The rest of the same append restates the index in fewer records.
         case restart
         case head(ArchivedTopic.Head)
         /// Consecutive segments of a partition. They take the place of those that they overlap.
@@ -54,11 +57,11 @@ package final class ArchiveIndex: Sendable {
     }
 
     package struct State: Sendable {
-        /// By folder.
+        /// All archived topics, by their folders.
         package fileprivate(set) var all: [String: ArchivedTopic] = [:]
         fileprivate var folders: [String: String] = [:]
         fileprivate var next: Int64 = 0
-        /// Since the last restart.
+        /// How many changes were applied since the last restart.
         fileprivate var changes: Int = 0
 
         package subscript(topic: String) -> ArchivedTopic? { folders[topic].flatMap { all[$0] } }
@@ -89,7 +92,7 @@ package final class ArchiveIndex: Sendable {
     }
 
     package static let partition: TopicPartition = TopicPartition("_dataprism.archive", 0)
-    /// So many segments fit well into one record, and so many records are not worth a restart.
+    /// The most segments in one record. Also, the index is not compacted while it has fewer changes than this.
     private static let countMax: Int = 256
 
     private let log: any EventLog
@@ -97,7 +100,7 @@ package final class ArchiveIndex: Sendable {
 
     package init(_ log: any EventLog) { self.log = log }
 
-    /// As far as it was read.
+    /// The index as of the last ``read()``.
     package var state: State { known.withLock { $0 } }
 
     /// Reads all that any process has appended.
@@ -135,7 +138,7 @@ package final class ArchiveIndex: Sendable {
         known.withLock { if new.next > $0.next { $0 = new } }
     }
 
-    /// Shuts out all earlier writers. So whatever is appended was decided on the whole index.
+    /// Fences all earlier writers and reads the index to its end. So every later append is based on the whole index.
     package func openWriter() async throws(LogError) -> any LogWriter {
         try await log.createTopic(Self.partition.topic, TopicConfiguration(partitions: 1))
         let writer: any LogWriter = try await log.openWriter(Self.partition.topic)
@@ -143,7 +146,8 @@ package final class ArchiveIndex: Sendable {
         return writer
     }
 
-    /// After an error, the writer must not be used again.
+    /// Appends a change, and compacts the index if it has grown long. After an error, the writer must not be used
+    /// again.
     package func append(_ change: Change, with writer: any LogWriter) async throws(LogError) {
         let before: State = state
         let restarts: Bool =

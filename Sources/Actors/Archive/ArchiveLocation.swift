@@ -1,6 +1,6 @@
 package import Lake
 
-/// Where `--archive` points. Each log has a folder there, and each of its topics one in that.
+/// The storage that `--archive` points to. Each log has a folder there, with a subfolder for each of its topics.
 package protocol ArchiveLocation: Sendable {
     /// The folder of this log. A copy of the log has another one.
     var home: String { get }
@@ -10,7 +10,7 @@ package protocol ArchiveLocation: Sendable {
     func table(in folder: String) -> any ArchiveTable
 }
 
-/// Shows the files of a topic to other engines. Calls come one at a time.
+/// Publishes the archived files of a topic as an Iceberg table, for other engines to read. Calls come one at a time.
 package protocol ArchiveTable: Sendable {
     /// Commits a snapshot with just these files, unless the newest one has them, and expires the snapshots that were replaced
     /// before a time. Returns the names of the files that any snapshot still has.
@@ -23,6 +23,6 @@ package protocol ArchiveTable: Sendable {
 }
 
 extension ArchiveSegment {
-    /// Its name in the ``ArchiveLocation``.
+    /// The path of the segment's file in the ``ArchiveLocation``.
     package func path(in folder: String) -> String { "\(home)/\(folder)/\(name)" }
 }

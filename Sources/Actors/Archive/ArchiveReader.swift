@@ -2,7 +2,8 @@ package import Lake
 internal import Log
 internal import Synchronization
 
-/// Reads the archive's files for all readers of a node. It fetches ahead of each, so that a bucket's latency is paid once.
+/// Reads the archive's files for all readers of a node. It caches footers and prefetches ahead of each reader, so that
+/// a scan pays the bucket's latency only once.
 package final class ArchiveReader: Sendable {
     private struct Fetch: Hashable {
         let path: String
@@ -17,7 +18,7 @@ package final class ArchiveReader: Sendable {
         var ahead: [Fetch: (task: Task<[FileChunk], any Error>, began: ContinuousClock.Instant)] = [:]
         var aheadBytes: Int = 0
         var isSweeping: Bool = false
-        /// They decode in turn.
+        /// The threads that decode. Reads are given to them round-robin.
         var threads: [DedicatedThread] = []
         var nextThread: Int = 0
     }
@@ -26,10 +27,10 @@ package final class ArchiveReader: Sendable {
     private let threadsMax, aheadBytesMax: Int
     private let state: Mutex<State> = Mutex(State())
 
-    /// How far it fetches ahead of one reader.
+    /// The most groups, files and bytes that are prefetched for one reader.
     private static let window: (groups: Int, files: Int, bytes: Int) = (24, 4, 16 << 20)
     private static let footersMax: Int = 256
-    /// What nobody has asked for in this time is forgotten.
+    /// Footers and prefetched bytes are dropped if nobody has asked for them in this time.
     private static let keptFor: Duration = .seconds(10)
 
     package init(_ place: any ArchiveLocation, threads: Int, aheadBytes: Int) {
@@ -48,7 +49,7 @@ package final class ArchiveReader: Sendable {
         }
     }
 
-    /// The records from the first of these offsets to the end of its group. The first segment must have it.
+    /// Reads from the first of `offsets` to the end of its group. The first segment must contain that offset.
     func read(
         _ offsets: Range<Int64>, of segments: ArraySlice<ArchiveSegment>, in folder: String, _ wanted: WantedColumns?,
         readsAhead: Bool
@@ -83,7 +84,7 @@ package final class ArchiveReader: Sendable {
         }
     }
 
-    /// Another reader of a task that is cancelled tries again.
+    /// Awaits a shared task, and cancels it if the caller is cancelled. Other readers of that task then try again.
     private static func value<Value>(of task: Task<Value, any Error>) async throws -> Value {
         try await withTaskCancellationHandler {
             try await task.value

@@ -3,20 +3,22 @@ internal import Lake
 package import Log
 internal import Synchronization
 
-/// A log with its archive in front. Readers see one log, which begins where the archive does.
+/// Joins an event log with its archive, so that readers see one log that begins where the archive does.
 ///
-/// The log itself serves all records that it still has, so these never wait for a bucket.
+/// A read goes to the archive only for offsets that the log itself has deleted, so recent records never wait for a
+/// bucket. All writes go straight to the log.
 package final class ArchivedLog: EventLog {
     /// The log itself.
     package let recent: any EventLog
     package let index: ArchiveIndex
-    /// nil without `--archive`.
+    /// Reads the archive's files. nil if the node was started without `--archive`.
     package let reader: ArchiveReader?
-    /// Where partitions began in the log when the index was last read for them, and when that was.
+    /// For each partition, its earliest offset in the log when the index was last read for it, and the time of that
+    /// read.
     private let seen: Mutex<[TopicPartition: (earliest: Int64, time: ContinuousClock.Instant)]> = Mutex([:])
 
     private static let seenMax: Int = 1 << 16
-    /// A read of fewer bytes looks for single records, or for the first few.
+    /// A read of fewer bytes looks for single records, or for the first few, so nothing is prefetched for it.
     private static let scanBytesMin: Int = 64 << 10
 
     package init(_ log: any EventLog, reader: ArchiveReader?) {
@@ -25,7 +27,7 @@ package final class ArchivedLog: EventLog {
 
     private static func isOfTable(_ partition: TopicPartition) -> Bool { !partition.topic.hasPrefix("_dataprism") }
 
-    /// The index, with all that the log had given up when it had these bounds.
+    /// Returns an index that is new enough to cover what the log had deleted when it had these bounds.
     private func state(for bounds: [TopicPartition: PartitionBounds]) async throws(LogError) -> ArchiveIndex.State {
         let (state, now): (ArchiveIndex.State, ContinuousClock.Instant) = (index.state, .now)
         let isFresh: Bool = seen.withLock { seen in
@@ -70,7 +72,7 @@ package final class ArchivedLog: EventLog {
     fileprivate func read(_ partition: TopicPartition, from offset: Int64, bytesMax: Int, _ wanted: WantedColumns?)
         async throws(LogError) -> FetchResult
     {
-        // A read in vain is expensive in Kafka.
+        // The archive is tried first, because a read that fails is expensive in Kafka.
         if index.state[partition.topic]?.segments(of: partition.partition, from: offset).isEmpty == false,
             let found: FetchResult = try await archived(partition, offset, bytesMax, wanted)
         {
@@ -86,7 +88,7 @@ package final class ArchivedLog: EventLog {
         }
     }
 
-    /// nil unless only the archive has the offset.
+    /// Reads from the archive. Returns nil if the log still has the offset, or if the archive does not have it.
     private func archived(_ partition: TopicPartition, _ offset: Int64, _ bytesMax: Int, _ wanted: WantedColumns?)
         async throws(LogError) -> FetchResult?
     {
@@ -144,7 +146,7 @@ package final class ArchivedLog: EventLog {
         return nil
     }
 
-    /// Those of these offsets of which the archive knows that they give no row within the ranges.
+    /// The archived parts of `offsets` that are known to have no row within `ranges`. A scan may skip them.
     package func offsets(
         _ offsets: Range<Int64>, of partition: TopicPartition, outside ranges: [Int: ColumnRange], form: UInt64
     ) async -> [Range<Int64>] {
@@ -164,7 +166,8 @@ package final class ArchivedLog: EventLog {
         return found
     }
 
-    /// The original of a restored log goes on merging and rewriting its files. Any that has the offset has the same records.
+    /// Looks for another file with this offset, after the segment's own file has gone. That happens to a restored log,
+    /// whose original keeps merging and rewriting the files. Every file with the offset has the same records.
     private static func successor(
         of segment: ArchiveSegment, at offset: Int64, _ folder: String, _ reader: ArchiveReader
     )
@@ -210,7 +213,8 @@ package final class ArchivedLog: EventLog {
     ) async throws(LogError) -> [TopicPartition: Int64] {
         do throws(LogError) { return try await recent.cut(wanted, after: previous, ends: ends, limited: limited) } catch
         {
-            // Only the log knows where appends end. The ends of partitions cut none.
+            // Only the log knows where appends end. Cutting at the partitions' ends is safe, because it splits no
+            // append.
             guard error.code == .offsetOutOfRange, limited.contains(where: { index.state[$0.topic] != nil }) else {
                 throw error
             }
@@ -241,7 +245,7 @@ package final class ArchivedLog: EventLog {
     package func confirmEnd(of partition: TopicPartition) async throws(LogError) {
         try await recent.confirmEnd(of: partition)
     }
-    /// The archive's files follow the control log's `trim` record.
+    /// Trims only the log. The archive's files are deleted according to the control log's `trim` record.
     package func trim(_ partition: TopicPartition, below offset: Int64) async throws(LogError) {
         try await recent.trim(partition, below: offset)
     }

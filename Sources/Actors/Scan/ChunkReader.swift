@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Gives the rows of some records: from the ``ColumnCache`` if that has all needed columns, and else from the log.
+/// Reads the rows of one range of a table's records for a query. They come from the ``ColumnCache`` if it has all
+/// needed columns. Otherwise they are decoded from the log, and then offered to the cache.
 final class ChunkReader {
     let part: TableLog.Part
     private let memory: MemoryBudget
@@ -16,10 +17,10 @@ final class ChunkReader {
     /// The columns that the cache will get. nil if it gets nothing.
     private var made: ColumnCache.Chunk?
 
-    /// Larger chunks are not kept.
+    /// Chunks larger than this are not cached.
     private static let madeBytesMax: Int = 32 << 20
 
-    /// - Parameter began: see ``ColumnCache/beginScan()``. nil if it has no use for the cache.
+    /// - Parameter began: the result of ``ColumnCache/beginScan()``. nil if the scan does not use the cache.
     init(
         _ part: TableLog.Part, of table: TableLog, needed: Set<Int>?, memory: MemoryBudget,
         began: Int?

@@ -3,26 +3,28 @@ internal import Lake
 package import Log
 package import Reading
 
-/// Where the records of a table without a key are, for one query.
+/// Tells one query where to read the records of a table without a key. Such a table stores no rows, so queries decode
+/// them from its topic.
 package struct TableLog: Sendable {
     let schema: TableSchema
-    /// The table's source. No other table ever has this number.
+    /// The id of the table's source operator. No other table ever has this id, so it can be a cache key.
     let node: OperatorID
     /// The topic's name in frontiers.
     let name: String
     let origin: TopicPlan.Origin
     let log: any EventLog
-    /// Tells its file readers from all others.
+    /// The id that distinguishes this query's file readers from all others.
     let dataflow: DataflowID
-    /// Of an outside topic.
+    /// The reader of an external topic. nil for other topics.
     let reader: (any TopicReader)?
     package var parts: [Part] = []
 
-    /// Records of one partition.
+    /// A range of records in one partition.
     package struct Part: Sendable {
         let partition: Int
         var offsets: Range<Int64>
-        /// What came of the records before. nil if that is not known: then `late` has the offsets of the late ones.
+        /// The event times of the origins before these records. If it is nil, `late` has the offsets of the late
+        /// records.
         let origins: Origins?
         let late: Set<Int64>
         /// Records that the query does not need, in order.
@@ -56,7 +58,7 @@ package struct TableLog: Sendable {
         }
     }
 
-    /// Records from an offset on. There may be none for the moment.
+    /// Reads records from `offset` on. The result is empty if the log is busy.
     fileprivate func read(_ partition: Int, from offset: Int64, bytes: Int, _ columns: WantedColumns?)
         async throws(QueryError) -> FetchResult
     {
@@ -81,7 +83,8 @@ package struct TableLog: Sendable {
     }
 }
 
-/// Makes rows of a part of a table's records, one batch after the other. It judges them as the workers do.
+/// Decodes a part of a table's records into rows, one batch after the other. It accepts and refuses the same records as
+/// the workers do. Call ``next()`` until ``isAtEnd`` is true.
 final class RecordCursor {
     private let table: TableLog
     private let part: TableLog.Part
@@ -89,10 +92,10 @@ final class RecordCursor {
     private let generator: (any RowGenerator)?
     /// The offset of the next record.
     private var position: Int64
-    /// Records that were read and not decoded. In the first batch, so many records and bytes are done.
+    /// The batches that were read but not decoded. `done` says how much of the first batch is already decoded.
     private var held: ArraySlice<RecordBatch> = []
     private var done: (records: Int, bytes: Int) = (0, 0)
-    /// Instead of these, records from the archive. Below `rawBelow`, their columns will not do.
+    /// Records from the archive, as columns, in place of `held`. Below `rawBelow`, the original records are needed.
     private var parsed: ParsedRecords?
     private var rawBelow: Int64 = 0
     private lazy var columns: WantedColumns? =
@@ -106,7 +109,7 @@ final class RecordCursor {
     private(set) var lastTime: Int64 = .min
     private var readsPlaces: Bool = false
 
-    /// Is told what came of each batch of records.
+    /// Called with the result of each decoded batch, including its dead letters.
     var judged: ((SourceBatch) -> Void)?
 
     /// Columns that are not `needed` may lack values.
@@ -127,12 +130,13 @@ final class RecordCursor {
     var isAtEnd: Bool { position >= part.offsets.upperBound }
     var byteCount: Int { held.reduce(parsed?.byteCount ?? 0) { $0 + $1.records.bytes.count } }
 
-    /// As a worker reports it: it waits for the records that amendments admit.
+    /// The watermark as a worker would report it. It is held back for the records that amendments admit.
     var watermark: Int64? {
         decoder?.isLoaded(at: position) == true ? LoadWatermark.complete : decoder?.watermark(at: position)
     }
 
-    /// Rows get their places in their requests, and perhaps the last column of ``OperatorKind/records(table:)``.
+    /// Makes the rows look as the workers' do: they get their positions within their requests and, with
+    /// `addingWatermarks`, the last column of ``OperatorKind/records(table:)``.
     func readAsWorkersDo(addingWatermarks: Bool) {
         readsPlaces = true
         decoder?.addsWatermarks = addingWatermarks

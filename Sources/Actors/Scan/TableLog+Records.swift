@@ -1,7 +1,7 @@
 package import Dataflow
 
 extension TableLog {
-    /// Records that lie closer together are read at once.
+    /// Ranges with fewer records than this between them are read in one pass.
     private static let gapMin: Int64 = 4096
 
     /// Passes on the rows of these records, with ``TableSchema/sourceColumns``. The schema must admit them. Records that

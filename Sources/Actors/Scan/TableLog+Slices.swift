@@ -5,24 +5,26 @@ internal import Reading
 /// Some records of one partition, as a source would give them to its operators.
 package struct PartitionSlice: Sendable {
     package let partition: Int
-    /// In the order of the log, with the weights of an upsert table's records.
+    /// The rows, in the order of the log. They have the weights of an upsert table's records.
     package fileprivate(set) var rows: [Delta] = []
     /// The newest open dead letters of the whole partition, and how many older ones there are.
     package fileprivate(set) var letters: ArraySlice<Delta> = []
     package fileprivate(set) var lettersLeftOut: Int = 0
-    /// The watermark after some append times. The last one is always there.
+    /// Samples of the watermark, each with the append time at which it was reached. The final watermark is always
+    /// included.
     package fileprivate(set) var watermarks: [(time: Int64, value: Int64)] = []
 
     package struct Request: Sendable {
         package typealias Prefilter = (Delta) -> Delta
 
-        /// The other columns are NULL.
+        /// The columns to decode. The other columns are NULL.
         let needed: Set<Int>
         /// Whether the rows are for ``OperatorKind/records(table:)``.
         let addsWatermarks: Bool
         /// Each partition gets a prefilter of its own.
         let makePrefilter: @Sendable () throws(QueryError) -> Prefilter
-        /// Is told of each further amount of memory, also of none. It throws to end the work.
+        /// Called after each batch with the bytes of memory that were added, even if none were. It throws to end the
+        /// work.
         let take: @Sendable (Int) throws(QueryError) -> Void
 
         package init(
@@ -63,11 +65,11 @@ extension TableLog {
     }
 }
 
-/// It has a low priority, so that epochs go first.
+/// A thread that reads slices. It has a low priority, so that epochs go first.
 private actor SliceReader {
     private nonisolated let executor: WorkerExecutor
 
-    /// Of all partitions together.
+    /// The most bytes of dead letters that are kept, for all partitions together.
     private static let letterBytesMax: Int = 16 << 20
     /// Beyond this, every second watermark of a partition is forgotten.
     private static let watermarksMax: Int = 512
@@ -104,7 +106,7 @@ private actor SliceReader {
         while !cursor.isAtEnd {
             let made: Delta? = try await cursor.next()
             var bytes: Int = -letterBytes
-            // Nobody judges the rows of a generator.
+            // A generator's rows are not validated, so they do not arrive in `batches`.
             let generated: Delta? = table.origin.computed == nil ? nil : made
             for var rows in generated.map({ [$0] }) ?? batches.flatMap({ $0.parts ?? [$0.rows] }) where rows.count > 0 {
                 for place in table.schema.columns.indices where !request.needed.contains(place) {

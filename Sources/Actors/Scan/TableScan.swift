@@ -12,15 +12,15 @@ package final class TableScan: RowPages {
     fileprivate let table: TableLog
     package let fragment: QueryFragment
     package var schema: TableSchema { table.schema }
-    /// Also those that a sample leaves out.
+    /// The number of records, including those that a sample leaves out.
     package var recordCount: Int { table.parts.reduce(0) { $0 + $1.offsets.count } }
     fileprivate let memory: MemoryBudget
-    /// If each partition's first rows are enough: how many.
+    /// How many rows of each partition the query needs, if its first rows are enough.
     fileprivate let enough: Int?
     /// If the query wants the newest rows: `_offset` or `_append_time`. Partitions are then read from their ends.
     private let newestBy: Int?
     fileprivate let access: RowAccess
-    /// nil if it has no use for the ``ColumnCache``.
+    /// The result of ``ColumnCache/beginScan()``. nil if the scan does not use the cache.
     fileprivate let began: Int?
     private let threadsMax: Int
     private let onEnd: @Sendable () async -> Void
@@ -94,7 +94,7 @@ package final class TableScan: RowPages {
         state.withLock { $0.waiting.removeAll { $0.partition == reader.part.partition } }
     }
 
-    /// More results, in no order. It returns within moments, even if it has none. nil after the last.
+    /// Returns more results, in no order. It returns soon even if it has found none, and returns nil after the last.
     package func next() async throws(QueryError) -> [Delta]? {
         let records: Int = table.parts.reduce(0) { $0 + $1.offsets.count }
         let scanners: [Scanner] = scanners(count: enough == nil && records > 8 * Delta.rowsMax ? threadsMax : 1)
@@ -116,7 +116,8 @@ package final class TableScan: RowPages {
         return found
     }
 
-    /// The same in an order that each partition's rows have: see ``QueryFragment/followsArrival(_:in:)``.
+    /// Like ``next()``, but sorted by an order that each partition's rows already have. See
+    /// ``QueryFragment/followsArrival(_:in:)``.
     package func next(inOrder order: [SortKey]) async throws(QueryError) -> [Delta]? {
         try await scanners(count: 1)[0].next(of: self, inOrder: order)
     }
@@ -127,9 +128,9 @@ private actor Scanner {
     private nonisolated let executor: WorkerExecutor
     private var runner: FragmentRunner?
     private var reservation: MemoryBudget.Share?
-    /// Without an order: what it reads, and what the runner had counted before.
+    /// In an unordered scan, the chunk that is being read, and how many rows the runner had passed before it.
     private var chunk: (reader: ChunkReader, passedBefore: Int)?
-    /// With an order: all partitions.
+    /// In an ordered scan, one input for each partition.
     private var inputs: [Input] = []
     private var isDone: Bool = false
     /// The thread's CPU time that was charged to roles.
@@ -148,9 +149,9 @@ private actor Scanner {
     }
 
     private static let niceness: Int32 = 5
-    /// What the thread itself counts as. So the budget also limits how many there are.
+    /// The memory that is charged for the thread itself. So the budget also limits the number of threads.
     private static let threadBytes: Int = 1 << 20
-    /// A call returns after so many nanoseconds, or with so many bytes.
+    /// A call of `next` returns after this many nanoseconds, or once it has `timeSliceBytes` of results.
     private static let timeSliceLength: Int64 = 50_000_000
     private static let timeSliceBytes: Int = 2 << 20
 

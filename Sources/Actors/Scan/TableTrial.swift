@@ -1,7 +1,8 @@
 package import Dataflow
 internal import Reading
 
-/// What a table makes of records, found without running it.
+/// A dry run of a table's definition over existing records. It counts the records that the table would accept and
+/// refuse, without installing the table.
 package struct TableTrial: Sendable {
     package private(set) var read: Int64 = 0
     package private(set) var refused: Int64 = 0
@@ -13,7 +14,7 @@ package struct TableTrial: Sendable {
     package private(set) var replaced: Int64 = 0
     /// By partition, a bit for each refused or replaced record. A word is found by the offset divided by 64.
     private var lostBits: [Int: [Int64: UInt64]] = [:]
-    /// Why the first few were refused. They all differ.
+    /// The first few distinct reasons for which records were refused.
     package private(set) var reasons: [String] = []
     package private(set) var time: Duration = .zero
 

@@ -1,12 +1,12 @@
 internal import Log
 internal import Reading
 
-/// Consecutive records of a batch.
+/// A range of consecutive records within a batch. It lets a feed decode a large batch in parts without copying it.
 struct BatchPart {
     let batch: RecordBatch
-    /// Their numbers in the batch.
+    /// The records' indexes in the batch.
     let records: Range<Int>
-    /// Where their packed bytes begin.
+    /// The position of the first record in the batch's packed bytes.
     let firstByte: Int
 
     var offsets: Range<Int64> {

@@ -100,6 +100,6 @@ final class ComputedFeed: SourceFeed {
         return !inputs.isEmpty
     }
 
-    /// No read is ever pending.
+    /// Does nothing, because a computed feed never has a pending read.
     func move(to dataflow: DataflowID) {}
 }

@@ -36,11 +36,13 @@ package final class EpochPace: Sendable {
     /// Whether the driver may wait for more records before it begins the next epoch.
     package var isPaced: Bool { state.withLock { $0.interval > 0 } }
 
-    /// The epoch for a source's last append may not have begun yet.
+    /// When the epoch is due that will cover records appended after `time`. The epoch for the append at `time` itself
+    /// may not have begun yet.
     func nextEpoch(afterAppendAt time: Int64) -> Int64 { state.withLock { max($0.began, time) + $0.interval } }
 }
 
-/// Whether waiting for more records brings any. It does not if the sender waits for the result of each.
+/// Tracks whether it pays for a source to wait for more records. It does not if the sender waits for the result of each
+/// record, so waiting stops after three waits that brought nothing.
 package struct Batching: Sendable, Equatable {
     private var emptyWaits: Int = 0
 
@@ -50,6 +52,6 @@ package struct Batching: Sendable, Equatable {
 
     package mutating func noteWait(broughtMore: Bool) { emptyWaits = broughtMore ? 0 : emptyWaits + 1 }
 
-    /// Records have come while earlier ones were on their way.
+    /// Notes that records arrived while earlier ones were being appended, which shows that waiting pays again.
     package mutating func noteOverlap() { emptyWaits = 0 }
 }

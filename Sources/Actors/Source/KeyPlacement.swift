@@ -10,11 +10,12 @@ internal import Reading
 package final class KeyPlacement {
     private let schema: TableSchema
     private var partitionCount: Int
-    /// It passes over the other fields, so a record that is bad elsewhere still has its key.
+    /// Decodes only the key. It skips the other fields, so a record that is invalid elsewhere still has its key.
     private let keyDecoder: SourceDecoder
-    /// A key that has changed its type stays in its partition if the first type can hold it.
+    /// Decodes the key with its original types. A key whose type has changed stays in its partition if these can hold
+    /// it.
     private let firstKeyDecoder: SourceDecoder?
-    /// Columns take values that are too deep to pass over. So the table's own reading has the last word.
+    /// The fallback for records that `keyDecoder` refuses. A column can hold a value that is nested too deeply to skip.
     private lazy var tableDecoder: SourceDecoder = Self.decoder(ofKey: schema)
 
     package init(_ schema: TableSchema, partitionCount: Int) {
@@ -34,7 +35,7 @@ package final class KeyPlacement {
 
     private static let kept = TableTools<KeyPlacement>()
 
-    /// ``place(_:from:parsed:)`` for callers that keep no placement.
+    /// Runs ``place(_:from:parsed:)`` with a cached placement, for callers that keep none.
     package static func place(
         _ records: RecordSet, from first: Int = 0, parsed: ParsedPush? = nil, of schema: TableSchema,
         partitionCount: Int
@@ -135,7 +136,8 @@ package struct PlacedRecords: Sendable {
         slots = Array(repeating: 0, count: records.count)
     }
 
-    /// With `first`, the sets know their records' places, which begin there.
+    /// Groups the records by `partitions`. With `first`, each record also keeps its position in the append, from there
+    /// on.
     package init(_ records: RecordSet, partitions: [Int], placesFrom first: Int? = nil) {
         var slotOf: [UInt16?] = Array(repeating: nil, count: (partitions.max() ?? 0) + 1)
         slots = partitions.map { partition in

@@ -3,14 +3,15 @@ internal import Lake
 package import Log
 package import Reading
 
-/// The values of a small push. It is parsed once: for its partitions, for the answer to its sender, and for the workers.
+/// The parsed values of a small push. They travel with its records, so that one parse serves for choosing the
+/// partitions, for answering the sender, and for the workers.
 package final class ParsedPush: ParsedForm {
     package let table: RelationID
     package let byteCount: Int
     /// See ``TableSchema/form``.
     let form: UInt64
     private let all: RecordValues
-    /// Which rows of ``all`` it has. nil for all.
+    /// The rows of ``all`` that belong to this part of the push. nil means all rows.
     private let rows: [Int32]?
 
     /// Workers parse larger pushes faster: they share the work, and build only the columns that views read.
@@ -47,7 +48,7 @@ package final class ParsedPush: ParsedForm {
         byteCount = all.columns.reduce(0) { $0 + $1.byteCount + 256 }
     }
 
-    /// nil unless the records are few, and each is a valid row.
+    /// Parses a push. Returns nil unless the records are few, and each is a valid row.
     package static func parse(_ records: RecordSet, as schema: TableSchema) -> ParsedPush? {
         guard records.count <= recordsMax, records.bytes.count <= TableTools<Parser>.recordBytesMax,
             records.lengths.allSatisfy({ $0.value >= 0 })
@@ -65,8 +66,9 @@ package final class ParsedPush: ParsedForm {
         } ?? all
     }
 
-    /// Divides it as ``RecordSet/split(by:into:placesFrom:)`` does. nil if it is not known which parts have the unknown
-    /// fields. Each partition must count its own, because a table that adds such a column reads its records again by these counts.
+    /// Splits the push as ``RecordSet/split(by:into:placesFrom:)`` splits its records. Returns nil if it has unknown
+    /// fields, because it is not known which parts have them. Each partition must count its own: a table that adds such
+    /// a column decides by these counts which records to read again.
     func split(by parts: [UInt16], into count: Int) -> [ParsedPush]? {
         guard count > 1 else { return [self] }
         guard all.unknownFields.isEmpty else { return nil }

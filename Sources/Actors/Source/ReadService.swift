@@ -5,7 +5,7 @@ internal import Synchronization
 /// The result of a read that a source reader requested.
 package enum FetchResult: Sendable {
     case batches([RecordBatch])
-    /// Only for a reader that has named its columns.
+    /// Records from the archive, as columns. Only a request that names its columns gets these.
     case parsed(ParsedRecords)
     /// The read failed for good. With `alone`, this affects only this source's readers.
     case failed(String, alone: Bool)
@@ -22,7 +22,7 @@ package final class ReadService: Sendable {
         var offset: Int64
         var bytesMax: Int
         var mailbox: Mailbox
-        /// nil for a topic of the log.
+        /// The external topic to read. nil for a topic of the log.
         var outside: (any ExternalTopic)?
         var columns: WantedColumns?
     }
@@ -30,7 +30,7 @@ package final class ReadService: Sendable {
     private struct State {
         var requests: [Request] = []
         var isClosed = false
-        /// Of outside topics, by their names in frontiers.
+        /// The readers of external topics, by the topics' names in frontiers.
         var readers: [String: any TopicReader] = [:]
         var lastErrors: [TopicPartition: String] = [:]
     }
@@ -50,12 +50,12 @@ package final class ReadService: Sendable {
         recent = log.recentBatches
     }
 
-    /// As far as this node knows. It learns more when the log no longer has a record.
+    /// Whether the archive has the record, as far as this node knows. The node learns more when the log lacks a record.
     func mayBeArchived(_ partition: TopicPartition, _ offset: Int64) -> Bool {
         offset < archive?.state[partition.topic]?.segments[partition.partition]?.last?.offsets.upperBound ?? 0
     }
 
-    /// The driver may know ends that the log's servers do not show yet.
+    /// Tells the log the ends of a step's partitions. The driver may know ends that the log's servers do not show yet.
     package func begin(_ plan: StepPlan) {
         if plan.dataflow == .main { log.note(ends: plan.bounds.mapValues(\.end)) }
     }
@@ -115,7 +115,7 @@ package final class ReadService: Sendable {
 
     private enum Try {
         case done(FetchResult)
-        /// It has failed for a reason that may pass.
+        /// The read has failed for a reason that may pass.
         case again(String)
     }
 
@@ -145,8 +145,8 @@ package final class ReadService: Sendable {
         }
     }
 
-    /// Whether the records were deleted from the front. Otherwise the log has lost its end. Then nothing may go on,
-    /// because new records would get offsets that epochs have covered.
+    /// Whether missing records were deleted from the front of the partition. Otherwise the log has lost its end, and
+    /// everything must stop, because new records would get offsets that epochs have already covered.
     private func isDeleted(_ request: Request) async -> Bool {
         do throws(LogError) {
             return try await log.bounds([request.partition])[request.partition]?.earliest ?? 0 > request.offset

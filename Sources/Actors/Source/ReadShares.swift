@@ -1,6 +1,6 @@
-/// Who reads how much of one partition in a step.
+/// Says which workers read one partition in a step, and how many records each takes. See ``SharedRead``.
 package struct ReadShares: Equatable {
-    /// The partition's owner comes first.
+    /// The workers that read, with the partition's owner first. `records` has their counts in the same order.
     package private(set) var workers: [Int]
     package private(set) var records: [Int64]
 
@@ -17,7 +17,7 @@ package struct ReadShares: Equatable {
         let fair: [Int64] = vnodes.map { Int64(perVNode * Double($0)) }
         var room: [Int64] = fair
         for (partition, count) in records { room[partition % vnodes.count] -= count }
-        // A small difference costs less than the help.
+        // A small imbalance costs less than sharing would.
         guard room.indices.contains(where: { -room[$0] > fair[$0] / 4 }) else { return [:] }
         var divided: [Int: ReadShares] = [:]
         for (partition, count) in records.sorted(by: { ($1.value, $0.key) < ($0.value, $1.key) }) {

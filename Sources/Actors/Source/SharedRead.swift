@@ -3,20 +3,22 @@ internal import FoundationEssentials
 internal import Log
 internal import Reading
 
-/// One worker's part in reading a partition together with others, for one step.
+/// Lets several workers read one partition in a step, so that a topic with few or uneven partitions still keeps all
+/// workers busy. Each of these workers has one instance for the step.
 ///
-/// The owner cuts the step's offsets into ranges, which the workers take in turn. All fetch, parse and push at the same
-/// time. But whether a record is late depends on those before it. So a *token* goes from each range to the next, with what
-/// has come of the records so far, and in the end back to the owner. See docs/decisions/0109-shared-reads.md.
+/// The partition's owner cuts the step's offsets into ranges, which the workers take in turn. All fetch, parse and push
+/// at the same time. But whether a record is late depends on the records before it. So a *token* with the totals so far
+/// goes from each range to the next, and in the end back to the owner. Only the token's holder judges event times. See
+/// docs/decisions/0109-shared-reads.md.
 final class SharedRead {
     private enum Message: Codable {
-        /// From the owner: the limits of all ranges. None if it reads alone after all.
+        /// The owner announces the limits of all ranges. The list is empty if the owner reads alone after all.
         case limits([Int64])
         case turn(Token)
     }
 
     private struct Token: Codable {
-        /// In the order of the tables' ids.
+        /// Each table's totals, in the order of the tables' ids.
         let tables: [TableInput.Totals]
         let bytesRead: Int
         /// Why an earlier range could not be read. Then the later ones only pass the token on.
@@ -26,10 +28,10 @@ final class SharedRead {
     let feed: StoredFeed
     private let inputs: [TableInput]
     private let workers: [Int]
-    /// This worker's place in ``workers``.
+    /// This worker's index in ``workers``.
     private let place: Int
     private let send: (Delta, _ worker: Int) -> Void
-    /// The ranges that it has still to read. nil until the owner has told them.
+    /// The ranges that this worker has still to read. nil until the owner has announced them.
     private var ranges: ArraySlice<Range<Int64>>?
     private var hasToken: Bool
     private var failure: String?
@@ -38,7 +40,7 @@ final class SharedRead {
     private var parsedBytes: Int = 0
     private var judged: [(part: BatchPart, rows: [TableInput.ValidatedRows])] = []
 
-    /// The payload of a range. At most twice as much waits for the token.
+    /// The payload bytes of one range. At most twice as many wait for the token.
     private let rangeBytes: Int
 
     init(_ feed: StoredFeed, workers: [Int], place: Int, rangeBytes: Int, send: @escaping (Delta, Int) -> Void) {
@@ -51,7 +53,7 @@ final class SharedRead {
         hasToken = place == 0
     }
 
-    /// On the owner: tells the others what to read. Returns false if that is nothing.
+    /// Tells the other workers what to read. Only the owner calls this. Returns false if the owner reads alone.
     func begin(_ shares: ReadShares, upTo end: Int64) -> Bool {
         var limits: [Int64] = []
         if feed.canShare, end - feed.position >= 2 * ReadShares.recordsMin {
@@ -68,7 +70,7 @@ final class SharedRead {
         ranges = stride(from: place, to: limits.count - 1, by: workers.count).map { limits[$0]..<limits[$0 + 1] }[...]
     }
 
-    /// As ``SourceFeed/advance(to:into:)``.
+    /// Does the next piece of work, like ``SourceFeed/advance(to:into:)``.
     func advance(to bound: SourceBound, into worker: Worker) -> FeedProgress {
         if let (part, rows) = judged.popLast() {
             feed.decoding = part.offsets

@@ -3,7 +3,8 @@ package import Log
 package import Reading
 
 extension SourceDecoder {
-    /// For the rows of any database, as objects with these fields. They may be as large as a captured row.
+    /// Makes a decoder for database rows, given as JSON objects with these fields. They may be as large as a captured
+    /// row.
     package convenience init(ofJSON columns: [ColumnSchema]) {
         self.init(
             schema: TableSchema(
@@ -11,17 +12,17 @@ extension SourceDecoder {
             partition: 0)
     }
 
-    /// For a table's input as it is now, whatever its times are.
+    /// Makes a decoder for a table's present input format, which ignores event times.
     package convenience init(timeless table: TableSchema) {
         self.init(schema: table.present.timeless, partition: 0)
     }
 
-    /// Each row has its record's number as its offset. nil for no records.
+    /// Decodes the records, with each record's index as its offset. Returns nil if there are no records.
     package func decode(_ records: RecordSet, values: RecordValues? = nil) -> SourceBatch? {
         decode(RecordBatch(firstOffset: 0, appendTime: 0, records: records), values: values)
     }
 
-    /// nil for no records.
+    /// Decodes a whole batch. Returns nil if it has no records.
     package func decode(_ batch: RecordBatch, values: RecordValues? = nil) -> SourceBatch? {
         let records: RecordSet = batch.records
         return records.lengths.withUnsafeBytes { lengths in
@@ -35,7 +36,7 @@ extension SourceDecoder {
         }
     }
 
-    /// The first columns of the rows that it accepts, with the weights that an upsert table gets.
+    /// Returns the first `columns` columns of the accepted rows, with the weights that an upsert table gets.
     package func rows(of records: RecordSet, columns: Int) -> [Delta] {
         guard let batch: SourceBatch = decode(records) else { return [] }
         return (batch.parts ?? [batch.rows]).filter { $0.count > 0 }.map {

@@ -8,7 +8,7 @@ struct SourceTable {
     /// The table skips records below this offset.
     let start: Int64
     let dead: ViewShard?
-    /// What came of the records before, if it is not read from its beginning.
+    /// The counters and event times of the records before `start`. nil if they are not known, or there are none.
     var known: SourceReport?
     /// See ``SourceDecoder/loadedFrom``.
     var loadedFrom: Int64?

@@ -3,8 +3,12 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// Reads a partition of a stored topic, or of an ``ExternalTopic``. It requests batches ahead of time from the ``ReadService`` and
-/// decodes them.
+/// Feeds one partition of a stored topic, or of an ``ExternalTopic``, to all tables that read it.
+///
+/// The feed lives on its worker's thread and never waits for I/O. It requests batches ahead of time from the
+/// ``ReadService``, one request at a time, and gets the results through the worker's mailbox. Each call of
+/// ``advance(to:into:)`` gives the next records to every table's ``TableInput``. The feed may fetch beyond a step's
+/// bound, but never pushes a record beyond it.
 final class StoredFeed: SourceFeed {
     /// How many payload bytes one request asks for. This is small enough for the first rows to come soon, and large
     /// enough for a small cost per request.
@@ -17,11 +21,11 @@ final class StoredFeed: SourceFeed {
     let partition: TopicPartition
     private let mailbox: Mailbox
     private let service: ReadService
-    /// nil for a topic of the log.
+    /// The external topic to read. nil for a topic of the log.
     private let outside: (any ExternalTopic)?
     /// See ``RecentBatches/take(_:from:bytesMax:addedFrom:)``.
     private let firstRecent: Int
-    /// Set in a backfill, so that it too gets what this node appends.
+    /// Set in a backfill, so that the backfill also gets this node's recent appends from memory.
     private var follower: RecentBatches.Follower?
     private(set) var inputs: [TableInput]
 
@@ -36,9 +40,9 @@ final class StoredFeed: SourceFeed {
     private var fetchOffset: Int64
     /// Records from the archive that are not finished, oldest first. Held batches may lie between them.
     private var parsed: [ParsedRecords] = []
-    /// Below this offset, it needs the records as they came.
+    /// Records below this offset must be fetched in their original form, and not as the archive's columns.
     private var rawBelow: Int64 = 0
-    /// Whether the pending request was made before it went back.
+    /// Whether the pending request was made before the feed went back to an earlier offset. Its result is then dropped.
     private var isFetchStale: Bool = false
     private var hasGaps: Bool = false
     private(set) var isFetching = false
@@ -46,11 +50,11 @@ final class StoredFeed: SourceFeed {
     private var failsAlone = false
     /// The records that are being decoded and pushed.
     var decoding: Range<Int64> = 0..<0
-    /// These records are pushed one by one, so that another ``CrashRecord`` names the one that causes it.
+    /// The records in these ranges are pushed one by one, so that the next ``CrashRecord`` names the one that crashes.
     var suspects: [Range<Int64>] = []
     /// The first record of the running step.
     var firstRead: ReadRecord?
-    /// While this is set, it gets the records in place of the tables.
+    /// While this is set, the records go to this closure instead of the tables. A ``SharedRead`` uses it.
     var divert: ((BatchPart) -> Void)?
 
     init(
@@ -126,7 +130,8 @@ final class StoredFeed: SourceFeed {
         return count
     }
 
-    /// Where columns will not do for a table, it goes back and reads the rest of these records as they came.
+    /// Decodes records from the archive's columns. If these are not enough for some table, the feed goes back and
+    /// fetches the remaining records in their original form.
     private func decode(_ records: ParsedRecords, below end: Int64, into worker: Worker) {
         decoding = position..<position + Int64(count(below: min(end, records.offsets.upperBound)))
         firstRead = firstRead ?? records.appendTime(from: position).map { ReadRecord(offset: position, appendTime: $0) }
@@ -142,7 +147,7 @@ final class StoredFeed: SourceFeed {
         bytesRead += decoding.count * records.recordBytes
     }
 
-    /// What all tables need, if the next records may come from the archive as columns.
+    /// The columns that all tables together need. nil unless the next records may come from the archive as columns.
     private func columns(for worker: Worker) -> WantedColumns? {
         guard fetchOffset >= rawBelow, suspects.isEmpty, divert == nil, service.mayBeArchived(partition, fetchOffset)
         else {
@@ -215,7 +220,8 @@ final class StoredFeed: SourceFeed {
         }
     }
 
-    /// Whether all its tables simply take each of the next records from the log. Only then can others help.
+    /// Whether other workers can help to read. They can only if every table takes each of the next records from the
+    /// log.
     var canShare: Bool {
         failure == nil && !hasGaps && suspects.isEmpty && parsed.isEmpty && !service.mayBeArchived(partition, position)
             && inputs.allSatisfy { $0.start <= position && $0.reporter == nil }
@@ -243,7 +249,7 @@ final class StoredFeed: SourceFeed {
         inputs.count > 1 && inputs.last?.table.schema.amendments != nil ? inputs.last?.table.schema.id : nil
     }
 
-    /// How many records these tables have decoded, and how many they have.
+    /// Adds to `report` how many records the tables selected by `counts` have decoded, and how many they have in all.
     func count(_ counts: (RelationID) -> Bool, in report: inout PartialBackfillReport) {
         for input in inputs where counts(input.table.schema.id) {
             report.recordsRead += input.decoded
@@ -251,7 +257,7 @@ final class StoredFeed: SourceFeed {
         }
     }
 
-    /// Passes over the records of which `main` knows that they have none of the partial backfill's times.
+    /// Makes the feed skip the records that, by the time maps of `main`, lie outside the partial backfill's times.
     ///
     /// - Parameter successor: a new version of the one table that the partial backfill has times for.
     func narrow(to partialBackfill: PartialBackfill, beside main: StoredFeed?, successor: RelationID?)
@@ -292,7 +298,7 @@ final class StoredFeed: SourceFeed {
         if let next: Int64 = inputs.map(\.start).min() { pass(to: next) }
     }
 
-    /// Goes on at a later offset.
+    /// Skips ahead to the offset `next`.
     func pass(to next: Int64) {
         guard next > position else { return }
         (position, fetchOffset) = (next, max(fetchOffset, next))

@@ -3,9 +3,10 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// What one table makes of the records of a ``StoredFeed``.
+/// Turns the records of one partition into rows for one table. A ``StoredFeed`` has one for each table that reads the
+/// partition. It decodes and validates records, pushes the rows and dead letters, and keeps the table's counters.
 final class TableInput {
-    /// Between two batches whose NULLs are counted lies so many times what the last one took.
+    /// The pause between two batches whose NULLs are counted is this many times the time that the last one took.
     private static let sampleShare: Int64 = 400
 
     private(set) var table: SourceTable
@@ -13,13 +14,13 @@ final class TableInput {
     var start: Int64
     let decoder: SourceDecoder
     var counters: SourceCounters
-    /// nil unless records can be late.
+    /// Where the event times lie in the partition. nil unless records can be late.
     var map: TimeMap?
-    /// The records that it has still to pass over, in order, and what came of them.
+    /// The ranges of records that a partial backfill has still to skip, in order.
     var gaps: ArraySlice<TimeMap.Gap> = []
-    /// How many it has decoded.
+    /// How many records have been decoded.
     var decoded: Int64 = 0
-    /// It has taken the counters and the dead letters of the records below this offset from its former version.
+    /// The counters and dead letters of records below this offset were taken from the table's previous version.
     var inheritedBelow: Int64 = 0
     /// When a batch is decoded with all columns again, to count their NULLs. In nanoseconds.
     private var samplesAt: Int64 = 0
@@ -62,7 +63,7 @@ final class TableInput {
     /// Rows that are ready for the operators.
     struct ValidatedRows {
         let batch: SourceBatch
-        /// Before the batch.
+        /// The event times of the origins before this batch.
         let origins: Origins
         let isWhole: Bool
     }
@@ -83,7 +84,8 @@ final class TableInput {
         push(judged, of: records, into: worker)
     }
 
-    /// Does what does not depend on earlier records. Returns the rest, which takes the same records.
+    /// Parses the records, which does not depend on earlier ones. Returns a closure that validates the same records, to
+    /// be called once all earlier records are validated.
     func parse(_ records: RawRecords, for worker: Worker) -> (RawRecords) -> ValidatedRows {
         let began: Int64 = MonotonicClock.nanoseconds
         ask(worker)
@@ -118,7 +120,7 @@ final class TableInput {
         }
     }
 
-    /// Moves ``start`` behind the records that it could take.
+    /// Decodes records from the archive's columns, and moves ``start`` past those that could be decoded.
     func decode(_ offsets: Range<Int64>, of records: ParsedRecords, into worker: Worker) {
         let (began, before): (Int64, Origins) = (MonotonicClock.nanoseconds, decoder.origins)
         map?.begin(at: offsets.lowerBound, before)
@@ -141,7 +143,7 @@ final class TableInput {
         }
     }
 
-    /// What it needs of the next records. nil if columns will not do.
+    /// The columns that the table needs of the next records. nil if it needs them in their original form.
     func columns(for worker: Worker) -> WantedColumns? {
         ask(worker)
         return decoder.addsWatermarks ? nil : WantedColumns(table.schema, form: form, needs: decoder.needs)
@@ -176,7 +178,7 @@ final class TableInput {
 
     // MARK: Shared reads
 
-    /// What has come of the records so far. In a ``SharedRead``, only the reader whose turn it is has it.
+    /// The counters and event times of the records so far. In a ``SharedRead``, they travel with the token.
     struct Totals: Codable {
         let counters: SourceCounters
         let decoded: Int64

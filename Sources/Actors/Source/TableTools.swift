@@ -13,12 +13,12 @@ package final class TableTools<Tool: AnyObject>: Sendable {
     private let entries = Mutex<[RelationID: Entry]>([:])
 
     private static var tablesMax: Int { 64 }
-    /// A tool keeps buffers as large as its last records.
+    /// Larger appends get a tool that is not cached, because a tool keeps buffers as large as its last records.
     static var recordBytesMax: Int { 16 << 10 }
 
     package init() {}
 
-    /// Lends a tool that was made for just this schema.
+    /// Runs `body` with the cached tool for exactly this schema, or with a new one from `make`.
     package func use<Value>(for records: RecordSet, of schema: TableSchema, make: () -> Tool, _ body: (Tool) -> Value)
         -> Value
     {

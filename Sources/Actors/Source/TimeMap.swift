@@ -4,17 +4,17 @@ internal import Reading
 /// Where in a partition the event times of a table lie, roughly. With it, a replay of some hours reads only their
 /// records, in whatever order and however late they were appended.
 package struct TimeMap: Hashable, Sendable, Codable {
-    /// The records up to the next segment.
+    /// Covers the records from `start` up to the next segment.
     private struct Segment: Hashable, Sendable, Codable {
         var start: Int64
-        /// What came of the records before it.
+        /// The event times of the origins before the segment's first record.
         var origins: Origins
-        /// Of the accepted records. The first is greater if there are none.
+        /// The lowest and highest event times of the accepted records. `least` exceeds `most` if there are none.
         var least: Int64 = .max
         var most: Int64 = .min
     }
 
-    /// Records that need not be read, and what has come of them and all before them.
+    /// A range of records that need not be read, and the event times of the origins at its end.
     struct Gap {
         var offsets: Range<Int64>
         var origins: Origins
@@ -29,7 +29,7 @@ package struct TimeMap: Hashable, Sendable, Codable {
         case span
     }
 
-    /// With more segments, each two become one. With more origins, no new one begins.
+    /// Above `segmentsMax` segments, neighbours are merged in pairs. Above `originsMax` origins, no new segment begins.
     private static let segmentsMax: Int = 192
     private static let originsMax: Int = 32
 
@@ -39,7 +39,7 @@ package struct TimeMap: Hashable, Sendable, Codable {
         if !knowsStart { note((.min, .max), of: 0..<1) }
     }
 
-    /// A batch begins.
+    /// Notes that a batch begins at `offset`. It starts a new segment if the last one is long enough.
     mutating func begin(at offset: Int64, _ origins: Origins) {
         guard let last: Segment = segments.last, offset - last.start >= span, origins.count <= Self.originsMax else {
             return
@@ -55,7 +55,7 @@ package struct TimeMap: Hashable, Sendable, Codable {
         span = max(span, (offset - segments[1].start) / Int64(segments.count))
     }
 
-    /// These records have brought these times.
+    /// Records the lowest and highest event times of the records at `offsets`.
     mutating func note(_ times: (least: Int64, most: Int64), of offsets: Range<Int64>) {
         for place in segments.indices.reversed() where segments[place].start < offsets.upperBound {
             segments[place].least = min(segments[place].least, times.least)

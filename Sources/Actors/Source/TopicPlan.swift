@@ -4,7 +4,7 @@ internal import Dataflow
 package struct TopicPlan: Hashable, Sendable, Codable {
     package var name: String
     package var origin = Origin()
-    /// The number in the options. nil if the log or the connector decides.
+    /// The number of partitions that the options ask for. nil if the log or the connector decides.
     package var partitions: Int?
 
     package init(name: String, partitions: Int? = nil) { (self.name, self.partitions) = (name, partitions) }
@@ -16,7 +16,7 @@ package struct TopicPlan: Hashable, Sendable, Codable {
         package var found: [String] = []
         /// nil for a stored topic. It does not travel between nodes: the workers' pool makes it again.
         package var topic: (any VirtualTopic)?
-        // Casts are slow, and every epoch asks.
+        // The topic is cast once and stored, because casts are slow and every epoch needs the result.
         package var computed: (any ComputedTopic)?
         package var outside: (any ExternalTopic)?
 

@@ -60,13 +60,13 @@ package protocol ExternalTopic: VirtualTopic {
     ///   - created: when its first table was created, in microseconds since 1970.
     func watcher(name: String, created: Int64) -> any TopicWatcher
 
-    /// For all workers of a node, during one generation or query.
+    /// Makes the reader that all workers of a node share during one generation or query.
     func reader(name: String) -> any TopicReader
 }
 
-/// An outside topic whose keeper may delete its first records.
+/// An external topic whose system may delete its oldest records.
 package protocol ExpiringTopic: ExternalTopic {
-    /// The keeper's offset of each partition's first record. The topic's own offsets count from there.
+    /// The external system's offset of each partition's first record. The topic's own offsets count from there.
     var starts: [Int64] { get }
 
     func expiry() async throws(ConnectorError) -> TopicExpiry
@@ -86,9 +86,10 @@ package struct TopicExpiry: Sendable {
     }
 }
 
-/// Reads an outside topic. Several calls may run at a time.
+/// Reads the records of an ``ExternalTopic``. Several calls may run at a time.
 package protocol TopicReader: Sendable {
-    /// The records of a partition from `offset` on, about `bytesMax` bytes, in the log's form. There are some.
+    /// Returns about `bytesMax` bytes of a partition's records from `offset` on, in the log's form. It is called only
+    /// for records that exist.
     ///
     /// A read that fails is repeated for a minute, unless its error is final. Then the source stops.
     func read(
@@ -102,7 +103,8 @@ extension TopicReader {
     package func close() {}
 }
 
-/// Tells how many records an outside topic has.
+/// Tells how many records an ``ExternalTopic`` has. The node that drives the epochs calls ``prepare(memo:wasRead:)``
+/// first, and then ``look(covered:)`` before every epoch, while ``follow(_:changed:)`` does the slow work.
 package protocol TopicWatcher: Sendable {
     /// Gets ready. If it returns an opening, all nodes open the topic with it before they read (``TopicOpener``).
     ///
@@ -136,7 +138,7 @@ extension TopicWatcher {
     package func close() {}
 }
 
-/// What a watcher has found.
+/// The state of an external topic, as ``TopicWatcher/look(covered:)`` reports it.
 package struct TopicPoll: Sendable {
     /// How many records each partition has.
     package var ends: [Int64]
@@ -184,6 +186,6 @@ package struct TopicOpening: Hashable, Sendable {
 package protocol TopicOpener: ConnectorKind {
     func open(_ topic: String, _ opening: TopicOpening, format: any RecordFormat) async throws(ConnectorError)
     func close(_ topic: String) async
-    /// Forgets the places at which a dataflow that has ended was reading.
+    /// Forgets the read positions of a dataflow that has ended.
     func close(dataflow: DataflowID) async
 }
