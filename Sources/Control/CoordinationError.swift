@@ -30,9 +30,9 @@ package struct CoordinationError: Error, Hashable, Sendable, Codable, CustomStri
     }
 
     package var code: Code
-    /// The attempt, the value and the limit.
+    /// What was attempted and, where a limit was exceeded, the value and the limit.
     package var message: String
-    /// Present with ``Code/notReady``.
+    /// How far the replay or build has got. It is set for ``Code/notReady``.
     package var progress: Progress?
 
     package init(_ code: Code, _ message: String, progress: Progress? = nil) {

@@ -14,7 +14,7 @@ package final class LogFields: Sendable {
 
     package init() {}
 
-    /// For a logger. It reads the values only when a line is written.
+    /// Supplies the fields to a logger. The values are read only when a line is written.
     package var provider: Logger.MetadataProvider {
         Logger.MetadataProvider { [self] in
             let values = values.withLock { $0 }

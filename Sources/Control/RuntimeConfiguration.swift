@@ -1,9 +1,9 @@
 package import Actors
 package import Dataflow
 
-/// The node runtime's settings. Each default comes with its reason.
+/// The settings of a node's runtime: its threads, limits, timeouts and storage locations.
 package struct RuntimeConfiguration: Sendable {
-    /// Worker threads. One for each core.
+    /// The number of worker threads, usually one for each core.
     package var workers: Int
     /// The most records per partition in one epoch. Larger epochs cost less per record but answer later: a million
     /// records take a worker about half a second.
@@ -20,7 +20,8 @@ package struct RuntimeConfiguration: Sendable {
     package var virtualTick: Duration = .milliseconds(20)
     /// The settings for decisions about the cluster.
     package var node = ClusterNode.Settings()
-    /// How many bytes a compacted state must spare the control log before it is written. Fewer cost a start little.
+    /// How many bytes a compacted state must save the control log before it is written. Fewer bytes hardly slow a
+    /// start.
     package var foldBytes: Int = 256 << 10
     /// How long the records before a compacted state stay in a cluster. A node that is further behind must start again.
     package var foldGrace: Duration = .seconds(60)
@@ -30,12 +31,13 @@ package struct RuntimeConfiguration: Sendable {
     package var appendBytesMax = 64 << 20
     /// The most bytes of rows that a query may read from tables. They are replayed for it.
     package var tableReadBytesMax = 1 << 30
-    /// What views, queries, answers and buffers may take. The view that keeps most is suspended when they outgrow theirs.
+    /// The memory that views, queries, answers and buffers may take. When the views outgrow their share, the view with
+    /// the most state is suspended.
     package var memory = MemoryBudget()
-    /// How long one view may work on an epoch on a worker, if that has many records, before it is built again beside the others, whose new rows
-    /// wait for it.
+    /// How long one view may work on a large epoch on one worker. A slower view is built again in the background, so
+    /// that the new rows of other views do not wait for it.
     package var viewTime: Duration = .seconds(10)
-    /// Queries that replay tables at once; more are refused.
+    /// How many queries may replay tables at once. Further queries are refused.
     package var tableReadsMax = 4
 
     /// How long the driver of a generation tries to reach a node that gossip considers alive.
@@ -44,10 +46,10 @@ package struct RuntimeConfiguration: Sendable {
     /// How long a change may take that another node decides. It may have to build a view.
     package var changeLimit: Duration = .seconds(600)
 
-    /// Where snapshots are, and how often one is made. nil for none.
+    /// Where snapshots are stored, and how often one is made. It is nil if the node uses no snapshots.
     package var snapshots: SnapshotSettings?
 
-    /// nil for none.
+    /// Where old records are archived, or nil if there is no archive.
     package var archive: (any ArchiveLocation)?
 
     /// The folder of an embedded log.
@@ -55,7 +57,7 @@ package struct RuntimeConfiguration: Sendable {
     /// This node's own folder, whose disk it checks when its work stalls.
     package var dataFolder: String?
 
-    /// The pause between two turns of verifying views in the background. nil if none are.
+    /// The pause between two rounds of verifying views in the background, or nil if views are not verified.
     package var verifyInterval: Duration?
 
     /// Sinks and sources that stay stopped.
@@ -68,7 +70,7 @@ package struct RuntimeConfiguration: Sendable {
     /// descriptions.
     package var isSafe = false
 
-    /// The crash that ended this node's last process. nil if none did.
+    /// The record of the crash that ended this node's last process, or nil if that process did not crash.
     package var crashFile: CrashFile?
 
     /// The fields of the node's log lines.
@@ -80,21 +82,23 @@ package struct RuntimeConfiguration: Sendable {
     }
 }
 
-/// Snapshots of a node. All nodes of a cluster share the bucket, or else the folder.
+/// Where and how often a node makes snapshots. All nodes of a cluster share the bucket, or else the folder.
 package struct SnapshotSettings: Sendable {
     package var folder: String
     package var bucket: (any SnapshotBucket)?
-    /// The shortest time between two, while there is input. nil to make none and only begin from those that are there.
+    /// The shortest time between two snapshots while there is input. If nil, the node makes no snapshots, but still
+    /// starts from existing ones.
     package var interval: Duration?
-    /// So many of the newest stay, besides daily ones.
+    /// How many of the newest snapshots are kept, besides the daily snapshots.
     package var kept: Int
-    /// Daily ones in a folder go, the oldest first, while all take more.
+    /// While all snapshots in a folder take more bytes than this, daily snapshots are deleted, oldest first.
     package var bytesMax: Int?
-    /// In a drill, none is made, deleted or imported.
+    /// Whether snapshots are only read, as in a drill. None is then made, deleted or imported.
     package var isReadOnly = false
 
     package static let keptDefault = 3
-    /// A damaged one needs another to fall back on. All manifests must fit into one record of the control log.
+    /// The allowed values of ``kept``. A damaged snapshot needs another to fall back on, and all manifests must fit
+    /// into one record of the control log.
     package static let keptRange = 2...30
 
     package init(folder: String, interval: Duration? = .seconds(10), kept: Int = keptDefault) {

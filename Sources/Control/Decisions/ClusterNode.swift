@@ -1,13 +1,16 @@
 package import Cluster
 package import Log
 
-/// Everything that one process decides about its place in a cluster: lifecycle, membership, the fence around generations,
-/// and coordination. It is one value without I/O. The shell reads logs and sockets, passes on what it finds, and
-/// carries out the effects in order.
+/// Makes all of one process's decisions about its place in a cluster, without doing any I/O.
 ///
-/// Control records and heartbeats arrive in the order of their topics, each once. Every event comes with the control state
-/// up to it. A restarted process begins with a new value. Nothing here needs to be durable, because only what is read
-/// back from the log counts.
+/// It joins four state machines: ``NodeLifecycle`` joins and leaves the cluster, `Membership` detects failed nodes,
+/// ``GenerationGate`` refuses the messages of old generations, and ``CoordinatorDecisions`` elects the coordinator and
+/// assigns the work. The caller reads logs and sockets, passes what it finds to ``handle(_:controlState:now:using:)``,
+/// and carries out the returned effects in order. It also sends ``Event/tick`` when ``deadline`` has come.
+///
+/// Control records and heartbeats must arrive in the order of their topics, each once, and every event comes with the
+/// control state up to that event. A restarted process begins with a new value. Nothing here needs to be durable,
+/// because only what is read back from the log counts.
 package struct ClusterNode: Sendable {
     package enum Event: Sendable {
         /// The control log has a new accepted record. Its fence applies at once. Everything else follows with
@@ -23,7 +26,7 @@ package struct ClusterNode: Sendable {
         case membership(MembershipMessage)
         /// One of this node's membership messages could not be delivered.
         case undeliverable(sequence: UInt32)
-        /// The same, because no process listens at the node's port.
+        /// A membership message could not be delivered, because no process listens at the receiver's port.
         case refused(sequence: UInt32)
         /// A connection to a node was closed.
         case closed(NodeName)
@@ -33,11 +36,13 @@ package struct ClusterNode: Sendable {
         case broke(generation: Generation, reason: String)
         /// This node drives a generation, and one of its nodes does not answer, although gossip considers it alive.
         case unreported(NodeID)
-        /// The move that the last assignment asked for is prepared. That record was not appended.
+        /// The move that the last assignment asked for is prepared. The assignment's record was held back, not
+        /// appended.
         case prepared
         /// The answer to ``Effect/measure``.
         case measured(ClusterLoad)
-        /// What this node's own checks have found. It has no opinion on the control log, and no entries of a blocklist.
+        /// This node's own health checks have a result. The report says nothing of the control log or the blocklist,
+        /// which ``ClusterNode`` adds itself.
         case checked(SelfReport)
         case leave(reason: String)
         /// The time ``ClusterNode/deadline`` has come.
@@ -81,7 +86,7 @@ package struct ClusterNode: Sendable {
 
     package let settings: Settings
     package private(set) var lifecycle: NodeLifecycle
-    /// nil while this process is no node.
+    /// The failure detector of the current incarnation, or nil while this process has no incarnation.
     package private(set) var membership: Membership?
     package private(set) var gate = GenerationGate()
     package private(set) var decisions: CoordinatorDecisions
@@ -125,6 +130,7 @@ package struct ClusterNode: Sendable {
     /// Whether an answer may be sent now. See ``NodeLifecycle/holdsLease(now:)``.
     package func holdsLease(now: Instant) -> Bool { lifecycle.holdsLease(now: now) }
 
+    /// Handles one event, and returns the effects that the caller must carry out in order.
     /// - Parameter controlState: the control state after all records so far.
     package mutating func handle(
         _ event: Event, controlState: ControlState, now: Instant, using rng: inout some RandomNumberGenerator
@@ -177,11 +183,13 @@ package struct ClusterNode: Sendable {
 
     // MARK: This node's report
 
-    /// A node that has not read the control log for so many microseconds cannot reach it. It reads each second.
+    /// After this many microseconds without a read of the control log, a node reports that it cannot reach the log. A
+    /// healthy node reads it every second.
     private static let logTimeout: Int64 = 3_000_000
-    /// After an outage of the log itself, other nodes may need so many microseconds longer than this one to find it again.
+    /// After an outage of the log itself, other nodes may need this many microseconds longer than this node to reach
+    /// the log again.
     package static let outageTail: Int64 = 12_000_000
-    /// While a node has trouble, it tells the coordinator after so many microseconds again.
+    /// While a node has trouble, it repeats its report to the coordinator at this interval, in microseconds.
     private static let reportInterval: Int64 = 1_000_000
 
     private mutating func renewReport(_ context: inout EventContext, using rng: inout some RandomNumberGenerator) {

@@ -54,7 +54,8 @@ extension CoordinatorDecisions {
         move(to: chosen, because: reason, since: last, facts, now: now, into: &effects)
     }
 
-    /// Plans a move by a load that was measured `since` the change. If no epochs run that could go on, a generation begins at once.
+    /// Plans a move from a load that was measured `since` the change. If the state cannot move while epochs run, a new
+    /// generation begins at once instead.
     private mutating func move(
         to chosen: [ClusterState.Registration], because reason: String, since: Instant, _ facts: Facts, now: Instant,
         into effects: inout [Effect]
@@ -83,7 +84,7 @@ extension CoordinatorDecisions {
         effects.append(.measure)
     }
 
-    /// Whether there is state, and all nodes can move it.
+    /// Whether there is state to move, and all nodes are able to move it.
     private func knowsMoves(_ facts: Facts) -> Bool {
         !facts.controlState.catalog.relations.isEmpty && facts.cluster.assignment?.contains(facts.own) == true
             && facts.cluster.registrations.allSatisfy {
@@ -151,7 +152,7 @@ extension CoordinatorDecisions {
         return isLate || move.handovers > Self.handoversMax || !knowsMoves(facts) ? move.reason : nil
     }
 
-    /// Why the assignment, or the move to the next one, must change. nil if it can stay.
+    /// Returns why the assignment, or the move to the next assignment, must change, or nil if it can stay.
     private func wish(_ facts: Facts, chosen: [NodeID]) -> (reason: String, isUrgent: Bool)? {
         let cluster = facts.cluster
         guard let goal: Assignment = cluster.move?.target ?? cluster.assignment else { return ("the first", false) }
@@ -162,7 +163,7 @@ extension CoordinatorDecisions {
                 true
             )
         }
-        // The coordinator drives.
+        // The coordinator must also be the node that drives the epochs.
         if cluster.driver != facts.own, cluster.move == nil { return ("\(facts.own) leads now", true) }
         let new: [String] = chosen.filter { !nodes.contains($0) }.map {
             "\($0) \(drained.contains($0) ? "is no longer drained" : "has joined")"

@@ -1,23 +1,25 @@
 package import Cluster
 package import Log
 
-/// The coordinator's decisions, and when a node proposes itself as coordinator. It is a value without I/O.
+/// Decides which node coordinates the cluster and, on that node, who is a member and who gets which work.
 ///
-/// Every node runs it. It looks at the control state, at the membership's opinions and at the time, and says what to
-/// append. A record counts once it is read back as accepted. If that takes too long, it is appended again. This does no
-/// harm, because the fold accepts only one of two equal records.
+/// Every node has one, inside its ``ClusterNode``. It is a value without I/O: ``handle(_:facts:now:)`` takes the
+/// control state, the opinions of gossip and the time, and returns the records to append. A record counts only once it
+/// is read back as accepted. If that takes too long, the record is appended again. This does no harm, because the
+/// control state accepts only one of two equal records.
 ///
-/// A node proposes itself only if the coordinator's incarnation has ended, or if gossip considers the coordinator dead *and*
-/// it is silent in the log. The oldest member goes first. A node that doubts the coordinator asks it in the log for a
-/// heartbeat. The coordinator counts as silent if neither a heartbeat nor an accepted record of it appears for
-/// ``Settings/leadSilence``. So a quiet cluster writes nothing. Two sides of a partition that both reach the log do not
-/// fight: the side with the coordinator continues, and the nodes of the other side are removed and join again.
+/// A node proposes itself as coordinator only if the coordinator's incarnation has ended, or if gossip considers the
+/// coordinator dead *and* the coordinator is silent in the log. The oldest member goes first. A node that doubts the
+/// coordinator asks it in the log for a heartbeat, so a quiet cluster writes nothing. The coordinator counts as silent
+/// if neither a heartbeat nor an accepted record from it appears for ``Settings/leadSilence``. Two sides of a network
+/// partition that both reach the log therefore do not fight: the side with the coordinator continues, and the nodes of
+/// the other side are removed and join again.
 ///
-/// A coordinator that reports that it cannot reach the log is asked and replaced in the same way. With any other sickness, it
-/// hands the lead over. Sick nodes stay members, but lose their work: see ``NodeBlocklist``.
+/// A coordinator that reports that it cannot reach the log is asked and replaced in the same way. With any other
+/// sickness, it hands the lead over. Sick nodes stay members, but lose their work: see ``NodeBlocklist``.
 ///
-/// A coordinator that finds most members dead, or gets answers from none, doubts itself first. It stays silent for
-/// ``Settings/yieldTime``, so that members that see each other can take over.
+/// A coordinator that finds most members dead, or gets answers from none, may itself be the node that is cut off. It
+/// stays silent for ``Settings/yieldTime``, so that members that see each other can take over.
 package struct CoordinatorDecisions: Sendable {
     package enum Event: Sendable, Equatable {
         /// An accepted record changed the control state. `author` appended it.
@@ -63,7 +65,7 @@ package struct CoordinatorDecisions: Sendable {
         package var controlState: ControlState
         /// When this node last knew the log up to its end.
         package var lastRead: Instant
-        /// In order of name, including this node.
+        /// The members that gossip knows, including this node, in order of name.
         package var members: [Member]
         /// The connector tasks that must run.
         package var tasks: [String]
@@ -125,7 +127,7 @@ package struct CoordinatorDecisions: Sendable {
         package var leadSilence: Int64 = 1_000_000
         /// The time from a heartbeat to the next question. It limits how much doubting nodes write.
         package var askInterval: Int64 = 500_000
-        /// Both of these times, if the coordinator's process seems to have ended.
+        /// Replaces both ``leadSilence`` and ``askInterval`` if the coordinator's process seems to have ended.
         package var goneSilence: Int64 = 200_000
         /// A coordinator checks at least this often, because no event tells it that nobody answers.
         package var leadLook: Int64 = 1_000_000
@@ -135,7 +137,7 @@ package struct CoordinatorDecisions: Sendable {
         package var appendTimeout: Int64 = 1_000_000
         /// Nodes that arrive within this time of each other share a generation.
         package var settle: Int64 = 250_000
-        /// But the first of them waits no longer than this.
+        /// The longest that the first of several arriving nodes waits for the others.
         package var settleMost: Int64 = 1_500_000
         /// The time between checks while something is expected.
         package var lookInterval: Int64 = 250_000
@@ -156,10 +158,10 @@ package struct CoordinatorDecisions: Sendable {
         /// The time between two measurements of the load, and how long a move waits for one.
         package var measureInterval: Int64 = 10_000_000
         package var measureLimit: Int64 = 3_000_000
-        /// So long a new coordinator waits for the former one to hand its workers over.
+        /// How long a new coordinator waits for the previous coordinator to hand its workers over.
         package var handoverLimit: Int64 = 8_000_000
-        /// A node that has failed twice waits so long for new work. The time doubles with each further failure. After a first
-        /// sickness, it waits half as long.
+        /// How long a node that has failed twice waits for new work. The time doubles with each further failure. After
+        /// a first sickness, the node waits half as long.
         package var probation: Int64 = 10_000_000
 
         package init() {}
@@ -188,14 +190,14 @@ package struct CoordinatorDecisions: Sendable {
     var firstChange: Instant?
     var lastChange: Instant?
     var lastCandidates: [NodeID] = []
-    /// The present incarnations that it has seen being drained.
+    /// The current incarnations that this coordinator has seen being drained.
     var drained: [NodeID] = []
     var restart: (generation: Generation, reason: String) = (0, "")
     var watch = LoadWatch()
     var blocklist = NodeBlocklist()
-    /// When it last asked for the load.
+    /// When this coordinator last asked the nodes for their load.
     var measuredAt: Instant?
-    /// The last offset below which it asked to trim the control log.
+    /// The last offset below which this coordinator asked to trim the control log.
     private var trimmed: Int64 = 0
 
     /// An append that has not been read back yet.
@@ -346,7 +348,7 @@ package struct CoordinatorDecisions: Sendable {
         append(.lead(after: cluster.term), record(reason), now: now, into: &effects)
     }
 
-    /// Asks again if a question was lost.
+    /// Asks the coordinator for a heartbeat, and asks again if the question was lost.
     private mutating func ask(_ term: Term, every interval: Int64, now: Instant, into effects: inout [Effect]) {
         guard now - lastHeartbeat >= interval else { return wake(at: lastHeartbeat + interval) }
         guard !waiting.contains(where: { $0.record == .ask(after: lastHeartbeat) }) else { return }
@@ -418,8 +420,8 @@ package struct CoordinatorDecisions: Sendable {
         assign(facts, now: now, into: &effects)
     }
 
-    /// A coordinator that drains or is sick hands over the lead first, because the coordinator must take part. Returns whether it
-    /// does.
+    /// Hands the lead to another node if this coordinator is draining, is sick or lacks a plug-in, because the
+    /// coordinator must take part in the work. Returns whether a handover is under way.
     private mutating func handOver(_ facts: Facts, now: Instant, into effects: inout [Effect]) -> Bool {
         let sickness: String? = blocklist.sickness(of: facts.own)
         guard let own = facts.cluster.registration(facts.own.incarnation),
@@ -445,7 +447,7 @@ package struct CoordinatorDecisions: Sendable {
         return true
     }
 
-    /// Answers questions until the answer is read back.
+    /// Answers an open question with a heartbeat, and repeats the heartbeat until it is read back.
     private mutating func heartbeat(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
         guard let asked, !waiting.contains(where: { $0.record == .heartbeat(asked) }) else { return }
         waiting.append(Waiting(record: .heartbeat(asked), retry: now + settings.lookInterval))

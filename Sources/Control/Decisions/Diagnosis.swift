@@ -26,8 +26,8 @@ extension CoordinatorDecisions.Facts {
         return sick
     }
 
-    /// One end of each broken link. A node that has no work goes first, then the one with the most broken links. Of two equal
-    /// ends, the coordinator or else the older one stays.
+    /// Blames one end of each broken link. A node without work is blamed first, then the node with the most broken
+    /// links. Of two equal ends, the coordinator is spared, or else the older node.
     private func ends(ofBrokenLinks among: [Member]) -> [NodeID: String] {
         var links: [Link] = []
         for member in among {

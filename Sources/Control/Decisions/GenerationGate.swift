@@ -1,20 +1,21 @@
 package import Cluster
 package import Log
 
-/// The fence at every receiver: decides what happens to messages that carry a generation.
+/// Keeps messages of an old generation from affecting a newer one. A generation is one assignment of work to nodes.
 ///
-/// A generation counts once this node has read it back from the control log as accepted. From then on, this node never
-/// again accepts anything of an earlier one.
+/// Each node raises its gate when it reads a new generation back from the control log as accepted, and has the gate
+/// judge the messages that carry a generation. Once raised, the gate never again accepts a message of an earlier
+/// generation.
 package struct GenerationGate: Sendable, Equatable {
     package enum Verdict: Sendable, Equatable {
         case accepted
-        /// Refuse it for good. It belongs to an earlier generation, or its sender has no say in this one.
+        /// The message is refused for good. It belongs to an earlier generation, or its sender has no say in this one.
         case refused
-        /// It belongs to a later generation. Read the log, then check again.
+        /// The message belongs to a later generation. Read the log, then check again.
         case ahead
     }
 
-    /// 0 before the first.
+    /// The newest generation that was read back, or 0 before the first.
     package private(set) var generation: Generation = 0
     /// The node that commands the generation's workers. nil while this node takes part in none.
     package private(set) var driver: NodeID?
@@ -30,7 +31,8 @@ package struct GenerationGate: Sendable, Equatable {
         self.driver = driver
     }
 
-    /// The incarnation is over. Nothing is accepted until the next incarnation has read back a generation.
+    /// Closes the gate when this node's incarnation ends. Nothing is accepted until the next incarnation has read back
+    /// a generation.
     package mutating func close() {
         members = []
         driver = nil

@@ -1,31 +1,37 @@
 internal import Cluster
 
-/// The nodes that get no work: those that are sick, and those that have failed and must earn their work back.
+/// Keeps work away from nodes that are sick or that keep failing, so that one bad node does not stall the cluster again
+/// and again.
 ///
-/// Only the coordinator has one, in its memory. The next coordinator hears the same reports, and forgives earlier failures.
+/// The coordinator calls ``review(_:probation:now:)`` whenever it decides, and asks ``admits(_:_:)`` before it assigns
+/// work. A node that recovers is first on probation, which grows with the number of its failures.
+///
+/// The list exists only in the coordinator's memory. The next coordinator hears the same health reports, but knows
+/// nothing of earlier failures.
 struct NodeBlocklist: Sendable {
-    /// What is known of a name. It outlasts the name's incarnations.
+    /// The health record of a node's name. It outlasts the incarnations of that name.
     private struct Health: Sendable {
-        /// How often it has failed while it had work, and when it did last.
+        /// How often the node has failed while it had work, and when it last did.
         var failures: Int = 0
         var failedAt: Instant
-        /// What is wrong with it. nil if it is well.
+        /// What is wrong with the node, or nil if it is well.
         var sickness: String?
         var probationEnd: Instant?
     }
 
     private var healthByName: [NodeName: Health] = [:]
-    /// Since when the reports have named a node that has work.
+    /// For each node that has work and is reported sick, when the reports began.
     private var suspects: [NodeID: Instant] = [:]
     /// The incarnations whose ends were counted.
     private var counted: [NodeID] = []
 
-    /// For so many microseconds, reports must name a node before it loses its work. Meanwhile those of the others arrive.
+    /// How many microseconds a node must be reported sick before it loses its work. The wait lets the reports of the
+    /// other nodes arrive.
     private static let timeout: Int64 = 1_500_000
-    /// The longest probation is so many times the first. A node's failures are forgotten after twice that time.
+    /// The longest probation, as a multiple of the base time. A node's failures are forgotten after twice that long.
     private static let growthMax: Int64 = 32
 
-    /// Returns when to look again.
+    /// Updates the list from the members' reports and deaths, and returns when to review it again.
     ///
     /// - Parameter probation: see ``CoordinatorDecisions/Settings/probation``.
     mutating func review(_ facts: CoordinatorDecisions.Facts, probation: Int64, now: Instant) -> Instant {
@@ -97,13 +103,13 @@ struct NodeBlocklist: Sendable {
 
     func sickness(of node: NodeID) -> String? { healthByName[node.name]?.sickness }
 
-    /// Whether a node may have work. A probation takes none away.
+    /// Whether a node may have work. A node on probation keeps the work that it has, but an idle one gets none.
     func admits(_ node: NodeID, _ facts: CoordinatorDecisions.Facts) -> Bool {
         guard let health: Health = healthByName[node.name] else { return true }
         return health.sickness == nil && (health.probationEnd == nil || facts.isWorking(node))
     }
 
-    /// For the status of all nodes, in the order of their names.
+    /// The blocked nodes in order of name, as the status of every node shows them.
     var entries: [SelfReport.BlockedNode] {
         healthByName.sorted { $0.key < $1.key }.compactMap { name, health in
             if let sickness: String = health.sickness {

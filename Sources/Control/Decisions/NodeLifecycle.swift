@@ -1,16 +1,17 @@
 package import Cluster
 package import Log
 
-/// How one process becomes a node, stays one and stops being one. It is a value without I/O.
+/// Takes one process into the cluster, keeps it there and takes it out again. It is a value without I/O, which
+/// ``ClusterNode`` drives.
 ///
-/// The process appends a `Join` record and is a node once it reads that back as accepted. It acts on a generation once
-/// it reads that back. If it finds that its incarnation has ended, it drops all work and begins another incarnation. It never trusts
-/// its memory of what it appended. Only the control state counts, so lost answers, duplicates and delays of the log do
-/// no harm.
+/// The process appends a `Join` record, and is a node once it reads that record back as accepted. Likewise, it acts on
+/// a generation only after reading the generation back. If the process finds that its incarnation has ended, it drops
+/// all work and begins another incarnation. It never trusts its memory of what it appended. Only the control state
+/// counts, so lost answers, duplicates and delays of the log do no harm.
 ///
-/// ```
-/// outside ──Join appended──► joining ──read back──► living ──its end read back──► outside (again, or gone if it left)
-/// ```
+/// The ``Phase`` goes from `outside` to `joining` when the record is appended, and to `living` when it is read back.
+/// When the end of the incarnation is read back, the phase is `outside` again, or `gone` if the process wanted to
+/// leave.
 package struct NodeLifecycle: Sendable {
     package enum Event: Sendable, Equatable {
         /// The log was read up to the end that it had at `began`, by this node's clock. The control state comes with
@@ -228,12 +229,12 @@ package struct NodeLifecycle: Sendable {
                             reason: leaving.reason))
                 ))
         } else {
-            // It waits for the next generation without it.
+            // The node is draining, and waits for a generation in which it has no work.
             nextAppend = now + settings.appendTimeout / 8
         }
     }
 
-    /// A text of 128 random bits.
+    /// Returns 128 random bits as hexadecimal digits.
     private static func nonce(using rng: inout some RandomNumberGenerator) -> String {
         let digits = Array("0123456789abcdef".utf8)
         var text: [UInt8] = []

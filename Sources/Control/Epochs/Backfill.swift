@@ -3,13 +3,17 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// A ``Replay`` in a dataflow of its own, while the main dataflow goes on. The replay has the start and the slice. This adds the
-/// end, and what happens with the result.
+/// Computes state from past records in a dataflow of its own, so that the main dataflow can go on meanwhile.
+///
+/// The ``Pipeline`` begins a backfill, for example for a new view. The ``Replay`` inside says where it starts and which
+/// rows it covers, ``End`` says where it ends, and ``Use`` says what becomes of the result. ``EpochDriver`` runs its
+/// steps until it is nearly up to date, and then holds the main dataflow between two epochs for the last steps, so that
+/// both stand at the same frontier. This value only plans the steps; the workers hold the state.
 struct Backfill: Sendable {
     enum End: Sendable {
-        /// The main dataflow's frontier, between two epochs.
+        /// The backfill ends at the main dataflow's frontier, between two epochs.
         case head
-        /// The last stop. One more step then takes the rows of these views back from a sink.
+        /// The backfill ends at its last stop. One more step then retracts the rows of these views from a sink.
         case lastStop(takingBack: [StepPlan.Seed])
     }
 
@@ -25,7 +29,7 @@ struct Backfill: Sendable {
         case passOn(Resumption.Progress)
     }
 
-    /// Why it ends early. A later case overrules an earlier one.
+    /// Why a backfill ends early. A later case overrules an earlier one.
     enum Abort: Sendable {
         case failed(CoordinationError)
         /// Some of its relations are suspended, or what it reads is gone or is backfilled itself.
@@ -33,7 +37,8 @@ struct Backfill: Sendable {
         case cancelled
     }
 
-    /// For one that begins with state: the main dataflow's operators give it their rows, and then each epoch's changes.
+    /// The options of a backfill that begins with existing state. Operators of the main dataflow, its donors, give it
+    /// their rows and then each epoch's changes.
     struct Imports: Sendable {
         /// The shared operators cannot run again. So the new views get all row errors of their donors.
         var copiesErrors: Bool
@@ -41,18 +46,18 @@ struct Backfill: Sendable {
         var holdsWatermarks: Bool
     }
 
-    /// The change that waits for it, and the relations that it brings, with their own operators.
+    /// The version of the change that waits for the backfill, the relations that it builds, and their own operators.
     let version: Int64
     let ids: Set<RelationID>
     let nodes: Set<OperatorID>
-    /// Operators of the main dataflow that it counts on.
+    /// The operators of the main dataflow that the backfill depends on.
     let shared: Set<OperatorID>
     /// Views whose rows are fed in after it is adopted.
     let seeds: [RelationID: GraphInputs.Seed]
     let use: Use
     private var replay: Replay
     private let end: End
-    /// Those that it has still to reach.
+    /// The stops that the backfill has yet to reach.
     private var stops: [SinkStop]
     /// Where the changes of each sink were cut last.
     private var cuts: [RelationID: Epoch] = [:]
@@ -62,14 +67,14 @@ struct Backfill: Sendable {
     private var tableRows = ImportedCount()
     /// Whether it has run a step after which nothing more can come.
     private(set) var hasClosed: Bool = false
-    /// When its progress was last told.
+    /// When the progress was last published.
     private var told: Instant?
     private(set) var aborted: Abort?
-    /// Whether its donors have row errors, of which nothing says whether they are those of shared operators.
+    /// Whether the donors have row errors that may or may not come from the shared operators.
     private(set) var hasMetErrors: Bool = false
-    /// Its dataflow has stopped working by itself, and waits for the end of an epoch.
+    /// Whether the backfill has stopped running steps by itself, and waits for the end of an epoch.
     private(set) var isEnding: Bool = false
-    /// Whether it writes checkpoints, and the one that it has begun with.
+    /// Whether the backfill writes checkpoints.
     var hasCheckpoints: Bool {
         get { setup.replay?.hasCheckpoints == true }
         set { replay.setup.replay?.hasCheckpoints = newValue }
@@ -77,7 +82,7 @@ struct Backfill: Sendable {
     private(set) var resumed: Checkpoint?
     private(set) var purpose = Checkpoint.Purpose()
 
-    /// How long a step reads the rows of tables, in microseconds. Between steps, progress is told.
+    /// How long one step may import the rows of tables, in microseconds. Progress is published between steps.
     private static let importTime: Int64 = 1_000_000
     /// How long the main dataflow may wait for the last steps, in microseconds.
     private static let closingLimit: Int64 = 100_000
@@ -102,7 +107,7 @@ struct Backfill: Sendable {
         if case .passOn(let progress) = use { purpose.after = progress }
     }
 
-    /// Notes what its change knows beyond the operators. `written` is ``Checkpoint/Purpose/written``.
+    /// Notes what the change asks for besides the operators. `written` is ``Checkpoint/Purpose/written``.
     mutating func serve(_ change: Activation, written: [Epoch]) {
         purpose.slice = change.slice
         purpose.written = written
@@ -121,7 +126,7 @@ struct Backfill: Sendable {
     /// Whether it computes the views that it reads itself.
     var hasCopies: Bool { setup.copies != nil }
 
-    /// The names under which its progress is told, and its checkpoints are kept.
+    /// The names under which the backfill's progress is published and its checkpoints are kept.
     var names: Set<RelationID> {
         if case .replaceSlice(let views) = use { Set(views.map(PartialReplays.progressName)) } else { ids }
     }
@@ -177,11 +182,11 @@ struct Backfill: Sendable {
         progress.done += Int64(importedRows)
         progress.total += Int64(tableRows.all)
         guard let known: Progress = resumed?.progress, imports != nil else { return progress }
-        // Imports begin again, and pass over what the checkpoint has.
+        // After a resume, imports begin again and skip what the checkpoint has, so the count must not go back.
         return tableRows.all == 0 && replay.step <= 1 || progress.done < known.done ? known : progress
     }
 
-    /// True twice a second.
+    /// Whether progress should be published now, which is the case twice a second.
     mutating func isProgressDue(now: Instant) -> Bool {
         let isDue: Bool = told.map { now - $0 >= 500_000 } == true
         if isDue || told == nil { told = now }
@@ -234,18 +239,21 @@ struct Backfill: Sendable {
         abort(.outdated)
     }
 
-    /// Stops the steps if it can finish quickly, or never. Returns whether it has.
+    /// Stops the background steps if the backfill is aborted or can finish quickly. Returns whether it has stopped
+    /// them.
     mutating func endIfNear(_ head: EpochDriver.Committed, recordsMax: Int64, now: Instant) -> Bool {
         isEnding = aborted != nil || isNear(head, recordsMax: recordsMax, now: now)
         return isEnding
     }
 
-    /// The main dataflow stands still during the last steps, and the previous step shows how long they will take.
+    /// Whether the remaining steps are short enough for the main dataflow to wait for. The previous step shows how long
+    /// they will take.
     private func isNear(_ head: EpochDriver.Committed, recordsMax: Int64, now: Instant) -> Bool {
         if case .lastStop = end { return hasClosed }
         guard stops.isEmpty, replay.step > 0, tableRows.left == 0 else { return false }
         let lag: Int64 = replay.cursor.lag(to: head.frontier)
-        // The changes that its imports have got meanwhile may take as long.
+        // No records are left, but the changes that the imports have received meanwhile may take as long as the last
+        // step.
         guard lag > 0 else {
             return imports == nil || imported == head.epoch || now - replay.cursor.began <= Self.closingLimit
         }

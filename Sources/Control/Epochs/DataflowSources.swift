@@ -16,21 +16,22 @@ package struct StoppedSource: Sendable, Hashable {
     }
 }
 
-/// The topics that the main dataflow reads. One that stops affects only the relations that read it.
+/// Tracks the topics that the main dataflow reads, so that a topic that stops affects only the relations that read it.
 ///
 /// A file that was changed cannot give its records again. While the node runs, the topic's end stays at the frontier.
 /// Views over it keep their rows, go on with their other sources and report that they are stale. But records below the
 /// frontier may be missing: after a restart, or if the file changes after an epoch's end was chosen and before it is
 /// read. Then no rows would be correct, so reads of everything that depends on them are refused with the reason.
 package struct DataflowSources: Sendable {
-    /// The frontier names of topics with feeds, and of those that have stopped.
+    /// The topics that are fed to tables, and the topics that have stopped, by their names in frontiers.
     private(set) var read: Set<String> = []
     private(set) var stopped: [String: StoppedSource] = [:]
     package var reports = SourceReports()
     var newFieldOffsets = NewFieldOffsets()
-    /// The ends at the last look.
+    /// The end offsets that the last poll for input found.
     var ends: [TopicPartition: Int64] = [:]
-    /// The topics whose feeds have changed, so that the next plan names all their partitions. nil for all.
+    /// The topics whose feeds have changed, so that the next plan names all their partitions. Nil stands for all
+    /// topics.
     var touched: Set<String>?
     /// Whether the frontier may have topics that nothing reads any more.
     var mayHaveUnread: Bool = true
@@ -42,7 +43,7 @@ package struct DataflowSources: Sendable {
         touched?.formUnion(topics)
     }
 
-    /// Tables were dropped. Returns the topics that have none left.
+    /// Closes the topics that have no table left after a drop, and returns their names.
     mutating func closeUnread(_ controlState: ControlState) -> Set<String> {
         let gone: Set<String> = read.filter { controlState.topic(inFrontiers: $0) == nil }
         for name in gone { stopped[name] = nil }
@@ -62,7 +63,7 @@ package struct DataflowSources: Sendable {
         return due.filter { !read.contains($0.key) }.map(\.value)
     }
 
-    /// The topic is not read beyond this point. The first reason stays.
+    /// Stops reading a topic. If it has stopped before, the first reason is kept.
     mutating func stop(_ topic: String, _ source: StoppedSource, _ pass: inout Pass) {
         if let known = stopped[topic], known.isLost || !source.isLost { return }
         var source = source
@@ -104,7 +105,7 @@ package struct DataflowSources: Sendable {
         return bounds
     }
 
-    /// The same for the partitions that have moved, and for all partitions of some topics.
+    /// Returns the bounds of only the `moved` partitions, and of all partitions of the `whole` topics.
     func bounds(
         _ frontier: Frontier, of moved: some Sequence<TopicPartition>, and whole: Set<String>,
         _ controlState: ControlState
@@ -126,12 +127,12 @@ package struct SourceReports: Sendable {
 
     package subscript(table: RelationID, partition: TopicPartition) -> SourceReport? { reports[table]?[partition] }
 
-    /// In order of tables and partitions.
+    /// All reports, in order of table and partition.
     package var all: [SourceReport] {
         reports.values.flatMap(\.values).sorted { ($0.table, $0.partition) < ($1.table, $1.partition) }
     }
 
-    /// Those of one table, in any order.
+    /// The reports of one table, in any order.
     func all(of table: RelationID) -> [SourceReport] { reports[table].map { Array($0.values) } ?? [] }
 
     /// The frontier names of the topics that have reports.
@@ -146,7 +147,7 @@ package struct SourceReports: Sendable {
         if former?.operatorWatermark != report.operatorWatermark { changed.insert(report.table) }
     }
 
-    /// A new version goes on where its former version is.
+    /// Copies a table's reports to its new version, which continues where the former version is.
     mutating func copy(from former: RelationID, to table: RelationID) {
         for var report in (reports[former] ?? [:]).values {
             report.table = table
@@ -195,7 +196,8 @@ package struct SourceReports: Sendable {
         return watermarks
     }
 
-    /// The same for users. A table whose lateness has changed tells its operators another time than its records have reached.
+    /// The watermarks that users see. They differ for a table whose lateness has changed, because that table tells its
+    /// operators another time than its records have reached.
     package func shownWatermarks(_ controlState: ControlState) -> [RelationID: Int64] {
         var shown: [RelationID: Int64] = watermarks(controlState)
         for id in shown.keys {
@@ -232,7 +234,8 @@ extension DataflowSetup.Source {
             })
     }
 
-    /// Goes on behind what was read before. Tables of which nothing is known were not read.
+    /// Makes each table continue after the position in its reports. Tables without reports were not read, and are left
+    /// out.
     package mutating func start(behind reports: SourceReports) {
         tables = tables.compactMap { table in
             var table = table

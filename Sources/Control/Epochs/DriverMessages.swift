@@ -3,7 +3,7 @@ package import Cluster
 package import Dataflow
 package import Log
 
-/// What the driver and its shell tell each other.
+/// The events and effects that pass between the driver and its shell, which is the code that does the driver's I/O.
 extension EpochDriver {
     package enum Event: Sendable {
         /// This node drives the generation, together with these others.
@@ -25,14 +25,14 @@ extension EpochDriver {
         case suspended(DataflowID)
         /// The dataflow's last command failed. For the main dataflow, this also covers any other effect that failed.
         case failed(DataflowID, CoordinationError)
-        /// The fold has accepted a change of the catalog.
+        /// The control state has accepted a change of the catalog.
         case accepted(Activation)
         /// A table is about to be created on a topic that no other reads. These are the ends of its partitions.
         case found(topic: String, ends: [TopicPartition: Int64])
         /// A file topic can no longer be read.
         case stopped(topic: String, StoppedSource)
-        /// The snapshot that was to be written is in the control log, with so many bytes. nil if that failed.
-        /// `grown` of them replace nothing that was written before.
+        /// The snapshot is in the control log, and takes `bytes`, which is nil if saving failed. `grown` counts the
+        /// bytes that replace nothing written before.
         case saved(bytes: Int?, grown: Int = 0)
         /// An operator wants a snapshot now.
         case wanted
@@ -40,7 +40,7 @@ extension EpochDriver {
         case replay(PartialBackfill, version: Int64)
         /// The control log says how far a move is.
         case moveNoted
-        /// The files of a backfill's checkpoint are written. nil if that failed.
+        /// The files of a backfill's checkpoint are written. The checkpoint is nil if writing failed.
         case checkpointed(DataflowID, Checkpoint?)
         /// A file that the newest snapshot needs is damaged.
         case damaged
@@ -50,7 +50,7 @@ extension EpochDriver {
     }
 
     package enum Effect: Sendable, Equatable {
-        // An event answers each of these.
+        // An event answers each of the effects below.
 
         /// After this many microseconds, ask the node whether it takes part. Answer: `began` or `unreached`.
         case begin(NodeID, after: Int64)
@@ -69,10 +69,10 @@ extension EpochDriver {
         case suspend(ControlRecord.Suspend, DataflowID)
         /// Make all workers do this. Answer: `done` with the same dataflow.
         case command(Command, DataflowID)
-        /// The epoch is committed whose state the workers are putting out. Have them write it, and append the manifest to
-        /// the control log. Epochs go on meanwhile. Answer: `saved`.
+        /// The epoch whose state the workers are exporting is committed. Have them write that state, and append the
+        /// manifest to the control log. Epochs go on meanwhile. Answer: `saved`.
         case save(SnapshotManifest, SnapshotContent)
-        /// The same for a backfill, but without a record. Answer: `checkpointed`.
+        /// Have the workers write a backfill's state, without a record in the control log. Answer: `checkpointed`.
         case checkpoint(DataflowID, Checkpoint, SnapshotContent)
         /// Give the handover to all nodes, if there is one. Then append to the control log, and read it back. Answer: `moveNoted`.
         case noteMove(ClusterRecord.Moved, Handover?)
@@ -81,7 +81,7 @@ extension EpochDriver {
         /// Write the changes of a sink that the main dataflow has since an epoch, with the log that was opened last.  Answer: `sinkEnded`.
         case runSink(SinkDefinition, since: Epoch)
 
-        // These have no answer.
+        // No event answers the effects below.
 
         /// An epoch was committed. The one before covered `after`. `isLive` is false for epochs that the log held when
         /// the generation began.
@@ -98,7 +98,7 @@ extension EpochDriver {
         case stopSink(Int64)
         case sourceStopped(topic: String, StoppedSource)
         case buildFailed([RelationID], CoordinationError)
-        /// Views that held up the others are built again beside them, after so many microseconds.
+        /// These views held up the others. They are built again in the background, after `pause` microseconds.
         case heldUp(by: [RelationID], pause: Int64)
         /// Gossip considers the node alive, but it does not answer.
         case unreported(NodeID)
@@ -123,7 +123,7 @@ extension EpochDriver {
         case close(DataflowID)
     }
 
-    /// How long a look waits first.
+    /// How long ``Effect/look(_:)`` waits before it polls for input.
     package enum Wait: Sendable, Equatable {
         case none
         /// Until the log or the graph may have changed.
@@ -133,7 +133,7 @@ extension EpochDriver {
         /// Until a reader waits for an epoch, but no longer than this.
         case rest(Instant)
 
-        /// The same, but until `end` at the latest.
+        /// Returns this wait, shortened so that it ends by `end` at the latest.
         func ending(at end: Instant?) -> Wait {
             guard let end else { return self }
             return switch self {
@@ -147,7 +147,7 @@ extension EpochDriver {
 
     /// What this node found when it became the writer of the epochs' topic.
     package struct Opening: Sendable {
-        /// The number of its writer.
+        /// The term that this node got as the topic's writer.
         package var term: Term
         /// The newest valid epoch. nil before the first.
         package var last: EpochRecord?
@@ -160,9 +160,9 @@ extension EpochDriver {
         package var clock: Int64?
         /// For each sink, the last batch that it wrote.
         package var sinks: [RelationID: SinkRecord]
-        /// Why that cannot be read, by ``SinkDefinition/id``. These sinks stay stopped.
+        /// Why a sink's last batch cannot be read, by ``SinkDefinition/id``. These sinks stay stopped.
         package var unreadableSinks: [Int64: String] = [:]
-        /// What the generation begins with. nil to replay everything.
+        /// The snapshot that the generation begins with, or nil to replay everything.
         package var snapshot: SnapshotStart?
 
         package init(
@@ -177,7 +177,7 @@ extension EpochDriver {
         }
     }
 
-    /// What is there to read.
+    /// The result of a poll for input: how far each partition can be read.
     package struct InputPoll: Sendable {
         /// The ends, as one consistent cut. After a generation's first look, partitions without input may be missing.
         package var ends: [TopicPartition: Int64]
@@ -185,7 +185,8 @@ extension EpochDriver {
         package var paced: Set<TopicPartition>
         /// The oldest epoch that a query is reading now.
         package var pinned: Epoch?
-        /// The log has the next epoch's record already, from the commit of its input. That epoch covers just these ends.
+        /// Whether the next epoch's record was already stored together with its input. That epoch covers exactly these
+        /// ends.
         package var isRecorded: Bool = false
 
         package init(ends: [TopicPartition: Int64], paced: Set<TopicPartition> = [], pinned: Epoch? = nil) {
@@ -202,8 +203,8 @@ extension EpochDriver {
         package var beginLimit: Int64 = 15_000_000
         /// How long other nodes can read an epoch's rows after the next epoch. 0 for a single node.
         package var keptTime: Int64 = 10_000_000
-        /// How long one view may work on an epoch on a worker at most. Then the epoch is committed without it, and it is built again beside
-        /// the others.
+        /// The longest that one view may work on an epoch on one worker. After that, the epoch is committed without the
+        /// view, which is built again in the background.
         package var viewTime: Int64 = 10_000_000
         /// The shortest time between two snapshots. nil to make none.
         package var snapshotInterval: Int64?
@@ -228,7 +229,8 @@ extension EpochDriver {
     }
 }
 
-/// The inputs of one event's handling, and its effects.
+/// The context in which the driver and the pipeline handle one event: the control state, the time, and the effects
+/// collected so far.
 struct Pass {
     let controlState: ControlState
     let now: Instant

@@ -1,7 +1,8 @@
 internal import Actors
 package import Log
 
-/// Decides when the next epoch begins and what it covers. It is pure and has no clock of its own.
+/// Decides when the next epoch begins and which records it covers, trading latency against the fixed cost of an epoch.
+/// The driver tells it the partitions' ends and when an epoch has finished. It does no I/O, and is given the time.
 ///
 /// The next epoch begins when the last one is done and there is input. So a quiet node answers in milliseconds, and a
 /// busy one works in large, cheap steps. *Paced* partitions, those of rate-driven virtual topics, always have a little
@@ -49,7 +50,7 @@ package struct EpochClock: Sendable, Equatable {
     package private(set) var epoch: Epoch
     package private(set) var frontier: Frontier
     package private(set) var isRunning = false
-    /// Records of a partition that the next epoch takes at most, so that none takes long.
+    /// The most records that the next epoch takes from one partition, so that no epoch takes long.
     private var pace: Int64
     private var begun: Int64 = .min
     /// The frontier at which the running epoch began.
@@ -67,7 +68,7 @@ package struct EpochClock: Sendable, Equatable {
     private var recordsBeforeRest: Int64?
     private var hasJustFinished: Bool = false
 
-    /// After a quiet time, so many epochs need not wait.
+    /// How many epochs may run without a rest after a quiet time.
     private static let burstMax: Int64 = 4
 
     /// How many nodes run the epochs.
@@ -75,8 +76,9 @@ package struct EpochClock: Sendable, Equatable {
     /// The topics that each epoch reads to their ends.
     var unlimited: Set<String> = []
 
-    /// It grows a little slower than the cost, so a load near the limit still has short epochs. It reaches
-    /// ``Limits/delayMax`` at a cost of 100 ms. In a cluster, each node spends that time. Beyond three, the added cores pay.
+    /// The target time between two epochs, in microseconds. It grows a little slower than the cost, so a load near the
+    /// limit still has short epochs, and reaches ``Limits/delayMax`` at a cost of 100 ms. The cost counts once for each
+    /// node, because each spends that time. Beyond three nodes, the added cores make up for it.
     private var interval: Int64 {
         let share = min(1, Double(cost) * Double(min(nodeCount, 3)) / 100_000)
         return Int64((share * share.squareRoot()).squareRoot() * Double(limits.delayMax))
@@ -89,7 +91,7 @@ package struct EpochClock: Sendable, Equatable {
         return end > begun ? end - begun : nil
     }
 
-    /// Until then, a few records wait for more.
+    /// The time until which a small amount of input waits for more.
     package var restsUntil: Int64 { batching.isUseful ? due : .min }
 
     package init(limits: Limits, epoch: Epoch, frontier: Frontier) {
@@ -175,10 +177,10 @@ package struct EpochClock: Sendable, Equatable {
         frontier = aligned
     }
 
-    /// Between two epochs: the next one covers these ends, however many records that are.
+    /// Makes the next epoch cover these ends, however many records that takes. Call it between two epochs.
     mutating func skip(to ends: [TopicPartition: Int64]) { frontier = frontier.merging(Frontier(ends)) }
 
-    /// Between two epochs: the next one does not name these topics.
+    /// Removes topics from the frontier. Call it between two epochs.
     mutating func forget(_ topics: Set<String>) {
         frontier.remove(topics)
         recordBytes = recordBytes.filter { !topics.contains($0.key.topic) }
@@ -191,19 +193,20 @@ package struct EpochClock: Sendable, Equatable {
 
     // MARK: The pace
 
-    /// Records of a partition that are taken at first: how long they take, nobody knows.
+    /// How many records a step takes from a partition at first, while their cost is unknown.
     private static let firstRecords: Int64 = 65_536
     /// An epoch with no more records than this costs about as much as one with a few.
     package static let smallRecordsMax: Int64 = 256
-    /// Fewer at a time would cost more than they spare.
+    /// The lowest pace. With fewer records, a step's fixed cost would outweigh the gain.
     private static let recordsMin: Int64 = 1_000
-    /// Microseconds that a step shall take at most.
+    /// The longest that a step should take, in microseconds.
     private static let timeMax: Int64 = 2_000_000
 
-    /// There is more to do for each record than before.
+    /// Lowers the pace to its first value, because each record now causes more work than before.
     package mutating func beginSlowly() { pace = min(pace, Self.firstRecords) }
 
-    /// Records that the next step takes of a partition at most, after one that took so many in so many microseconds.
+    /// Returns the most records that the next step takes from a partition, given that the last step took `taken`
+    /// records in `time` microseconds.
     static func pace(_ pace: Int64, taken: Int64, in time: Int64, most: Int64) -> Int64 {
         if time > timeMax { return min(most, max(recordsMin, min(pace, taken) * timeMax / time)) }
         return taken >= pace && time < timeMax / 4 ? min(most, pace * 4) : pace

@@ -3,24 +3,25 @@ package import Cluster
 internal import Dataflow
 package import Log
 
-/// Begins, commits and recovers the epochs of one generation, and brings backfills up to them. It is a value without I/O.
-/// Each generation gets a new one.
+/// Drives the workers of one generation: it recovers their state, begins and commits epochs, and brings backfills up to
+/// date.
 ///
-/// ```
-/// gathering ──all take part──► opening ──► installing ──► measuring ──► replaying ──the last recorded epoch──► looking
-///                                          installing ──a snapshot──► restoring ──► measuring
-/// looking ──input──► fixing ──► running ──recorded, and done by all──► looking
-/// looking ──a change, between two epochs──► changing ──► looking
-/// looking ──a backfill is nearly done──► closing ──► changing
-/// running ──the nodes change──► paused
-/// ```
-/// The shell carries out the effects in order and reports their results. The main dataflow does one thing at a time, except
-/// that an epoch's record is written during its step. Backfills go on by themselves.
+/// An epoch is a numbered batch of input. All workers process the same epoch, so that queries see all views at one
+/// consistent point. One node drives, and each generation gets a new driver.
 ///
-/// An epoch is committed when its record is durable *and* all workers have finished its step. A failed call ends the
-/// generation, and the next one goes back to the recorded state.
+/// The driver is a value without I/O. Its caller, the shell, passes each ``Event`` to ``handle(_:controlState:now:)``,
+/// carries out the effects in order, and reports their results as further events. The phases are:
+/// - Start: `gathering` waits for all nodes. Then come `opening`, `installing`, `restoring` (only from a snapshot),
+///   `measuring`, and `replaying` up to the last recorded epoch.
+/// - Each epoch: `looking` waits for input, `fixing` settles the frontier, and `running` lasts until the commit.
+/// - Between two epochs: `changing` applies a change, and `closing` first finishes a backfill that is nearly done.
+/// - When the nodes change, `running` leads to `paused`.
 ///
-/// What the epochs are for is the ``Pipeline``'s business. The driver calls it at fixed points.
+/// The main dataflow does one thing at a time, except that an epoch's record is written during its step. Backfills go
+/// on independently. An epoch is committed when its record is durable *and* all workers have finished its step. A
+/// failed call ends the generation, and the next generation goes back to the recorded state.
+///
+/// The driver leaves relations, sinks and snapshots to the ``Pipeline``, which it calls at fixed points.
 package struct EpochDriver: Sendable {
     private enum Phase: Sendable {
         /// Another node drives the generation, or none has begun.
@@ -50,6 +51,7 @@ package struct EpochDriver: Sendable {
     /// An epoch whose commit lacks only its record, and will hold no sink back. Sinks may begin to write it.
     package private(set) var finished: Committed?
 
+    /// Creates a driver that rests until it gets ``Event/begin(with:)``.
     /// - Parameter pending: changes that an earlier generation left unfinished.
     package init(generation: Generation, settings: Settings, pending: Set<Int64> = []) {
         self.generation = generation
@@ -64,8 +66,8 @@ package struct EpochDriver: Sendable {
         EpochProgress(term: term, inherited: recovery.last, dataflow: dataflow, parts: pipeline.parts)
     }
 
-    /// While it waits for input: the next epoch's record, if that follows from the last one but for its frontier. It may
-    /// then be stored together with the input: see ``InputPoll/isRecorded``.
+    /// Returns the next epoch's record ahead of time, if the driver waits for input and only the frontier is still
+    /// open. The record may then be stored together with the input: see ``InputPoll/isRecorded``.
     package func record(after last: EpochRecord, _ controlState: ControlState) -> EpochRecord? {
         guard case .looking = phase, isCaughtUp, !dataflow.isForced, pipeline.isSettled, dataflow.backfills.isEmpty,
             last.term == term, last.epoch == dataflow.clock.epoch, last.frontier == dataflow.clock.frontier,
@@ -77,12 +79,13 @@ package struct EpochDriver: Sendable {
         return next
     }
 
-    /// The updates for queries and other nodes.
+    /// Makes the notice that tells queries and other nodes what is committed.
     package func notice(_ controlState: ControlState) -> CommitNotice { pipeline.notice(dataflow, controlState) }
 
     /// How long each step of this generation's start has taken so far.
     package func recoverySteps(now: Instant) -> [RecoveryStep] { timeline.steps(now: now) }
 
+    /// Handles one event, and returns the effects that the shell must carry out in order.
     /// - Parameter controlState: the control state after all records so far.
     package mutating func handle(_ event: Event, controlState: ControlState, now: Instant) -> [Effect] {
         var pass = Pass(controlState: controlState, now: now)
@@ -210,7 +213,7 @@ package struct EpochDriver: Sendable {
         changeOrLook(&pass)
     }
 
-    /// nil once the generation has caught up.
+    /// The step that the generation's start is in, or nil once the generation has caught up.
     private var recoveryStep: RecoveryStep.Kind? {
         switch phase {
         case .resting, .gathering, .opening: .gather
@@ -228,7 +231,7 @@ package struct EpochDriver: Sendable {
         if pipeline.wantsEpoch(dataflow, pass.controlState) { dataflow.isForced = true }
         if look.isRecorded {
             dataflow.clock.begin(recorded: look.ends, now: pass.now.microseconds)
-            // What else wants an epoch may need a record of its own.
+            // Any other reason for an epoch may need a record of its own, so the request outlasts this epoch.
             let isWanted = dataflow.isForced
             run(to: dataflow.clock.frontier, tick: nil, isRecorded: true, &pass)
             return dataflow.isForced = isWanted
@@ -314,7 +317,8 @@ package struct EpochDriver: Sendable {
         if !isEnding { step(id, isClosing: false, &pass) }
         if case .importing(id) = phase { return changeOrLook(&pass) }
         if isEnding { return pass.effects.append(.hurry) }
-        // Other nodes learn of a backfill with each epoch. Without input, there is none.
+        // Other nodes learn a backfill's progress with each epoch. Without input there are no epochs, so it is
+        // published here.
         if dataflow.backfills[id]?.isProgressDue(now: pass.now) == true, isCaughtUp {
             pipeline.publish(dataflow, &pass)
         }

@@ -1,10 +1,10 @@
 package import Dataflow
 package import Log
 
-/// A record of `_dataprism.epochs`: epoch *e* covers the records below *F(e)*, for ever.
+/// A record of `_dataprism.epochs`, which fixes for ever that an epoch covers the records below its frontier.
 ///
-/// It is durable before any answer at *e* is given. For a virtual topic, only this record fixes the end. ``EpochLog`` says
-/// how it is stored.
+/// The record is durable before any query is answered at that epoch, so a recovery can return to exactly the same
+/// input. For a virtual topic, only this record fixes the end. `EpochLog` says how it is stored.
 package struct EpochRecord: Hashable, Sendable, Codable {
     package var epoch: Epoch
     package var frontier: Frontier
@@ -20,7 +20,7 @@ package struct EpochRecord: Hashable, Sendable, Codable {
     package var building: [RelationID]?
     /// The last tick below the frontier, because old ticks are deleted. nil without one, and from earlier releases.
     package var clock: Int64?
-    /// nil if no expectation can hold views.
+    /// The holds of views at this epoch, or nil if no expectation can hold views.
     package var holds: RecordedHolds?
 
     package init(epoch: Epoch, frontier: Frontier, controlVersion: Int64, generation: Generation, term: Term) {

@@ -3,17 +3,19 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// What the main dataflow does for joins by append time. See docs/decisions/0112-lookups.md.
+/// Makes sure that a join by append time finds its rows: each epoch reads the looked-up tables to their ends, and tells
+/// the operators which append times have passed. See docs/decisions/0112-lookups.md.
 struct Lookups: Sendable {
     /// The topics of the tables that views look up. Each epoch reads them to their ends.
     private(set) var topics: Set<String> = []
     private var version: Int64?
     /// The topics that the last epoch has not read to their ends.
     private var behind: Set<String> = []
-    /// See ``RelationID/appendTimes``.
+    /// The watermark of append times: see ``RelationID/appendTimes``.
     private var passed: Int64 = .min
 
-    /// A record is visible at most so many microseconds after its append time. Kafka ends transactions by then.
+    /// The longest time from a record's append time until it is visible, in microseconds. Kafka ends transactions by
+    /// then.
     private static let delayMax: Int64 = 15 * 60_000_000
     private static let step: Int64 = 60_000_000
 
@@ -22,10 +24,11 @@ struct Lookups: Sendable {
         topics = Set(controlState.topics(of: Array(controlState.catalog.lookedUpTables)).map(\.frontierName))
     }
 
-    /// Whether the last epoch has events without the rows that they look up. It began before the view was there.
+    /// Whether the last epoch has events without the rows that they look up, because it began before the view existed.
     var isHeadIncomplete: Bool { !behind.isDisjoint(with: topics) }
 
-    /// An epoch may be cut short so that it splits no transaction. If that takes rows from a lookup, it takes all input.
+    /// Extends `frontier` to all input if it leaves out rows of a looked-up table. That can happen when an epoch is cut
+    /// short so that it splits no transaction.
     func completed(_ frontier: Frontier, ends: [TopicPartition: Int64]) -> Frontier {
         let lacksRows: Bool =
             !topics.isEmpty && ends.contains { topics.contains($0.key.topic) && frontier[$0.key] < $0.value }
@@ -42,7 +45,7 @@ struct Lookups: Sendable {
 }
 
 extension [SinkStop] {
-    /// The same stops for a replay that looks these tables up.
+    /// Returns these stops, adjusted for a replay that looks up `tables`.
     ///
     /// A stop knows only the offsets of the topics that its sinks read. Its events must still find their rows, so the other
     /// tables that are looked up are read as far as the next stop that needs them exactly, or else to the `end`.

@@ -3,9 +3,12 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// What the main dataflow has, how far it is, and the backfills that run beside it.
+/// The driver's record of the main dataflow: the operators that keep all active relations up to date, epoch by epoch.
 ///
-/// It is all that the driver and the ``Pipeline`` share.
+/// It says which relations and operators the workers have, which epoch has begun and which is committed, and which
+/// backfills run beside the main dataflow. It holds no rows, and does no I/O. ``EpochDriver`` creates one for each
+/// generation and advances its epochs, while the ``Pipeline`` adds and removes relations. This value is all the state
+/// that the two share. Methods that need the workers to act append a command to the ``Pass``.
 package struct MainDataflow: Sendable {
     let generation: Generation
     package let settings: EpochDriver.Settings
@@ -18,7 +21,7 @@ package struct MainDataflow: Sendable {
     var catchUp = CatchUp()
     /// Whether the recovery is over, so that queries see the committed rows.
     var isLive: Bool = false
-    /// An epoch is wanted even without input.
+    /// Whether an epoch is wanted even without input.
     var isForced: Bool = false
     /// What queries are told of the views that they must read at an earlier epoch.
     var holds: [ViewHold] = []
@@ -31,14 +34,14 @@ package struct MainDataflow: Sendable {
     package var sources = DataflowSources()
     var lookups = Lookups()
     package private(set) var nodes: Set<OperatorID> = []
-    /// Nodes whose state has moved: see ``StateMove``.
+    /// The operators whose state has moved: see ``StateMove``.
     var spread: Set<OperatorID> = []
     /// Relations with operators here, and the epoch from which their rows are correct.
     private(set) var activeSince: [RelationID: Epoch] = [:] {
         didSet { activeVersion += 1 }
     }
     private(set) var activeVersion: Int64 = 0
-    /// How many relations have come since the recovery, and the first epoch of those that came last.
+    /// How many relations have become active since the recovery, and the first epoch of the latest of them.
     private(set) var activations: (count: Int, epoch: Epoch) = (0, .min)
     /// Relations that become active at the end of the recovery.
     private var recovering: Set<RelationID> = []
@@ -48,17 +51,18 @@ package struct MainDataflow: Sendable {
     private var seeds: [StepPlan.Seed] = []
     private(set) var leaving: [StepPlan.SetAside] = []
 
-    /// By borrower: the active views and tables that keep no state, and show the rows of their other versions.
+    /// The leases by borrower. A borrower is an active view or table that keeps no state, and shows the rows of another
+    /// version of itself.
     private(set) var leases: [RelationID: StateLease] = [:]
     /// The last epoch before leases were reversed, and the views that have borrowed since.
     private var lastReversal: (epoch: Epoch, borrowers: Set<RelationID>)?
     /// Views and tables whose leases have ended. They get operators of their own.
     private(set) var endedLeases: Set<RelationID> = []
-    /// The leases of views whose tables are being built. They may go on when these tables are back.
+    /// The leases of views whose tables are being built. The leases may continue when these tables are back.
     private(set) var pausedLeases: [RelationID: StateLease] = [:]
     /// See ``StepReport/lendersWithErrors``.
     private(set) var lendersWithErrors: Set<RelationID> = []
-    /// For each table that borrows rows and has values of its own, since when it has them.
+    /// For each table that borrows rows and also has values of its own, when it got those values.
     var ownValuesSince: [RelationID: Instant] = [:]
 
     var backfills: [DataflowID: Backfill] = [:]
@@ -79,7 +83,7 @@ package struct MainDataflow: Sendable {
         clock = EpochClock(limits: settings.limits, epoch: 0, frontier: Frontier())
     }
 
-    /// The updates for queries and other nodes.
+    /// Makes the notice that tells queries and other nodes what is committed.
     func notice(switching: Set<Int64>, _ controlState: ControlState) -> CommitNotice {
         var progress: [RelationID: Progress] = [:]
         for checkpoint in checkpoints.saved {
@@ -121,7 +125,8 @@ package struct MainDataflow: Sendable {
         catchUp.restored = snapshot.frontier
     }
 
-    /// Everything accepted until now is in the control state, so it belongs to the generation from its start.
+    /// Installs all relations of the catalog except the `absent` ones. Every change accepted so far is in the control
+    /// state, so it belongs to the generation from its start.
     mutating func installAll(but absent: Set<RelationID>, from start: SnapshotStart?, _ pass: inout Pass) {
         let missing = Set(pass.controlState.nodes(onlyFor: absent).map(\.id))
         recovering = Set(pass.controlState.catalog.relations.keys).subtracting(absent)
@@ -161,7 +166,7 @@ package struct MainDataflow: Sendable {
         pass.effects.append(.hurry)
     }
 
-    /// The plan of the next step, of the recovery or of an epoch.
+    /// Makes the plan of the next step, which is a step of the recovery or an epoch.
     mutating func nextStep(
         epoch: Epoch, bounds: [TopicPartition: SourceBound], watermarks: [RelationID: Int64], clock: Int64?,
         forgetBefore: Epoch
@@ -173,9 +178,9 @@ package struct MainDataflow: Sendable {
             setAside: leaving.isEmpty ? nil : exchange(&leaving, with: []))
     }
 
-    /// Returns the epoch's plan, and how many records are new.
-    ///
-    /// - Parameter isSettled: false while a change waits. Then the dataflow may still feed a table that the fold no longer has.
+    /// Begins an epoch, and returns its plan and the number of new records.
+    /// - Parameter isSettled: false while a change waits. The dataflow may then still feed a table that the control
+    ///   state no longer has.
     mutating func beginEpoch(to frontier: Frontier, tick: Int64?, isSettled: Bool, _ controlState: ControlState)
         -> (StepPlan, records: Int64)
     {
@@ -207,7 +212,7 @@ package struct MainDataflow: Sendable {
         let before: Frontier = committed.frontier
         committed = EpochDriver.Committed(epoch: record.epoch, frontier: record.frontier, clock: time)
         history.append((record.epoch, pass.now))
-        // Shards forget many epochs at once, because each time they all are visited.
+        // Old epochs are forgotten in batches, because forgetting visits every shard.
         if history.count > 1, history[1].time <= pass.now + -(settings.keptTime + settings.keptTime / 10) {
             let oldest: Instant = pass.now + -settings.keptTime
             history.removeFirst(history.dropFirst().prefix { $0.time <= oldest }.count)
@@ -222,10 +227,11 @@ package struct MainDataflow: Sendable {
         catchUp.check(record.frontier, stopped: sources.stopped, &pass)
     }
 
-    /// Between two epochs: the frontier names the topics that tables read, and no others.
+    /// Updates the frontier between two epochs, so that it names the topics that tables read and no others.
     mutating func followTopics(_ controlState: ControlState) {
-        // So a table on such a topic is backfilled, and has these records when it comes. No look takes them for input
-        // now, and a table that begins behind them needs no epoch of its own.
+        // The frontier skips the records that a new table found in its topic. The table is then backfilled, and has
+        // these records when it becomes active. No poll takes them for new input, and a table that begins after them
+        // needs no epoch of its own.
         for ends in sources.takeFound(controlState) {
             clock.skip(to: ends)
             isForced = true
@@ -234,7 +240,7 @@ package struct MainDataflow: Sendable {
         func isUnread(_ name: String) -> Bool {
             name != SystemTopic.clock.topic && controlState.topic(inFrontiers: name) == nil
         }
-        // No epoch will cover these.
+        // No epoch will cover unread topics, so catching up must not wait for them.
         if !catchUp.isDone { catchUp.ends = catchUp.ends.filter { !isUnread($0.key.topic) } }
         sources.mayHaveUnread = false
         var unread = Set(clock.frontier.topics.filter(isUnread))
@@ -245,12 +251,12 @@ package struct MainDataflow: Sendable {
         if !unread.isEmpty { isForced = true }
     }
 
-    // MARK: Relations that come
+    // MARK: Adding relations
 
-    /// The dataflow has the relation, or is given it at the end of the recovery.
+    /// Whether the dataflow has the relation, or gets it at the end of the recovery.
     func has(_ id: RelationID) -> Bool { activeSince[id] != nil || recovering.contains(id) }
 
-    /// The same, and it has operators.
+    /// Whether the dataflow has the relation and runs operators for it, which it does not for a borrower.
     func runs(_ id: RelationID) -> Bool { has(id) && leases[id] == nil }
 
     /// Whether the view has had its operators up to the last epoch, and has only given them to its other version since.
@@ -274,7 +280,7 @@ package struct MainDataflow: Sendable {
         pass.effects.append(.command(.install(setup, isNew: isNew), .main))
     }
 
-    /// Borrowers and lenders change places. `reversed` are the leases of the former lenders.
+    /// Makes borrowers and lenders change places. `reversed` holds the leases of the former lenders.
     mutating func reverseLeases(by setup: DataflowSetup, to reversed: [RelationID: StateLease], _ pass: inout Pass) {
         guard let leaseChange: LeaseChange = setup.leaseChange, case .reverse(let removed) = leaseChange.step else {
             return
@@ -289,7 +295,7 @@ package struct MainDataflow: Sendable {
         isForced = true
     }
 
-    /// The borrowers are no longer active. The `paused` ones may borrow again. Tables leave with the next step.
+    /// Deactivates borrowers. The `paused` borrowers may borrow again later. Tables leave with the next step.
     mutating func endLeases(of ids: Set<RelationID>, pausing paused: Set<RelationID>, _ controlState: ControlState) {
         // A table that the catalog no longer has leaves with its drop.
         let tables: Set<RelationID> = ids.filter { leases[$0]?.rows != nil && controlState.catalog[$0] != nil }
@@ -312,7 +318,8 @@ package struct MainDataflow: Sendable {
         return .adopt(backfill.nodes, tables: tables, from: backfill.dataflow)
     }
 
-    /// The relations' operators are here. They get the rows of the views that they read with the next epoch.
+    /// Activates relations whose operators are installed. They get the rows of the views that they read with the next
+    /// epoch.
     mutating func activate(_ ids: Set<RelationID>, reading views: [RelationID: GraphInputs.Seed], atOnce: Bool) {
         for (id, view) in views.sorted(by: { $0.key < $1.key }) {
             seeds.append(StepPlan.Seed(view: id, output: view.output, consumers: view.consumers, epoch: clock.epoch))
@@ -330,9 +337,9 @@ package struct MainDataflow: Sendable {
         clock.beginSlowly()
     }
 
-    // MARK: Relations that go
+    // MARK: Removing relations
 
-    /// The relations are no longer active, and these operators are gone.
+    /// Notes that the relations are no longer active, and that the operators `gone` are removed.
     mutating func forget(_ ids: Set<RelationID>, nodes gone: Set<OperatorID> = []) {
         for id in ids {
             activeSince[id] = nil
@@ -382,11 +389,11 @@ package struct MainDataflow: Sendable {
 
     // MARK: Backfills
 
-    /// Where backfills must get to.
+    /// The point that backfills must reach.
     var head: EpochDriver.Committed { .init(epoch: committed.epoch, frontier: clock.frontier, clock: time) }
 
-    /// One that waits for its end. Copies have all their rows, but relations that have just come get theirs with the next
-    /// epoch.
+    /// A backfill that is ready to end, if there is one. A backfill that computes its own copies of views waits until
+    /// newly activated relations have got their rows, which they do with the next epoch.
     var endingBackfill: DataflowID? {
         backfills.values.filter { $0.isEnding && (!$0.hasCopies || activations.epoch <= clock.epoch) }.map(\.dataflow)
             .min()
@@ -394,7 +401,8 @@ package struct MainDataflow: Sendable {
 
     mutating func takeDataflow() -> DataflowID { exchange(&nextDataflow, with: DataflowID(nextDataflow.rawValue + 1)) }
 
-    /// A replay for the next backfill. Tables whose first records are gone begin with rows `below` a frontier, or the newest.
+    /// Makes a replay for the next backfill. A table whose first records are deleted begins with snapshot rows from
+    /// below `limit`, or else from below the current frontier.
     func replay(
         _ nodes: [GraphNode], from start: Replay.Start, below limit: Frontier? = nil, only slice: Replay.Slice = .whole,
         own: Set<RelationID> = [], avoiding bad: [Epoch] = [], _ controlState: ControlState

@@ -7,9 +7,11 @@ struct NewFieldOffsets: Sendable {
     /// By table and by the field's name in lower case, the table's reports before the first record with that field.
     private var reportsBefore: [RelationID: [String: [SourceReport]]] = [:]
 
-    /// nil if it is not known when the field came. A partition without a report had not been read.
+    /// Returns the table's reports from before the field first appeared, or nil if that point is unknown. A partition
+    /// without a report had not been read.
     func reports(of table: RelationID, before field: String) -> [SourceReport]? { reportsBefore[table]?[field] }
 
+    /// Notes the unknown fields that first appear in these reports.
     /// - Parameter known: the reports before the step.
     mutating func note(_ steps: [StepReport], after known: SourceReports) {
         for step in steps {
@@ -28,7 +30,7 @@ struct NewFieldOffsets: Sendable {
         reportsBefore[table, default: [:]][field] = reports
     }
 
-    /// A new version has judged the same records as its former version.
+    /// Copies what is known of a table to its new version, which covers the same records.
     mutating func copy(from former: RelationID, to table: RelationID) {
         if let known = reportsBefore[former] { reportsBefore[table, default: [:]].merge(known) { $1 } }
     }

@@ -3,24 +3,29 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The main dataflow's replay up to the last recorded epoch. It merges recorded epochs into steps of limited size, and labels
-/// their rows with numbers below all epochs. It ends exactly at the last epoch's frontier, and at each stop before.
+/// Brings the main dataflow of a new generation back to the last recorded epoch, by planning a replay of the log.
 ///
-/// After a snapshot, rows get the number of the next stop or of the last epoch: they are newer than the snapshot's, and
-/// no query asks for an epoch between.
+/// The driver calls `begin`, and then `nextStep` and `finishStep` in turn until the last step is done. Recorded epochs
+/// are merged into steps of limited size. The replay halts exactly at each ``SinkStop``, and ends exactly at the last
+/// epoch's frontier.
 ///
-/// In a cluster, the last few epochs are stops too, and the shards keep their rows. So subscribers go on from these epochs.
+/// Without a snapshot, the replayed rows are labelled with numbers below all epochs. After a snapshot, they get the
+/// number of the next stop or of the last epoch: they are newer than the snapshot's rows, and no query asks for an
+/// epoch in between.
+///
+/// In a cluster, the last few epochs are stops too, and the shards keep their rows, so that subscribers can continue
+/// from these epochs.
 struct Recovery: Sendable {
     /// The newest valid epoch. nil before the first.
     let last: EpochRecord?
-    /// nil to replay everything.
+    /// The snapshot that the replay begins with, or nil to replay everything.
     let snapshot: SnapshotStart?
     let stops: [SinkStop]
     /// The oldest epoch whose rows the shards keep. nil if that is the last one.
     private(set) var firstKept: Epoch?
     private var stopsPassed: Int = 0
     private var cursor = ReplayCursor(from: [:])
-    /// Of a partition in one step.
+    /// The most records that one step reads from a partition.
     private var recordsMax: Int64 = 0
     private var label: Epoch = ViewShard.replayEpoch
     private var isLastStep: Bool = false
@@ -57,7 +62,7 @@ struct Recovery: Sendable {
         }
     }
 
-    /// Returns false if nothing is left to replay.
+    /// Prepares the replay. Returns false if nothing is left to replay.
     mutating func begin(_ dataflow: MainDataflow, needsStep: Bool, _ controlState: ControlState) -> Bool {
         guard let last, snapshot?.manifest.epoch != last.epoch || needsStep else { return false }
         let partitions = dataflow.sources.bounds(last.frontier, controlState).keys
@@ -101,7 +106,7 @@ struct Recovery: Sendable {
         return (plan, before.reduce(0) { $0 + (bounds[$1.key]?.end ?? $1.value) - $1.value })
     }
 
-    /// Returns whether it was the last one.
+    /// Notes that the workers have finished a step, and returns whether it was the last step.
     mutating func finishStep(_ dataflow: inout MainDataflow) -> Bool {
         cursor.finishStep()
         dataflow.catchUp.reached.apply(cursor.position)
@@ -113,10 +118,10 @@ struct Recovery: Sendable {
 /// How much a generation covers of what the log held when it began.
 struct CatchUp: Sendable {
     var ends: [TopicPartition: Int64] = [:]
-    /// What the snapshot covers that it began with, and how far it has read.
+    /// The frontier of the snapshot that the generation began with, and the frontier that it has reached since.
     var restored = Frontier()
     var reached = Frontier()
-    /// Set once it covers everything.
+    /// The final progress, which is set once the generation has caught up.
     private var final: Progress?
 
     var isDone: Bool { final != nil }
@@ -129,7 +134,8 @@ struct CatchUp: Sendable {
         final ?? Progress(done: ends.reduce(0) { $0 + min($1.value, reached[$1.key]) }, total: ends.values.reduce(0, +))
     }
 
-    /// The rest of a topic that has `stopped` will never be read.
+    /// Emits `caughtUp` once `committed` covers all ends. A topic that has `stopped` is not waited for, because its
+    /// rest will never be read.
     mutating func check(_ committed: Frontier, stopped: [String: StoppedSource], _ pass: inout Pass) {
         guard !isDone, ends.allSatisfy({ committed[$0.key] >= $0.value || stopped[$0.key.topic] != nil }) else {
             return
@@ -151,7 +157,8 @@ struct SinkStop: Hashable, Sendable, Codable {
     /// See ``StepPlan/cuts``.
     var cuts: [RelationID: Epoch] { Dictionary(sinks.map { ($0, epoch) }) { $1 } }
 
-    /// Whether its clock was ahead, and has gone back since. No operator can follow it back.
+    /// Whether the stop's clock is later than `time`, because the clock has gone back since. Operators cannot follow a
+    /// clock backwards.
     func isAhead(of time: Int64?) -> Bool { clock ?? .min > time ?? .max }
 
     /// The stops in order of their epochs. Each has the offsets of the topics that its sinks read, and maybe others.

@@ -1,19 +1,20 @@
 internal import Cluster
 
-/// What happens until a new generation covers everything that the log held when it began.
+/// One step of a recovery and its duration. A recovery lasts until a new generation covers everything that the log held
+/// when the generation began.
 package struct RecoveryStep: Sendable, Hashable, Codable {
     package enum Kind: String, Sendable, Hashable, Codable {
-        /// From the last word of a node to the record that removes it.
+        /// The time from a node's last message to the record that removes the node.
         case detect
-        /// From the record that changed the nodes to the one that gives them their work.
+        /// The time from the record that changed the nodes to the record that assigns their work.
         case decide
         /// All nodes take part, and the snapshot is chosen.
         case gather
-        /// New workers read their state from it.
+        /// New workers read their state from the snapshot.
         case restore
-        /// They read the records up to the last recorded epoch.
+        /// The workers read the records up to the last recorded epoch.
         case replay
-        /// They read the records up to the log's end.
+        /// The workers read the records up to the log's end.
         case catchUp
     }
 
@@ -32,7 +33,7 @@ struct RecoveryTimeline: Sendable {
     private var begun: [(step: RecoveryStep.Kind, at: Instant)] = []
     private var end: Instant?
 
-    /// `step` is nil once all are over.
+    /// Notes the step that the start is in now. `step` is nil once all steps are over.
     mutating func note(_ step: RecoveryStep.Kind?, now: Instant) {
         guard end == nil else { return }
         guard let step else { return end = now }
@@ -46,7 +47,7 @@ struct RecoveryTimeline: Sendable {
 }
 
 extension ControlHistory {
-    /// What makes a new generation necessary.
+    /// The kinds of records that make a new generation necessary.
     private static let causes: Set<String> = ["admit", "leave", "remove", "drain", "undrain", "rebalance"]
 
     /// How long it took to decide the newest assignment. nil if the history does not say.

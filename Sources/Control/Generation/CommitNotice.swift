@@ -3,7 +3,11 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// The driver's update to the other nodes when an epoch is committed, or during a replay.
+/// Tells queries and the other nodes what they may read: the committed epoch, and the relations that are active in it.
+///
+/// The driver publishes a notice when an epoch is committed, and to show progress during a replay. Notices can arrive
+/// out of order, so a receiver compares them with ``isOlder(than:)``. To save bytes, ``brief(after:)`` leaves out what
+/// the receiver knows, and ``whole(after:)`` puts it back.
 package struct CommitNotice: Sendable, Codable, Hashable {
     package var generation: Generation
     /// The control version that the ids in `activeSince` belong to.
@@ -25,7 +29,7 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     package var stale: [RelationID: Stale]?
     /// The versions of changes whose names have not switched yet (``NameSwitch``). nil if there are none.
     package var switching: Set<Int64>?
-    /// nil if no expectation holds views.
+    /// The views that an expectation holds at an earlier epoch, or nil if there are none.
     package var holds: [ViewHold]?
     /// The owners of the vnodes at the epoch. nil if none has moved in this generation, or since the notice that ``changes`` add to.
     package var owners: [Int32]?
@@ -63,7 +67,8 @@ package struct CommitNotice: Sendable, Codable, Hashable {
         self.stale = stale
     }
 
-    /// A later notice of the same generation may overtake it. Relations also come and go without an epoch.
+    /// Whether this notice precedes `other`, of the same generation. The epoch alone does not decide, because relations
+    /// also come and go without an epoch.
     package func isOlder(than other: CommitNotice) -> Bool {
         (epoch, activeVersion ?? 0, controlVersion) < (other.epoch, other.activeVersion ?? 0, other.controlVersion)
     }
@@ -81,7 +86,7 @@ extension CommitNotice {
         var gone: [RelationID]
     }
 
-    /// For a node that  has been told `sent`.
+    /// Returns this notice without what a node already knows from the notice `sent`.
     package func brief(after sent: CommitNotice) -> CommitNotice {
         var brief: CommitNotice = self
         let isSame: Bool = sent.activeVersion == activeVersion
@@ -97,7 +102,8 @@ extension CommitNotice {
         return brief
     }
 
-    /// What a brief notice stands for. nil if it adds to another one than `known`.
+    /// Restores the full notice from a brief one. Returns nil if the brief notice builds on another notice than
+    /// `known`.
     package func whole(after known: CommitNotice) -> CommitNotice? {
         guard known.generation == generation, known.activeVersion == changes?.activeVersion ?? activeVersion else {
             return nil

@@ -2,9 +2,9 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// How far the epochs of this node's generation are, at one moment. It is all that other parts know of the driver.
+/// A read-only copy of how far the driver is: its epochs, backfills, sinks and snapshots at one moment.
 ///
-/// It is empty on nodes that do not drive.
+/// The rest of the node knows the ``EpochDriver`` only through this value. It is empty on nodes that do not drive.
 package struct EpochProgress: Sendable {
     /// The parts of the ``Pipeline`` that others ask about.
     struct Parts: Sendable {
@@ -15,7 +15,7 @@ package struct EpochProgress: Sendable {
         let replays: PartialReplays
     }
 
-    /// The number of the epochs' writer.
+    /// The term of the writer of the epochs' topic.
     package let term: Term
     /// The last epoch that earlier generations recorded. nil if there is none, or before it is known.
     package let inherited: EpochRecord?
@@ -49,7 +49,7 @@ package struct EpochProgress: Sendable {
     package func inputs(writtenBy sink: Int64) -> Set<Int64> { parts.sinks.writtenInputs[sink] ?? [] }
     /// Relations in the main dataflow, and the epoch from which their rows are correct.
     package var activeSince: [RelationID: Epoch] { dataflow.activeSince }
-    /// The reason, by relation.
+    /// Why each relation whose build has failed could not be built.
     package var failedBuilds: [RelationID: String] { parts.changes.queue.failed }
     package var sinks: ActiveSinks { parts.sinks }
     package var holds: [ViewHold] { dataflow.holds }
@@ -57,7 +57,7 @@ package struct EpochProgress: Sendable {
     /// The frontier names of the topics that epochs read, and of those that have stopped.
     package var readTopics: Set<String> { dataflow.sources.read }
     package var stoppedSources: [String: StoppedSource] { dataflow.sources.stopped }
-    /// Their ends at the last look. Partitions without input may be missing.
+    /// The end offsets that the last poll for input found. Partitions without input may be missing.
     package var ends: [TopicPartition: Int64] { dataflow.sources.ends }
     package var reports: SourceReports { dataflow.sources.reports }
 
@@ -72,13 +72,13 @@ package struct EpochProgress: Sendable {
         dataflow.sources.stoppedTables(under: id, controlState)
     }
 
-    /// nil if the relation is not being built.
+    /// Returns how far a relation's build is, or nil if the relation is not being built.
     package func progress(ofBuild name: RelationID) -> Progress? {
         dataflow.backfills.values.first { $0.names.contains(name) }?.progress(to: begun.frontier)
             ?? dataflow.checkpoints.saved.first { $0.builds(name) }?.progress
     }
 
-    /// What a backfill goes on from. nil if it begins at its start.
+    /// Returns the checkpoint that a backfill resumed from, or nil if it began at its start.
     package func checkpoint(of id: DataflowID) -> Checkpoint? { dataflow.backfills[id]?.resumed }
 
     /// The owners of the vnodes at the committed epoch.
@@ -90,7 +90,7 @@ package struct EpochProgress: Sendable {
 
     package var isReplayingSlice: Bool { parts.replays.isRunning(parts.changes) }
 
-    /// nil unless that partial replay was the last one of this generation, and has taken effect.
+    /// Returns the report of a partial replay, if that replay was the last of this generation and has taken effect.
     package func report(ofReplay version: Int64) -> PartialBackfillReport? { parts.replays.report(of: version) }
 
     /// Whether dead letters were dismissed that queries may still see.

@@ -1,10 +1,10 @@
 package import Dataflow
 
 extension ControlState {
-    /// Why workers cannot install these operators behind those that they read. nil if they can.
+    /// Installs new operators on a throwaway worker, and returns why that fails, or nil if it works.
     package func installError(of new: [GraphNode]) -> GraphError? {
         let read = Set(new.flatMap(\.inputs)).subtracting(new.map(\.id))
-        // Of what is there only the types matter.
+        // Plain sources stand in for the existing inputs, because only their types matter.
         let inputs = catalog.nodes(among: read).map {
             GraphNode(id: $0.id, kind: .source(table: $0.owner), inputs: [], types: $0.types, owner: $0.owner)
         }
@@ -17,7 +17,7 @@ extension ControlState {
     }
 }
 
-/// Takes the rows of a trial installation. There are none.
+/// Provides the outputs of a trial installation, which never produces rows.
 private final class TrialOutputs: OutputProvider {
     private final class DiscardOutput: RowOutput {
         func consume(_ delta: Delta) {}
