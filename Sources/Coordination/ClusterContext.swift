@@ -2,14 +2,16 @@ internal import Actors
 package import Cluster
 
 /// What a process needs to be a node of a cluster: its identity, and the ways to reach the other nodes.
+///
+/// The caller that owns the network passes this to ``NodeRuntime``. A runtime without a cluster context runs alone.
 package struct ClusterContext: Sendable {
     package var name: NodeName
     /// Identifies the data directory as long as it exists.
     package var directory: String
     package var description: NodeDescription
-    /// How many vnodes the cluster must have. nil for any number.
+    /// The number of vnodes that the cluster must have, or nil to accept any number.
     package var vnodes: Int?
-    /// The way to call other nodes.
+    /// The actor system through which this node calls other nodes.
     package var actors: ClusterActorSystem
     /// Asks a node to serve a ``RowsRequest`` within a time limit. It sends the request's bytes and returns the bytes
     /// of deltas. It throws what the other node threw.
@@ -19,7 +21,7 @@ package struct ClusterContext: Sendable {
     package var gossip: @Sendable (_ bytes: [UInt8], _ sequence: UInt32?, NodeID) -> Void
     /// Reports where nodes are and which incarnation this one has, according to the control log.
     package var located: @Sendable (_ own: NodeID?, _ nodes: [NodeID: Endpoint]) -> Void
-    /// From now on, only streams of these edges are accepted.
+    /// Makes the transport accept incoming streams for this exchange only, in place of the previous exchange.
     package var acceptEdges: @Sendable (NodeExchange) -> Void
     /// Provides the connection for exchange streams to a node.
     package var connectEdges: NodeExchange.Connect

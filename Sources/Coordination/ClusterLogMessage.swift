@@ -1,7 +1,7 @@
 internal import Cluster
 package import Logging
 
-/// The log line about a decision that an operator should know of. Decisions that only prepare others have none.
+/// The line that a node logs about a cluster decision, such as a join or a new coordinator.
 package struct ClusterLogMessage {
     package var message: String
     package var metadata: Logger.Metadata
@@ -11,9 +11,8 @@ package struct ClusterLogMessage {
         self.metadata = metadata
     }
 
-    /// - Parameters:
-    ///   - before: the state before the record.
-    ///   - after: the state after it.
+    /// Describes `record`, given the cluster's state before and after it. Returns nil for a record that only prepares
+    /// another decision, because administrators need not know of it.
     package init?(_ record: ClusterRecord, before: ClusterState, after: ClusterState) {
         func name(_ incarnation: Incarnation) -> String {
             before.registration(incarnation).map { "\($0.node)" } ?? "incarnation \(incarnation)"

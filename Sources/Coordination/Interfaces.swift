@@ -1,4 +1,4 @@
-/// What a part needs that lets clients in.
+/// What a server needs from the node to authenticate clients, check their rights, and audit them.
 package protocol AccessService: Sendable {
     var lastPolicy: Policy? { get }
     var currentPolicy: Policy? { get }
@@ -9,7 +9,7 @@ package protocol AccessService: Sendable {
     @NodeActor func audit(often entry: AuditEntry)
 }
 
-/// What a part needs that turns clients away while the node starts.
+/// What a server needs from the node to turn clients away, with a reason, while the node starts.
 package protocol Readiness: Sendable {
     var lastPolicy: Policy? { get }
     @NodeActor var awaitsPipeline: Bool { get }

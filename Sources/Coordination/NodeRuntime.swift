@@ -4,10 +4,19 @@ package import Dataflow
 package import Log
 package import Logging
 
-/// A node: it folds the control log, takes part in generations, and answers appends, reads and operators.
+/// One running Dataprism node. It applies the control log, runs its share of the views, and answers appends, reads and
+/// administrative requests. This type is the interface of the module: servers and SQL sessions call it, and features
+/// see it through the protocols in `Services.swift`.
 ///
-/// This is the interface of the module. Values without I/O decide (``ControlState``, ``ClusterNode``, ``EpochDriver``).
-/// The parts below carry out their decisions. Each has its own state, and knows only parts that were made before it.
+/// Create a runtime, and call ``run()`` once, in a task that lasts as long as the node. The node first reads the
+/// control log, which holds the catalog and the cluster's members. It then takes part in one generation after another.
+/// (A generation is one assignment of the work to nodes. An epoch is one batch of input, whose results become visible
+/// together.) ``waitUntilReady(atMost:)`` returns when the node has caught up with its log.
+///
+/// The runtime itself only connects its components and forwards calls to them. Decisions are made by state machines
+/// without I/O (``ControlState``, ``ClusterNode``, ``EpochDriver``), and the components carry them out. Each component
+/// owns its state, and refers only to components that were created before it. An earlier component notifies later ones
+/// through ``Events``.
 @NodeActor package final class NodeRuntime {
     let context: NodeContext
     let control: ControlLog
@@ -43,7 +52,7 @@ package import Logging
     /// What this node may keep in memory.
     package nonisolated var memory: MemoryBudget { context.configuration.memory }
 
-    /// Names with this prefix belong to Dataprism itself.
+    /// Topic names with this prefix are reserved for Dataprism's own topics.
     package nonisolated static let reservedPrefix = SystemTopic.prefix
 
     package nonisolated init(
@@ -115,8 +124,8 @@ package import Logging
 
     // MARK: Running
 
-    /// Folds the control log, replays, and then drives epochs until the task is cancelled or something fails for good.
-    /// Call it once.
+    /// Runs the node: reads the control log, catches up with the input, and then processes epochs until the task is
+    /// cancelled or a failure is permanent. Call this once.
     package func run() async throws(CoordinationError) {
         served.open()
         reports.busyMeter = BusyMeter(began: MonotonicClock.nanoseconds)
@@ -159,7 +168,7 @@ package import Logging
         served.close()
         changes.end(CoordinationError(.stopped, "the node is stopping"))
         snapshots.end(CoordinationError(.stopped, "the node is stopping"))
-        // A requested stop is no failure, whatever error the last call of the cancelled loop met.
+        // A requested stop is not a failure, even if the cancellation made the last call throw.
         if let failure, !Task.isCancelled { throw failure }
     }
 
@@ -168,7 +177,7 @@ package import Logging
         try await appends.open()
     }
 
-    /// They also run while the log cannot be opened.
+    /// The jobs that start at once, so that they run even while the log cannot be opened.
     private var firstOrders: [JobOrder] {
         [
             JobOrder("free space", StatelessJob { await self.context.checkRoom() }),
@@ -223,10 +232,10 @@ package import Logging
         await served.gate.wait(for: Frontier(), atMost: timeout)
     }
 
-    /// Waits until the committed epoch covers all records of sources that end: generators with a count, and files that
-    /// are read once. Sinks have then written the results. Returns false if the node stops first.
+    /// Waits until the committed epoch covers all records of the bounded sources (generators with a count, and files
+    /// that are read once), and until the sinks have written the results. Returns false if the node stops first.
     ///
-    /// - Throws: `sourceFailed` if one of them has stopped or is not there.
+    /// - Throws: `sourceFailed` if a bounded source has stopped or is missing.
     package func waitUntilDrained() async throws(CoordinationError) -> Bool {
         let bounded = BoundedSources(
             context: context, control: control, generation: generation, served: served, outside: sources.outside,
@@ -244,7 +253,8 @@ package import Logging
         try await append(topic: topic, records: records, requests: requests, idempotency: idempotency, screen: nil)
     }
 
-    /// - Parameter screen: is called behind the topic's gate, so that no constraint can be added before the append.
+    /// Appends records after `screen` has validated them. The validation runs inside the topic's gate (``PushGates``),
+    /// so that no constraint can be added between the validation and the append.
     package nonisolated func append(
         topic: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?, screen: PushValidator?
     ) async throws(CoordinationError) -> AppendReceipt {
@@ -273,16 +283,17 @@ package import Logging
         return try await pastReads.read(relations, for: query, heldBy: hold, served.catalog, timeout: timeout)
     }
 
-    /// Whether a query would find rows.
+    /// Whether a query could get its rows now. See ``Served/findsRows``.
     package var findsRows: Bool { served.findsRows }
 
     /// The epoch of the snapshot from which this node can take over for another one without asking the bucket for state.
     package var snapshotAhead: Epoch? { snapshots.store?.epochAhead }
 
-    /// Why clients should ask another node. nil if this one takes their requests, as it does while others recover.
+    /// Why clients should ask another node, or nil if this node takes their requests. A node still takes requests while
+    /// other nodes recover.
     package var unreadiness: CoordinationError? { served.unreadiness }
 
-    /// While the cluster recovers: for how long the rows that queries see have been the newest. Otherwise nil.
+    /// How long ago the rows that queries see were last updated. This is nil unless the cluster is recovering.
     package nonisolated var ageOfRows: Duration? { served.ageOfRows }
 
     /// Why the node does not serve requests yet.
@@ -302,7 +313,8 @@ package import Logging
 
     package var isLogInKafka: Bool { context.stored?.outsideName(of: "") != nil }
 
-    /// Whether names are on their way to other versions. Only the driver knows.
+    /// Whether the names of relations are being switched to other versions. Only the node that drives the epochs knows
+    /// this.
     package var isSwitching: Bool { generation.isSwitching }
 
     /// Whether this node drives the epochs.
@@ -334,7 +346,8 @@ package import Logging
         try await change(operations, access: access, history: nil, after: version)
     }
 
-    /// The same for a change that has a record in the history of definitions.
+    /// Changes the catalog like ``change(_:access:after:)``, and links the change to its record in the history of
+    /// definitions.
     @discardableResult
     package func change(
         _ operations: [CatalogOperation], access: [AccessOperation], history: HistoryLink?, after version: Int64
@@ -350,7 +363,7 @@ package import Logging
         return next
     }
 
-    /// How many records a relation has read that catches up with the log. nil if it does not.
+    /// How far the build of a relation has read the log, or nil if the relation is not being built.
     package func buildProgress(of id: RelationID) -> Progress? { served.buildProgress(id) }
 
     /// Whether a view of the catalog has no rows yet.
@@ -363,7 +376,8 @@ package import Logging
         return control.state.catalog[id] != nil && served.serving?.isActive(id) != true
     }
 
-    /// Why some of these relations do not run. A change that has switched to them has taken effect all the same.
+    /// Returns a message for each of these relations that does not run. The change that created or switched to such a
+    /// relation has still taken effect.
     package func troubles(of ids: [RelationID]) -> [String] {
         ids.compactMap { id in
             let sink: SinkDefinition? = control.state.catalog[id].flatMap { SinkDefinition($0, control.state.catalog) }
@@ -384,7 +398,7 @@ package import Logging
         try await changes.ask(.resume([view], askedOf: membership.own?.incarnation))
     }
 
-    /// Whether a view or sink is suspended itself.
+    /// Whether this view or sink has itself been suspended, as opposed to reading a suspended view.
     package func isSuspended(_ id: RelationID) -> Bool { control.state.suspended[id] != nil }
 
     // MARK: Snapshots
@@ -412,21 +426,25 @@ package import Logging
         try await checks.verify(epoch, replays: replays)
     }
 
-    /// No longer keeps an epoch's snapshot. The last one stays if records that only it knows were deleted.
+    /// Deletes an epoch's snapshot. The last snapshot cannot be deleted if it covers records that the log no longer
+    /// has.
     package func deleteSnapshot(_ epoch: Epoch) async throws(CoordinationError) { try await snapshots.delete(epoch) }
 
+    /// Begins to export an epoch's snapshot.
+    ///
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
     package func exportSnapshot(_ epoch: Epoch) async throws(CoordinationError) -> SnapshotExport {
         try await snapshots.export(epoch)
     }
 
-    /// The first chunk of a snapshot's export. Its files follow, which have these sizes. The node need not run.
+    /// Returns the first chunk of a snapshot's export, given the sizes of the files that follow it. The node need not
+    /// be running.
     package func exportHead(of manifest: SnapshotManifest, sizes: [Int]) async throws(CoordinationError) -> [UInt8] {
         await control.readUpdates()
         return try await snapshots.exportHead(of: manifest, sizes: sizes)
     }
 
-    /// Lets sinks and sources run that are no longer held.
+    /// Replaces the holds on sinks and sources, so that the sinks and sources that are no longer held can run.
     package func release(to holds: Holds) {
         (sinks.holds, sourceTasks.holds) = (holds, holds)
         sourceTasks.update()
@@ -439,20 +457,20 @@ package import Logging
     package func holdingSnapshots<Value: Sendable>(for reader: String, _ work: @Sendable () async throws -> Value)
         async throws -> Value
     {
-        // A writer of its own shuts out no node.
+        // The hold uses a writer with a name of its own, so that it does not fence a running node's writer.
         if served.phase == .idle { try await control.open(as: "hold") }
         return try await readers.holdingAll(for: reader, work)
     }
 
-    /// Begins to take an exported snapshot.
+    /// Begins to import a snapshot that was exported.
     package nonisolated func importSnapshot() -> SnapshotImport {
         SnapshotImport(context, control: control, served: served, snapshots: snapshots)
     }
 
     // MARK: Operators
 
-    /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
-    /// If it `isBrief`, it may lack the views and sinks, which take time for each one.
+    /// Returns the pipeline's status from the node that drives the epochs, or from this node if the driver cannot be
+    /// reached. A brief status may leave out the views and sinks, because each of them takes time to report.
     package func status(isBrief: Bool = false) async -> PipelineStatus {
         let status: PipelineStatus = await reports.driversPipeline(isBrief: isBrief)
         return isBrief ? status : await unread.adding(to: status)
@@ -464,7 +482,7 @@ package import Logging
     package func briefNodeStatus() async -> PipelineStatus { await reports.briefNodeStatus() }
     package func operators(of views: [RelationID]) async -> OperatorFacts { await reports.operators(of: views) }
     package func clusterStatus() -> ClusterStatus { reports.cluster() }
-    /// nil for a node that never joins a cluster.
+    /// Returns the cluster's metrics, or nil on a node that runs without a cluster.
     package func clusterFigures() -> ClusterFigures? { reports.figures() }
     package func workerLines() async -> [WorkerLine] { await reports.workerLines() }
     package func connectorLines() async -> [ConnectorLine] { await reports.connectorLines() }

@@ -1,4 +1,5 @@
-// What a node does for features. Each feature names the services that it needs. The node runtime's members have the details.
+// The protocols in this file divide the interface of `NodeRuntime` by subject, so that each feature can name just the
+// services that it needs. The requirements are documented on the members of `NodeRuntime` that implement them.
 package import Actors
 package import Dataflow
 package import Log
@@ -26,7 +27,7 @@ package protocol CatalogService: Sendable {
     func store(_ make: (Releases) throws -> JobRecord?) async throws -> JobRecord?
 }
 
-/// Builds new versions of relations, and tries them.
+/// Builds new versions of relations, and runs trial builds before a change is made.
 package protocol BuildService: Sendable {
     var memory: MemoryBudget { get }
     @NodeActor var isSwitching: Bool { get }
@@ -88,6 +89,7 @@ package protocol ReplayService: Sendable {
     func discardReplay(_ number: Int, note: String?) async throws
 }
 
+/// Makes and lists snapshots, and reports the steps of the last recovery.
 package protocol SnapshotService: Sendable {
     @NodeActor var keepsSnapshots: Bool { get }
     @NodeActor func makeSnapshot() async throws(CoordinationError) -> Epoch
@@ -95,7 +97,7 @@ package protocol SnapshotService: Sendable {
     @NodeActor func recovery() async throws(CoordinationError) -> [RecoveryStep]
 }
 
-/// Removes records, dead letters and what was made of them.
+/// Erases records and dead letters, together with the data that was derived from them.
 package protocol ErasureService: Sendable {
     @NodeActor var canOverwrite: Bool { get }
     @NodeActor func checkErasable(_ table: Relation, rebuilds: Bool) throws(CoordinationError)
@@ -118,7 +120,7 @@ package protocol ErasureService: Sendable {
     func scrubLog() async throws
 }
 
-/// Says how the pipeline is doing.
+/// Reports the status and the measurements of the pipeline.
 package protocol StatusService: Sendable {
     @NodeActor var isDrill: Bool { get }
     @NodeActor func status(isBrief: Bool) async -> PipelineStatus
@@ -128,7 +130,7 @@ package protocol StatusService: Sendable {
     @NodeActor func report(_ calls: Measures.Calls?, by caller: ObjectIdentifier)
 }
 
-/// Says how far sources are.
+/// Reports how far sources have read, and what has changed in their schemas.
 package protocol SourceService: Sendable {
     @NodeActor var followsTables: Bool { get }
     @NodeActor var correctsResults: Bool { get }
@@ -142,7 +144,7 @@ package protocol SourceService: Sendable {
     @NodeActor func show(newTables problems: [String])
 }
 
-/// What an operator does to views and topics.
+/// The maintenance commands for views and topics: resuming and verifying views, and adopting and dropping topics.
 package protocol UpkeepService: Sendable {
     @NodeActor func resume(_ view: RelationID) async throws(CoordinationError) -> Int64
     @NodeActor func verifiable() -> [Relation]

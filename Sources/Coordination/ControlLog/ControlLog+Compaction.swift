@@ -3,10 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Keeps the control log short: a compacted state in chunks takes the place of all records before it.
+/// A job that keeps the control log short. It appends the compacted state in chunks, and then trims the records before
+/// that state. In a cluster, it first waits a grace period, so that other nodes can read those records.
 @NodeActor struct ControlLogCompaction: Job {
     let control: ControlLog
-    /// The compacted state that has been given its time, and the one before which nothing is left.
+    /// The offset of the compacted state whose grace period has begun. `trimmed` is the offset of the last trim.
     var awaited: Int64?
     var trimmed: Int64?
 
@@ -30,7 +31,7 @@ internal import Logging
 }
 
 extension ControlLog {
-    /// Other changes go on meanwhile.
+    /// Appends a marker and then the compacted state in chunks. Other records may be appended in between.
     fileprivate func appendState() async throws(CoordinationError) {
         let taken: ControlState = state
         let mark: Int64 = try await decide(bytes: try StateChunks.record(of: StateChunks.Marker(taken)))
@@ -46,7 +47,7 @@ extension ControlLog {
         var next: Int64 = try await beginning()
         while true {
             guard let batches: [RecordBatch] = try await records(from: next) else {
-                // It was trimmed meanwhile.
+                // The log was trimmed in the meantime.
                 return mark == nil ? try await findState() : nil
             }
             for batch in batches {

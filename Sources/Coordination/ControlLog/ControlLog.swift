@@ -3,20 +3,32 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// The control log as far as this node has read it. It holds the compacted state and appends new records.
+/// This node's copy of the cluster's shared state, and its way to change that state.
+///
+/// The control log is a topic of one partition that holds every decision: changes of the catalog, joins of nodes,
+/// snapshots, and so on. Each node applies the same records in the same order to a ``ControlState`` (it *folds* the
+/// log), so all nodes agree without talking to each other.
+///
+/// Call ``open(as:)`` first. After that, ``readOn()`` applies new records, and ``accepted`` announces each valid record
+/// to the other components. To change the state, call ``decide(_:)``, which appends a record and reads it back. An
+/// append alone decides nothing, because another node's record may come first and make this one invalid.
+///
+/// ``state`` changes only by reading the log, and each record is applied once. The state may lag behind the log's end,
+/// so call ``readOn()`` before relying on what another node has just decided.
 @NodeActor final class ControlLog {
     let context: NodeContext
     private(set) var state: ControlState
     private var writer: (any LogWriter)?
     private var knownOutdated = OutdatedRelations()
-    /// Whether the log was folded up to its end at the start. Later records are news.
+    /// Whether the node has read the log up to the end that it had at the start. Only later records are logged as
+    /// events.
     private(set) var isFollowing = false
     /// Notified when there may be more to read.
     nonisolated let signal = AsyncSignal()
-    /// Each record that counts, as it is folded. ``state`` is the state after it.
+    /// Announces each accepted record. ``state`` already includes the record when the listeners run.
     nonisolated let accepted = Events<Accepted>()
 
-    /// The state has all records that were in the log at this time.
+    /// Announces a time such that ``state`` includes all records that were in the log at that time.
     nonisolated let reachedEnd: Events<ContinuousClock.Instant> = Events()
 
     struct Accepted {
@@ -54,7 +66,8 @@ internal import Logging
         await reportCrash()
     }
 
-    /// Says what ended this node's last process, before this one does the same work.
+    /// If a crash ended this node's last process, logs the crash and records it in the control log, before this process
+    /// does the same work.
     private func reportCrash() async {
         guard let file = context.configuration.crashFile else { return }
         let blame: String? =
@@ -96,7 +109,8 @@ internal import Logging
         return offset
     }
 
-    /// Appends a control record without waiting for the verdict. If the record is lost, it is appended again later.
+    /// Appends a control record without reading it back. A failure is only logged, so the caller must ask again if the
+    /// record does not appear.
     func append(_ value: [UInt8]) async {
         do throws(CoordinationError) {
             _ = try await append(value, to: SystemTopic.control)
@@ -126,7 +140,7 @@ internal import Logging
         try await decide(bytes: try ControlCodec.encode(checking: record))
     }
 
-    /// The same for a record that is encoded.
+    /// Like ``decide(_:)``, for a record that is already encoded.
     func decide(bytes: [UInt8]) async throws(CoordinationError) -> Int64 {
         func survive() throws(CoordinationError) {
             if SimulationHooks.current?.crashes() == true { throw CoordinationError(.stopped, "the node has crashed") }
@@ -147,7 +161,7 @@ internal import Logging
             try await context.log.trim(SystemTopic.control, below: offset)
             context.logger.info("trimmed the control log", metadata: ["below": "\(offset)"])
         } catch {
-            // The next compacted state will trim it.
+            // The next compaction trims these records too.
             context.logger.warning(
                 "the control log was not trimmed", metadata: ["below": "\(offset)", "error": "\(error)"])
         }
@@ -180,7 +194,7 @@ internal import Logging
         }
     }
 
-    /// Skips the history before the newest compacted state in chunks.
+    /// Starts from the newest compacted state, if the log has one in chunks, and skips the records before it.
     private func beginWithNewestState() async throws(CoordinationError) {
         // Another call may have begun meanwhile.
         guard let found: StateChunks.Found = try await findState(), state.nextOffset == 0 else { return }
@@ -199,7 +213,7 @@ internal import Logging
         )
     }
 
-    /// Reads up to the end, if that can be had.
+    /// Reads new records like ``readOn()``, but only logs a failure.
     func readUpdates() async {
         do throws(CoordinationError) {
             try await readOn()
@@ -249,9 +263,9 @@ internal import Logging
         )
     }
 
-    /// Checks that the next record can be read. While this node was held up, records may have been trimmed that it has
-    /// not folded. Or the log has lost records that it has folded. In both cases, it cannot take over another node's
-    /// state, because what it has installed depends on each record.
+    /// Throws if this node cannot continue at its next offset. Either records were trimmed that the node has not
+    /// applied, or the log has lost records that it has applied. The node cannot just jump to a compacted state,
+    /// because what it has installed depends on each record.
     private func checkContinuation() async throws(CoordinationError) {
         let topic = SystemTopic.control.topic
         let next = state.nextOffset
@@ -295,8 +309,8 @@ internal import Logging
         context.logger.info("\(entry.message)", metadata: entry.metadata)
     }
 
-    /// Logs why a record does not count. Of records from before the start, only those matter that this build cannot
-    /// read.
+    /// Logs why a record was skipped. A rejected record from before the node's start is logged only for debugging,
+    /// unless this build cannot read it.
     private func tellRefusal(of entry: ControlEntry, at offset: Int64) {
         let level: Logger.Level =
             switch entry {
@@ -337,7 +351,7 @@ internal import Logging
         let end = min(bounds?.end ?? 0, asOf.map { $0 < .max ? $0 + 1 : .max } ?? .max)
         while next < end {
             let from = next
-            // Trimmed meanwhile. The rest begins with a compacted state.
+            // The log was trimmed in the meantime, and now begins with a compacted state.
             guard let batches = try await records(from: from) else { return try await self.history(asOf: asOf) }
             guard !batches.isEmpty else { break }
             for batch in batches {

@@ -18,7 +18,8 @@ extension NodeRuntime {
         (control.state.history, control.state.catalog)
     }
 
-    /// Returns the link that the change must have. The record counts for nobody until that change is accepted.
+    /// Appends a record to the history, and returns the link that the change of the catalog must carry. The record has
+    /// no effect until that change is accepted.
     package func append(history whole: HistoryRecord) async throws(CoordinationError) -> HistoryLink? {
         var record: HistoryRecord = whole
         var rest: ArraySlice<DefinitionChange> = whole.definitions[...]
@@ -41,8 +42,8 @@ extension NodeRuntime {
         return whole.definitions.isEmpty ? nil : record.previous
     }
 
-    /// The record of this link and some of those before it, the newest first. There are none if the log lacks that record,
-    /// as one does that was founded on a snapshot.
+    /// Returns the record of this link and some of the records before it, the newest first. The result is empty if the
+    /// log lacks that record, as a log does that was created from a snapshot.
     package nonisolated func historyRecords(endingAt link: HistoryLink) async throws(CoordinationError)
         -> [HistoryRecord]
     {

@@ -9,7 +9,7 @@ struct OutdatedRelations {
     private(set) var stale: [RelationID: OutdatedRelation] = [:]
     private var version: Int64?
 
-    /// Those that cannot be computed again without their owner's decision, in order of creation.
+    /// The stale relations that cannot be computed again without their owner's decision, in order of creation.
     var waiting: [OutdatedRelation] {
         stale.values.filter(\.waitsForOwner).sorted { $0.relation.sequence < $1.relation.sequence }
     }

@@ -3,12 +3,15 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Time as a topic. A tick is a record of `_dataprism.clock`; its value is its writer's clock, in microseconds since
-/// 1970. `now()` is the time at the last tick below the epoch's frontier.
+/// Keeps the time in a topic, so that views which call `now()` give the same rows in a replay.
 ///
-/// Normally that is the tick's append time, which never decreases. But if a clock was ahead for a moment, time would
-/// then stand still until the correct clock catches up. So once the last ten ticks all show a much earlier time, their
-/// own clock readings count. The same ticks always give the same time.
+/// A tick is a record of `_dataprism.clock`, and its value is its writer's clock in microseconds since 1970. The driver
+/// appends a tick each second while a relation reads the clock. In an epoch, `now()` is the time of the last tick below
+/// the epoch's frontier.
+///
+/// Normally that time is the tick's append time, which never decreases. But if a clock was ahead for a moment, time
+/// would then stand still until the correct clock catches up. So once the last ten ticks all have a much earlier value
+/// than their append time, their values count instead. The same ticks always give the same time.
 @NodeActor package final class Ticks: Job {
     private var steps: Int = 0
     private let context: NodeContext
@@ -24,7 +27,8 @@ internal import Logging
 
     /// How many ticks must agree that the clock was ahead.
     private nonisolated static let witnesses: Int64 = 10
-    /// In microseconds. The clocks of two nodes may differ by this much.
+    /// How many microseconds the log's time must lead a writer's clock to count as ahead. The clocks of two nodes may
+    /// differ by less.
     private nonisolated static let aheadMin: Int64 = 60_000_000
 
     nonisolated init(_ context: NodeContext, control: ControlLog, generation: CurrentGeneration, served: Served) {
@@ -44,7 +48,7 @@ internal import Logging
         if context.health.trouble != nil { await probe() }
         guard generation.progress.isCaughtUp else { return .after(.seconds(1)) }
         do throws(CoordinationError) { if generation.leads, isRead { _ = try await tick() } } catch {
-            // The next tick makes up for it.
+            // The next tick makes up for the missing one.
             context.logger.debug("the clock could not tick", metadata: ["error": "\(error)"])
         }
         steps += 1
@@ -58,8 +62,8 @@ internal import Logging
             try await context.createTopic(SystemTopic.clock.topic)
             hasTopic = true
         }
-        // Every generation begins from an epoch that covers at least what is committed here. Of the ticks below that,
-        // it needs only the last one.
+        // Every later generation begins at an epoch that covers at least what is committed here. So only the last few
+        // ticks below that offset are still needed.
         let committed = served.serving?.frontier[SystemTopic.clock] ?? 0
         let reading = Array(String(WallClock.microseconds).utf8)
         let end =
@@ -75,7 +79,7 @@ internal import Logging
             _ = try await context.log.openWriter(SystemTopic.prefix + "probe")
             _ = try await context.log.topics()
         } catch {
-            // The log's health has noted the result.
+            // `LogHealth` has already recorded the failure.
             return
         }
     }
@@ -120,7 +124,7 @@ internal import Logging
     }
 
     package struct Tick {
-        /// Microseconds since 1970.
+        /// The tick's append time, in microseconds since 1970.
         package var appended: Int64
         /// What the writer's clock showed.
         package var reading: Int64

@@ -1,39 +1,45 @@
 internal import Cluster
 package import Log
 
-/// The records of `_dataprism.epochs` as they are stored, folded up to the newest. It is a value without I/O.
+/// Encodes and decodes the records of `_dataprism.epochs`, and remembers the newest epochs.
 ///
-/// A record has the offsets that have moved since the epoch before, and 0 for those that are forgotten. Once such records
-/// have cost as much as the frontier, a *whole* one follows. So an epoch costs what it changes, and a reader needs about
-/// twice the frontier. Offsets that one record has no room for go into chunks before it, in the same append.
+/// That topic says which input offsets each epoch covers, so that a new driver can repeat the same epochs. A driver
+/// first calls ``read(_:below:waits:)``. For each new epoch it calls ``append(_:)``, writes the result to the log, and
+/// calls ``stored(at:count:)``.
 ///
-/// Records of version 1 are always whole. They are written while a member reads no others.
+/// Most records hold only the offsets that have moved since the epoch before, and 0 for partitions that are forgotten.
+/// Once such records have cost as much as the full frontier, a *whole* record follows. So an epoch costs as much as it
+/// changes, and a reader needs about twice the size of the frontier. Offsets that do not fit into one record go into
+/// chunks before it, in the same append.
+///
+/// Records of version 1, which earlier releases wrote, are always whole.
 package struct EpochLog: Sendable {
     /// The newest valid epoch, and the one before it.
     package private(set) var last: EpochRecord?
     package var beforeLast: EpochRecord? { earlier.last }
     /// The last few epochs before the newest, the oldest first.
     package private(set) var earlier: [EpochRecord] = []
-    /// Whether records were passed over, because the whole one before them was not read.
+    /// Whether records were skipped, because the whole record that they add to was not read.
     private var lacksStart: Bool = false
-    /// Where the last whole record begins, and the cost of those since, in offsets.
+    /// The log offset of the last whole record. `cost` is the size of the records since then, counted in offsets.
     private var wholeOffset: Int64 = 0
     private var cost: Int = 0
     /// The offset after the newest record.
     private var end: Int64 = 0
-    /// Of the last epochs, for their average size.
+    /// The bytes and the number of recent epochs, which give an epoch's average size.
     private var recent: (bytes: Double, epochs: Double) = (0, 0)
     /// The chunks that were read since the last record.
     private var chunks: [(offset: Int64, text: String, bytes: Int)] = []
 
-    /// A record costs as much as so many offsets.
+    /// The fixed cost of a record, counted in offsets.
     private static let recordCost: Int = 16
-    /// With a small frontier, one in eight records is whole.
+    /// The least cost between two whole records. With a small frontier, one record in eight is then whole.
     private static let wholeCostMin: Int = 128
     private static let offsetsPerRecord: Int = 2_048
-    /// So many records stay at least. The newest may repeat one whose first append seemed to have failed.
+    /// The fewest records that the topic keeps. The newest record may repeat one whose first append seemed to have
+    /// failed.
     private static let keptMin: Int = 16
-    /// So many stay for `as_of` and for subscribers, as far as they fit into so many bytes.
+    /// The topic keeps up to `keptMax` epochs for `as_of` and for subscribers, as far as they fit into `keptBytes`.
     private static let (keptMax, keptBytes): (Double, Double) = (10_000, 4 * 1_048_576)
     private static let earlierMax: Int = 8
     private static let chunkKind: String = "offsets"
@@ -47,10 +53,10 @@ package struct EpochLog: Sendable {
         var version: Int = WireVersions.movedOffsets
         var kind: String
         var offsets: String
-        /// Without its frontier. nil in a chunk.
+        /// The epoch's record without its frontier. This is nil in a chunk.
         var epoch: EpochRecord?
         var isWhole: Bool?
-        /// How many chunks come before it. nil for none.
+        /// How many chunks come before this record, or nil for none.
         var chunks: Int?
 
         private enum CodingKeys: String, CodingKey {
@@ -58,7 +64,8 @@ package struct EpochLog: Sendable {
             case chunks = "pieces"
         }
 
-        /// The usual record is spelled out, because the encoder would take a twentieth of a small epoch.
+        /// Encodes the record. The usual form is written by hand, because the encoder would take a twentieth of a small
+        /// epoch's time.
         func encoded() throws(CoordinationError) -> [UInt8] {
             guard let epoch, chunks == nil, isWhole == nil, epoch.building == nil, epoch.holds == nil else {
                 return try ControlCodec.encodeValue(self)
@@ -77,9 +84,9 @@ package struct EpochLog: Sendable {
 
     // MARK: Reading
 
-    /// nil for a record of another kind.
+    /// Decodes a record, or returns nil for a record of another kind.
     ///
-    /// - Throws: if only a later release can read it.
+    /// - Throws: if only a later release can read the record.
     private static func decode(_ bytes: [UInt8]) throws(CoordinationError) -> Stored? {
         let header: Header
         do throws(CoordinationError) { header = try ControlCodec.decodeValue(bytes) } catch { return nil }
@@ -156,7 +163,7 @@ package struct EpochLog: Sendable {
         }
     }
 
-    /// - Throws: if the newest epochs cannot be known. Others would get their numbers.
+    /// Throws if the newest epochs cannot be reconstructed, because new epochs would then reuse their numbers.
     func checkNewest() throws(CoordinationError) {
         guard last == nil, lacksStart else { return }
         throw CoordinationError(
@@ -166,7 +173,7 @@ package struct EpochLog: Sendable {
 
     // MARK: Writing
 
-    /// Makes the append of the next epoch. Tell ``stored(at:count:)`` where it went.
+    /// Encodes the next epoch's record. After appending the result, call ``stored(at:count:)`` with its offset.
     package mutating func append(_ record: EpochRecord) throws(CoordinationError)
         -> PartitionAppend
     {
@@ -175,10 +182,10 @@ package struct EpochLog: Sendable {
         let wholeCost = max(record.frontier.count, Self.wholeCostMin)
         let isWhole: Bool = last == nil || cost + moved.count + Self.recordCost >= wholeCost
         let records: RecordSet = try Self.encode(record, isWhole ? record.frontier.offsets : moved, isWhole: isWhole)
-        // The oldest ones are of no use without the whole record before them.
+        // A few more are kept, because the oldest records are useless without the whole record before them.
         let named: Double = min(Self.keptMax, Self.keptBytes * recent.epochs / max(recent.bytes, 1))
         let kept: Int = max(Self.keptMin, Int(named)) + wholeCost / Self.recordCost
-        // Several go at a time, because each deletion writes pages of its own.
+        // Records are deleted eight at a time, because each deletion writes pages of its own.
         let neededFrom: Int64 = min(end - Int64(kept), wholeOffset) / 8 * 8
         note(record, moved: isWhole ? nil : moved.count, bytes: records.bytes.count)
         return PartitionAppend(partition: SystemTopic.epochs, records: records, neededFrom: neededFrom)

@@ -2,13 +2,15 @@ internal import Actors
 internal import Log
 internal import Synchronization
 
-/// The record of the next epoch, which waits in the log for that epoch's input. So a few records and their epoch share
-/// one sync.
+/// Offers the next epoch's record to the log's writer in advance, so that a small append of input and the epoch that
+/// covers it share one disk sync.
+///
+/// Creating the value makes the offer. Call ``withdraw()`` to end the offer and learn whether the epoch was recorded.
 final class OfferedEpoch: Sendable {
     struct Recorded: Sendable {
         /// The partitions that have moved.
         let ends: [TopicPartition: Int64]
-        /// With the new record.
+        /// The epoch log, including the new record.
         var log: EpochLog
         let recordCount: Int
         var mark = AppendCursor()
@@ -33,7 +35,7 @@ final class OfferedEpoch: Sendable {
         } make: { [draft] all in
             let ends = all.filter { reads($0.key.topic) && $0.value > record.frontier[$0.key] }
             let count: Int64 = ends.reduce(0) { $0 + $1.value - record.frontier[$1.key] }
-            // A tick must be read first.
+            // An epoch with a new tick cannot be recorded here, because the tick's time must be read first.
             guard (1...EpochClock.smallRecordsMax).contains(count), ends[SystemTopic.clock] == nil else { return nil }
             var record = record
             var log = log
@@ -50,9 +52,9 @@ final class OfferedEpoch: Sendable {
         writer.offer(offer)
     }
 
-    /// nil if the epoch was not recorded, and never will be.
+    /// Ends the offer. Returns nil if the epoch was not recorded, and then it never will be.
     ///
-    /// - Throws: `indefinite` if only reading the log anew can tell.
+    /// - Throws: `indefinite` if only reading the log again can tell.
     func withdraw() async throws(CoordinationError) -> Recorded? {
         let accepted: AppendOffer.Accepted?
         do throws(LogError) { accepted = try await offer.withdraw() } catch {

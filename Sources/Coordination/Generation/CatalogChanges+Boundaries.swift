@@ -8,10 +8,11 @@ private enum CurrentChange {
     @TaskLocal static var change: InputHolds.Change?
 }
 
-/// Where a table's version stops judging records, and the next one begins.
+/// Finds the boundary between two versions of a table: the offsets up to which the old version validates records, and
+/// from which the new version does.
 ///
-/// Dataprism can make its own pushes and statements wait, but not a source or another producer of Kafka. So the driver reads
-/// such topics no further until the change has taken effect. See ``InputHolds``.
+/// Dataprism can make its own pushes and statements wait, but not a source or another Kafka producer. So the driver
+/// stops reading such topics until the change has taken effect. See ``InputHolds``.
 extension CatalogChanges {
     /// By partition, the offset below which the version that serves has judged the records of a topic. No epoch shows
     /// later records in that version, if the caller of the change holds the table's pushes and statements back.
@@ -82,7 +83,7 @@ extension CatalogChanges {
         }
     }
 
-    /// These topics, and all that an epoch may not read further than these.
+    /// Returns `topics`, and all other topics that epochs must stop reading while `topics` are held.
     private func topicsThatWait(with topics: [String]) -> Set<String> {
         // A source appends a transaction to all its topics at once, and no epoch may show only a part of one.
         let groups: [[String]] = state.sourceGroups.map { $0.members.map(\.schema.topic) }
@@ -112,7 +113,7 @@ extension CatalogChanges {
             })
     }
 
-    /// Returns the limit of the hold, once an epoch covers it.
+    /// Begins a hold on these topics, waits until a committed epoch covers the hold's limit, and returns the limit.
     private func beginHold(_ holder: UInt64, topics: [String], for change: InputHolds.Change?)
         async throws(CoordinationError) -> Frontier
     {

@@ -4,7 +4,8 @@ internal import Dataflow
 internal import Log
 
 extension CatalogChanges {
-    /// Notes where the versions with a ``Succession`` begin or cease to serve. A staged one gets a schema version without an end.
+    /// Records the offsets at which table versions with a ``Succession`` begin or cease to serve. A staged version gets
+    /// a schema version without an end.
     func noteBorders(in change: inout ControlRecord.Change) async throws(CoordinationError) {
         var borders: [RelationID: [Int: Int64]] = [:]
         for (index, operation) in change.operations.enumerated() {

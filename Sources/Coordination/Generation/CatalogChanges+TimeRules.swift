@@ -4,8 +4,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// After each change, a table that serves judges new records as its definition says. All its versions follow it, so a record
-/// has the same verdict in each of them.
+/// Keeps the event-time rules of a table's versions in step. After each change, the serving version treats new records
+/// as its definition says. All other versions adopt that rule, so a record is late in all of them or in none.
 extension CatalogChanges {
     /// Adds the rules for event times that begin with this change.
     func beginTimeRules(in change: inout ControlRecord.Change) async throws(CoordinationError) {
@@ -39,8 +39,9 @@ extension CatalogChanges {
         change.wire = max(change.wire, WireVersions.safeDefaults)
     }
 
-    /// By partition, how far the records so far have brought the column that is about to become the table's event time. A
-    /// version that a transaction has made has not read them, so it begins without a watermark.
+    /// Returns, by partition, the watermark that the records so far give the column which is about to become the
+    /// table's event time. A version that a transaction has created has not read those records, so it gets no
+    /// watermark.
     private func watermarks(ofNewColumnOf table: TableSchema) -> [Int: Int64]? {
         guard let name: String = table.timeColumn?.name else { return nil }
         var watermarks: [Int: Int64] = [:]
@@ -55,7 +56,7 @@ extension CatalogChanges {
 extension Relation {
     fileprivate var firstVersion: RelationID { schema?.lineage?.first ?? id }
 
-    /// The new rule of the version that serves, for this version of the same table.
+    /// Translates a new rule of the serving version into the columns of this version of the same table.
     fileprivate func following(_ given: TimeRule, of serving: Relation) -> TimeRule {
         guard let own: TableSchema = schema, let other: TableSchema = serving.schema else { return given }
         var rule: TimeRule = given

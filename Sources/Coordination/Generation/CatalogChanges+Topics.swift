@@ -2,7 +2,7 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// Whether a topic that exists already can keep what a table declares.
+/// Checks that a topic which already exists can guarantee what a table declares, such as its constraints.
 extension CatalogChanges {
     /// - Parameter isTrial: whether the change is only planned, so that the log must note nothing.
     func checkTopics(for operations: [CatalogOperation], isTrial: Bool = false) async throws(CoordinationError) {
@@ -36,7 +36,7 @@ extension CatalogChanges {
         }
     }
 
-    /// The programs that write to another system's topic know no constraints.
+    /// Refuses constraints on a table whose topic belongs to another system, whose producers would not obey them.
     private func checkOnlyWriter(of table: Relation) async throws(CoordinationError) {
         guard let rule: TableRule = table.ownRules.first, let topic: String = table.schema?.topic else { return }
         let reason: String? = try await context.once { () async throws(LogError) in
@@ -49,7 +49,7 @@ extension CatalogChanges {
                 + "Use an expectation instead. If nothing else writes to the topic, first run ADOPT TOPIC \"\(topic)\"")
     }
 
-    /// Nobody has checked the records that a new table finds in its topic.
+    /// Refuses constraints on a new table whose topic already has records, because nobody has checked those records.
     private func checkNoRecords(under table: Relation) async throws(CoordinationError) {
         guard let rule: TableRule = table.ownRules.first, let topic: String = table.schema?.topic else { return }
         let all: [TopicDescription] = try await context.once { () async throws(LogError) in
@@ -74,7 +74,7 @@ extension NodeRuntime {
 }
 
 extension CatalogOperation {
-    /// The table to which it adds a constraint or an index. nil for other operations.
+    /// The table to which the operation adds a constraint or an index, or nil for other operations.
     fileprivate var tableWithNewRule: RelationID? {
         switch self {
         case .addConstraint(let id, _), .index(let id, _, _?): id

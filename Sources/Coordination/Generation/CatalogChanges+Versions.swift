@@ -6,8 +6,8 @@ internal import Logging
 
 /// What new versions of relations need before their change is decided.
 extension CatalogChanges {
-    /// State that the log cannot give again passes from one version to the next by way of a snapshot. So one is made
-    /// before the new version is built, and one before the old version goes.
+    /// Makes the snapshots through which new versions of relations inherit state that the log can no longer rebuild.
+    /// One snapshot is needed before the new version is built, and one before the old version is dropped.
     func keepHistory(through operations: [CatalogOperation]) async throws(CoordinationError) {
         let dropped: Set<RelationID> = Set(operations.dropped)
         let successors: [Relation] = operations.deployments.map(\.relation).filter { $0.inheritance != nil }
@@ -21,7 +21,8 @@ extension CatalogChanges {
         }
         .compactMap(\.inheritance?.from).filter(state.readsCutTable)
         guard !givers.isEmpty || hasTrims && state.successorWithoutSnapshot(of: dropped) != nil else {
-            // Other successors ask the driver for a snapshot if they need one. These cannot use a later one.
+            // Other successors ask the driver for a snapshot when they need one. The successors tested here cannot use
+            // a snapshot that is made after the change.
             let needsSnapshot: Bool = operations.deployments.contains { new in
                 new.relation.inheritance?.limits != nil
                     || new.relation.kind == .sink && new.relation.inheritance != nil
@@ -48,7 +49,8 @@ extension CatalogChanges {
         )
     }
 
-    /// A view that changes from now on begins with a snapshot that its client has made. A later one is of no use.
+    /// Checks that each view which changes from now on has a snapshot at exactly the point of the change. The client
+    /// makes that snapshot, and a later snapshot is of no use.
     private func checkStarts(of successors: [Relation]) throws(CoordinationError) {
         for case let successor? in successors.map(\.inheritance)
         where successor.limits != nil && state.readsCutTable(successor.from) {
@@ -62,7 +64,8 @@ extension CatalogChanges {
         }
     }
 
-    /// With a new snapshot, operators that take the state of their equivalents have few records to read behind it.
+    /// Tries to make a snapshot, so that new operators which take the state of equivalent ones have few records to
+    /// catch up on.
     private func makeSnapshotForEquivalents() async {
         guard context.configuration.snapshots?.interval != nil else { return }
         do throws(CoordinationError) { _ = try await snapshots.make() } catch {
@@ -71,7 +74,8 @@ extension CatalogChanges {
         }
     }
 
-    /// A sink that gets another input keeps all that is needed to compute what it has written, however many follow.
+    /// When a sink gets a new input, this keeps the earlier inputs that are needed to recompute what the sink has
+    /// written, however many more changes follow.
     func keepFormerInputs(in change: inout ControlRecord.Change) {
         for case (let place, .create(var new)) in change.operations.enumerated() {
             guard var history: SinkHistory = new.relation.history, let last: SinkInput = history.inputs.last,
@@ -81,7 +85,8 @@ extension CatalogChanges {
                 history.inputs[history.inputs.count - 1].tables = state.wholeTables(under: last)
             }
             let written: Set<Int64> = generation.progress.inputs(writtenBy: history.id)
-            // Without its own input, a later snapshot would be taken for one of a written input.
+            // The inputs of later snapshots are kept too. Otherwise such a snapshot would be mistaken for a snapshot of
+            // an input that was written.
             let saved: [Int64] = state.snapshots.compactMap { $0.inputThen(of: old) }
             let kept: Set<Int64> = written.union(saved.filter { $0 > written.min() ?? .max })
             let needed: [SinkInput] = (old.history?.inputs ?? []).filter {
@@ -93,7 +98,8 @@ extension CatalogChanges {
         }
     }
 
-    /// Notes the ends of a topic whose tables have different keys, when one of them comes, serves or goes.
+    /// Records a topic's end offsets in the change if the topic's tables have different keys, and one of the tables is
+    /// created, activated or dropped.
     func noteKeyChanges(in change: inout ControlRecord.Change) async throws(CoordinationError) {
         var ids: [RelationID] = change.operations.dropped
         for case .setInactive(let id, nil) in change.operations { ids.append(id) }

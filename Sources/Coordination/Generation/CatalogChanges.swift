@@ -3,8 +3,16 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Changes of the catalog. The driver decides them, whichever node is asked. Each change is awaited until it has taken
-/// effect.
+/// Carries out changes of the catalog, such as `CREATE` and `DROP`, and waits until they have taken effect.
+///
+/// Any node accepts a change through ``ask(_:)``, but only the driver (the node that drives the epochs) decides it, so
+/// other nodes forward the request. The driver checks the change, creates the topics that it needs, and appends one
+/// record to the control log. The caller then waits until the ``EpochDriver`` reports that the change is active. A
+/// change that only builds in the background returns as soon as it is recorded.
+///
+/// A change names the catalog version that it was planned for, and fails with `conflict` if the catalog has moved on.
+/// The checks come before the record is appended, because every later start would fail on a record that cannot be
+/// carried out. The error `indefinite` means that the change may be recorded and may still take effect.
 @NodeActor final class CatalogChanges {
     let context: NodeContext
     let control: ControlLog
@@ -35,19 +43,19 @@ internal import Log
 
     var state: ControlState { control.state }
 
-    /// Gives up changes that this node was to make. Another node makes them.
+    /// Stops waiting for recorded changes when this node no longer drives. The new driver completes the changes.
     func abandon() {
         end(
             CoordinationError(
                 .indefinite, "the change is in the control log; another node has become the coordinator"))
     }
 
-    /// Ends all waits.
+    /// Fails all callers that are waiting for a change.
     func end(_ error: CoordinationError) {
         for version in waiters.keys.sorted() { finish(version, error) }
     }
 
-    /// Does what another node asks of the driver.
+    /// Decides a request that another node has forwarded to this node as the driver.
     func answer(_ request: DriverRequest) async throws(CoordinationError) -> ChangeAnswer {
         guard generation.leads else { throw served.catchingUp }
         let version: Int64 = try await decide(request)
@@ -58,7 +66,8 @@ internal import Log
     /// How long a change waits for the end of a recovery before it is refused.
     private static let recoveryWaitMax: Duration = .seconds(10)
 
-    /// Lets the driver decide, wherever it is. Returns the new catalog version, or the epoch of a snapshot.
+    /// Decides the request here if this node drives, and otherwise forwards it to the driver. Returns the new catalog
+    /// version, or the epoch of a snapshot.
     @discardableResult
     func ask(_ request: DriverRequest) async throws(CoordinationError) -> Int64 {
         try await ask(request, waitingUntil: .now + Self.recoveryWaitMax)
@@ -79,7 +88,7 @@ internal import Log
         guard let cluster = context.cluster, !generation.leads else { return try await decide(request) }
         guard let driver = membership.gate?.driver else { throw served.catchingUp }
         if case .change(let change) = request, !change.operations.onlyDrop {
-            // The call has limits, too, but would not say what to do.
+            // The size is checked here, because the error of a call that is too large would not say what to do.
             _ = try ControlCodec.encode(checking: .change(record(of: change)))
             do throws(CoordinationError) { try await checkReads(driver, record(of: change)) } catch {
                 // The driver does not answer, and has not got the change. Another node is about to take its place.
@@ -140,7 +149,7 @@ internal import Log
         let deployments: [Deployment] = request.operations.deployments
         // Drops are also accepted during a replay, because the dropped relation may be what makes it long.
         if !deployments.isEmpty { try checkReady() }
-        // The old versions of an amendment must stay until the new ones have taken their state.
+        // The old versions of amended relations must stay until the new versions have taken over their state.
         if request.operations.dropped.contains(where: { state.catalog[$0]?.inactive?.role == .previous }) {
             await awaitEpochs { generation.isSwitching }
         }
@@ -192,7 +201,8 @@ internal import Log
             if error.code == .indefinite, !change.operations.switchVersions, try await awaitOtherDriver(deployments) {
                 return version
             }
-            // A switch has happened, whatever cannot follow it. Its client finds that with `NodeRuntime.troubles`.
+            // The switch has happened, even if some relations cannot run after it. The client finds those relations
+            // with `NodeRuntime.troubles`.
             guard change.operations.switchVersions, [.sourceFailed, .tooLarge].contains(error.code) else { throw error }
             await awaitEpochs { generation.isSwitching }
         }
@@ -200,7 +210,7 @@ internal import Log
         return version
     }
 
-    /// Checks that a change drops no table from which a sink has still to compute what it has written.
+    /// Refuses a change that drops a table which a sink still needs, to recompute the rows that it has written.
     private func checkFormerInputs(_ after: ControlState) throws(CoordinationError) {
         let (newest, active) = (state.snapshots.last, generation.progress.activeSince)
         let makesSnapshots: Bool = context.configuration.snapshots?.interval != nil
@@ -210,7 +220,7 @@ internal import Log
         if let reason { throw CoordinationError(.refused, reason) }
     }
 
-    /// Waits a while for the epochs that end something.
+    /// Waits until `isUnderway` returns false, but for 30 seconds at most, and only while this node runs epochs.
     private func awaitEpochs(while isUnderway: () -> Bool) async {
         await EventWatch(.epochs, context).wait(atMost: .seconds(30)) { !generation.runsEpochs || !isUnderway() }
     }
@@ -218,7 +228,8 @@ internal import Log
     /// How long another node waits for the driver's partial replay.
     private static let replayLimit: Duration = .seconds(86_400)
 
-    /// Has the driver build a slice of some views again, wherever it is.
+    /// Runs a partial backfill, which builds a slice of some views again. If this node does not drive, and `forwards`
+    /// is true, the request goes to the driver.
     func replay(_ partialBackfill: PartialBackfill, after version: Int64, forwards: Bool = true)
         async throws(CoordinationError)
         -> PartialBackfillReport
@@ -233,7 +244,7 @@ internal import Log
         }
         try checkReady()
         try checkVersion(version)
-        // All who ask for one record's replay share a run.
+        // All callers that ask for the same replay record share one run.
         let views: Set<RelationID> = Set(partialBackfill.rests.keys.compactMap { state.catalog.node($0)?.owner })
         let record: ReplayRecord? = state.catalog.releases.replays.first { !views.isDisjoint(with: $0.ids) }
         guard let ticket: Int64 = record.map(PartialReplays.version(of:)) else { throw PartialReplays.discarded }
@@ -262,7 +273,7 @@ internal import Log
         return version
     }
 
-    /// The record that makes the change, but for its topics.
+    /// Makes the control record for a request. ``resolveTopics(of:)`` adds the topics later.
     private func record(of request: ChangeRequest) -> ControlRecord.Change {
         var change: ControlRecord.Change = ControlRecord.Change(
             after: request.after, operations: request.operations, author: membership.own?.incarnation,
@@ -285,7 +296,7 @@ internal import Log
         return change
     }
 
-    /// The node that was asked. nil if it is this one.
+    /// Returns the node that the client asked, or nil if the client asked this node.
     private func other(_ askedOf: Incarnation?) -> Incarnation? {
         askedOf == membership.own?.incarnation ? nil : askedOf
     }
@@ -314,7 +325,7 @@ internal import Log
     /// Finds the topics of new tables, and creates stored ones. Also fixes their partitions and where reading starts.
     private func resolveTopics(of deploy: inout ControlRecord.Change) async throws(CoordinationError) {
         var start = Frontier()
-        // Read once: a statement may create many tables.
+        // The log's topics are listed only once, because a statement may create many tables.
         var existing: [String: Int]?
         let dropped: Set<RelationID> = Set(deploy.operations.dropped)
         for deployment in deploy.operations.deployments {
@@ -368,12 +379,12 @@ internal import Log
         deploy.start = start.token
     }
 
-    /// For a new topic: enough for each task to have its own.
+    /// The number of partitions for a table's new topic: the default, or one for each source task if that is more.
     private func partitions(of table: TableSchema) -> Int {
         max(context.configuration.partitionsDefault, context.connectors.taskCount(of: table))
     }
 
-    /// The number of partitions of a topic that exists now.
+    /// Creates the topic unless it exists, and returns its number of partitions.
     private func makeTopic(
         _ name: String, partitions count: Int, _ existing: inout [String: Int]?
     ) async throws(CoordinationError) -> Int {
@@ -393,7 +404,8 @@ internal import Log
         return count
     }
 
-    /// Waits until no epoch has offsets of a former topic of this name. They would stand for the new one's first records.
+    /// Waits until no epoch has offsets of a deleted topic with this name. Those offsets would make the first records
+    /// of the new topic count as read.
     private func awaitForgetting(_ name: String) async throws(CoordinationError) {
         let epochs: EpochProgress = generation.progress
         if !epochs.begun.frontier.has(topic: name), epochs.committed.frontier.has(topic: name) {
@@ -441,7 +453,7 @@ internal import Log
     /// A build that shows no progress for so long has probably failed. Only its driver knows why.
     private static let silenceMax: Duration = .seconds(15)
 
-    /// Waits for relations that another node builds, since it has taken over. Returns whether they have their rows.
+    /// Waits for relations whose build another driver has taken over. Returns whether they have their rows.
     private func awaitOtherDriver(_ deployments: [Deployment]) async throws(CoordinationError) -> Bool {
         let ids: [RelationID] = deployments.map(\.relation.id)
         var seen: ContinuousClock.Instant = .now
@@ -455,7 +467,7 @@ internal import Log
         return false
     }
 
-    /// The change has taken effect, or never will.
+    /// Resumes the callers that wait for a change. With an error, the change will never take effect.
     private func finish(_ version: Int64, _ error: CoordinationError?) {
         let result: Result<Void, CoordinationError> = error.map { .failure($0) } ?? .success(())
         for waiter in waiters.removeValue(forKey: version) ?? [] { waiter.resume(returning: result) }

@@ -5,25 +5,31 @@ internal import Log
 internal import Logging
 internal import Synchronization
 
-/// The generation that this node takes part in: its part, and the driver of its epochs.
+/// Holds the state of the generation that this node takes part in: the node's ``Part``, and the ``EpochDriver``.
 ///
-/// ``Generations`` begins and ends it, and carries out the driver's effects. All other parts read ``progress``, and make
-/// the requests below.
+/// This type lets components use the generation without depending on ``Generations``, the main loop, which depends on
+/// most of them. The main loop begins and ends the generation and carries out the driver's effects. The other
+/// components read ``progress`` and make requests, such as ``requestSnapshot()``.
+///
+/// Each generation gets a new driver, which is told of catalog changes only on the node that runs the epochs. Calls
+/// from other nodes get the part through ``part(_:)``, which refuses calls that belong to another generation.
 @NodeActor final class CurrentGeneration {
     private let context: NodeContext
     private let control: ControlLog
     private let membership: NodeMembership
-    /// nil while this node has no part.
+    /// This node's part in the generation, or nil while it has none.
     private(set) var part: Part?
     /// Whether the part's workers are running.
     private(set) var isAtWork = false
-    /// Whether the generation has no epochs, because of `--safe`. Changes of the catalog are then only recorded.
+    /// Whether the generation runs no epochs, because of `--safe` or a missing plug-in. Changes of the catalog are then
+    /// only recorded.
     private(set) var isPaused = false
     /// The writer of the epochs' topic, while this node drives.
     var epochWriter: (any LogWriter)?
-    /// The end of that topic.
+    /// The newest records of the epochs' topic.
     var epochLog = EpochLog()
-    /// They outlast a generation, because a change that is under way may be recorded in the next one.
+    /// The holds on input. They outlast a generation, because a change that is under way may be recorded in the next
+    /// generation.
     var inputHolds = InputHolds()
     private var driver: EpochDriver
     /// The newest generation that was broken off, and why.
@@ -32,7 +38,7 @@ internal import Synchronization
     nonisolated let signal = AsyncSignal()
     /// Notified when this node's part in a generation may be over, or when another one may begin.
     nonisolated let partSignal = AsyncSignal()
-    /// Changes of the catalog that have taken effect. With an error, they never will.
+    /// Announces each change of the catalog that has taken effect, or, with an error, that never will.
     nonisolated let finished = Events<(version: Int64, error: CoordinationError?)>()
 
     nonisolated init(_ context: NodeContext, control: ControlLog, membership: NodeMembership) {
@@ -48,37 +54,37 @@ internal import Synchronization
     var leads: Bool { part?.leads == true }
     var runsEpochs: Bool { leads && !isPaused }
     var progress: EpochProgress { driver.progress }
-    /// That part of it which appends need.
+    /// The sources' reports alone, for appends, which need no other part of ``progress``.
     var sourceReports: SourceReports { driver.dataflow.sources.reports }
     var committed: EpochDriver.Committed { driver.committed }
     /// See ``EpochDriver/finished``.
     var finishedEpoch: EpochDriver.Committed? { driver.finished }
-    /// See ``EpochDriver/record(after:_:)``. It is not due before that time.
+    /// The record for the next epoch, and the earliest time at which it is due. See ``EpochDriver/record(after:_:)``.
     var nextRecord: (record: EpochRecord, due: Int64)? {
         epochLog.last.flatMap { driver.record(after: $0, control.state) }.map { ($0, driver.dataflow.clock.restsUntil) }
     }
-    /// What other nodes are told of it.
+    /// The notice that tells other nodes what is committed.
     var notice: CommitNotice { driver.notice(control.state) }
-    /// How long each step took until it had caught up.
+    /// How long each step of the generation's recovery took.
     var recoverySteps: [RecoveryStep] { driver.recoverySteps(now: context.now) }
 
     // MARK: Requests
 
-    /// The next epoch has a snapshot, and begins even without input.
+    /// Makes the next epoch take a snapshot, and begin even without input.
     func requestSnapshot() { tell(.wanted) }
 
-    /// The next snapshot adds to no earlier one.
+    /// Makes the next snapshot a full one instead of an incremental one.
     func requestWholeSnapshot() { tell(.damaged) }
 
-    /// Ends like a change of this version.
+    /// Starts a partial backfill. ``finished`` announces its end under `version`, as for a change of the catalog.
     func requestReplay(_ partialBackfill: PartialBackfill, version: Int64) {
         tell(.replay(partialBackfill, version: version))
     }
 
-    /// nil unless that replay was the last one of this generation, and has taken effect.
+    /// Returns the report of a partial backfill, or nil unless it was this generation's last one and has taken effect.
     func report(ofReplay version: Int64) -> PartialBackfillReport? { progress.report(ofReplay: version) }
 
-    /// Whether names are on their way to other versions.
+    /// Whether the names of relations are being switched to other versions.
     var isSwitching: Bool { progress.isSwitching }
 
     /// Whether dead letters were dismissed that queries may still see.
@@ -87,7 +93,7 @@ internal import Synchronization
     /// A new table is about to read a topic that no other reads. These are the ends of its partitions.
     func found(topic: String, ends: [TopicPartition: Int64]) { tell(.found(topic: topic, ends: ends)) }
 
-    /// The topic is read no further.
+    /// Tells the driver to stop reading a topic.
     func stop(topic: String, _ source: StoppedSource) { tell(.stopped(topic: topic, source)) }
 
     /// Ends a generation of a cluster, from any thread. Once an edge has broken, its results may be incomplete.
@@ -100,7 +106,7 @@ internal import Synchronization
 
     // MARK: Beginning and end
 
-    /// nil if this node has no part any more.
+    /// Begins a generation with a new driver. `part` is nil if this node no longer has a part.
     func begin(_ part: Part?) {
         self.part = part
         isAtWork = part != nil
@@ -112,7 +118,7 @@ internal import Synchronization
         context.eventBus.announce(.catalog)
     }
 
-    /// The part's workers stop. Its rows stay.
+    /// Notes that the part's workers are stopping. The part's rows stay readable.
     func endWork() { isAtWork = false }
 
     /// Why the generation was broken off. nil if it was not.
@@ -161,7 +167,8 @@ internal import Synchronization
     private func take(_ accepted: ControlLog.Accepted) {
         let (record, before) = (accepted.record, accepted.before)
         noteEnd(of: record, before)
-        // The log's own updates came before the fold had the record. Dead letters may have to go now.
+        // The log's change notification came before the record was applied, so the driver is woken again. It may have
+        // to remove dead letters now.
         switch record {
         case .change, .trim, .cluster(.plan): signal.notify()
         default: break
@@ -172,7 +179,7 @@ internal import Synchronization
         {
             if snapshot.made == nil, leads { requestWholeSnapshot() }
         }
-        // Only the driver changes the graph. A later driver installs the graph of its time.
+        // Only the driver changes the running graph. A later driver installs the whole graph from the catalog.
         if runsEpochs,
             let activation = Activation(version: accepted.offset, record: record, before: before, after: control.state)
         {
@@ -212,7 +219,7 @@ internal import Synchronization
         return part
     }
 
-    /// The same for a call that changes something. Only the driver may make it.
+    /// Returns this node's part for a call that changes something. Throws unless the caller is the generation's driver.
     func part(_ generation: Generation, drivenBy caller: NodeID?) throws(CoordinationError) -> Part {
         let part = try part(generation)
         try checkCommand(of: caller, generation)

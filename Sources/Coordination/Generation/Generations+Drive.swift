@@ -43,7 +43,7 @@ extension Generations {
         return true
     }
 
-    /// Carries out an effect that an event answers.
+    /// Carries out an effect, and returns the event that reports its result to the driver.
     func carryOut(_ effect: EpochDriver.Effect, _ part: Part) async -> EpochDriver.Event {
         var dataflow = DataflowID.main
         do throws(CoordinationError) {
@@ -93,7 +93,7 @@ extension Generations {
             look.pinned = served.pinned
             return look
         } catch  where error.code == .indefinite {
-            // The next generation reads which epochs the log has.
+            // It is unknown whether the epoch was recorded. The next generation finds out by reading the log.
             mayBeginAgain = true
             throw CoordinationError(.superseded, error.message)
         }
@@ -146,19 +146,21 @@ extension Generations {
                     from: current.progress.checkpoint(of: dataflow))
             try await sources.open(setup, group)
             try await install(setup, dataflow, group)
-            // The main dataflow waits for the installation of imports, and must not wait for a checkpoint.
+            // A checkpoint is restored only before the first step. The main dataflow waits for this installation, and
+            // must not also wait for a checkpoint to be read.
             checkpoints[dataflow] = current.progress.checkpoint(of: dataflow) == nil ? nil : start
             if let start, checkpoints[dataflow] == nil { try await group.perform(RestoreDataflow(source: start)) }
         case .restore(let source):
             do throws(CoordinationError) {
                 try await group.perform(RestoreDataflow(source: source))
             } catch {
-                // If its disk fails to give the files, a single node has nobody to wait for.
+                // A single node also gives up a snapshot that it cannot read for now, because no other node could take
+                // over.
                 let isDamage = error.code == .sourceFailed
                 guard isDamage || error.code == .superseded && context.cluster == nil, !Task.isCancelled else {
                     throw error
                 }
-                // What the workers have taken is of no use. New ones begin with an older snapshot.
+                // The partly restored state is useless. New workers begin with an older snapshot.
                 snapshots.giveUp(source.epoch, error, isDamage: isDamage)
                 mayBeginAgain = true
                 throw CoordinationError(
@@ -185,7 +187,7 @@ extension Generations {
                     ])
                 return reports
             } catch {
-                // Some operators may have it. New workers begin without it.
+                // Some operators may already have merged the slice, so new workers begin without it.
                 mayBeginAgain = true
                 throw CoordinationError(.superseded, error.message)
             }
@@ -199,7 +201,7 @@ extension Generations {
         return []
     }
 
-    /// If operators cannot be installed, only the relations stop that need them.
+    /// Installs operators. If some cannot be installed, this suspends only the relations that need them.
     private func install(_ setup: DataflowSetup, _ dataflow: DataflowID, _ group: WorkerGroup)
         async throws(CoordinationError)
     {
@@ -271,7 +273,7 @@ extension Generations {
         return opening
     }
 
-    /// A view that has ended two processes at the same records would end this generation's, too.
+    /// Suspends each view that has crashed a node twice at the same records, because it would crash this node too.
     private func suspendTrapping() async throws(CoordinationError) {
         for (name, crashes) in state.crashes.sorted(by: { $0.key < $1.key }) where crashes.count > 1 {
             guard let sequence = state.catalog[name]?.sequence else { continue }
@@ -283,7 +285,7 @@ extension Generations {
         }
     }
 
-    /// Counts the commit for rates and latencies. They cover what was appended or generated since the node started.
+    /// Records a commit for the rates and latencies, which count only records that arrived after the node started.
     private func noteCommit(after before: Frontier, isLive: Bool) {
         let committed = current.committed
         sources.outside.noteCommit()
@@ -358,8 +360,8 @@ extension RuntimeConfiguration {
         settings.beginLimit = Int64(beginLimit / .microseconds(1))
         settings.viewTime = Int64(viewTime / .microseconds(1))
         settings.snapshotInterval = snapshots?.interval.map { Int64($0 / .microseconds(1)) }
-        // A single node knows all its readers. In a cluster, other nodes may read an epoch that is no longer the
-        // newest.
+        // A single node knows all its readers, so it need not keep old epochs for a while. In a cluster, other nodes
+        // may read an epoch that is no longer the newest.
         if isAlone { settings.keptTime = 0 }
         return settings
     }

@@ -24,10 +24,11 @@ extension Generations {
         return failedRestores.count
     }
 
-    /// Failed streams and restores are forgotten after so many microseconds, because a node without work cannot try them again.
+    /// Failed streams and restores are forgotten after this many microseconds, because a node without work cannot try
+    /// them again.
     private static let failureTime: Int64 = 20_000_000
 
-    /// If a connection ended no longer ago than this, it may be the reason for a present failure.
+    /// A connection that ended within this many microseconds may be the cause of a present failure.
     private static let closingTime: Int64 = 2_000_000
     /// How long to wait for a connection to end. Another node may have noticed it first and closed its edges.
     private static let closingLimit: Int64 = 200_000

@@ -5,7 +5,18 @@ internal import Log
 internal import Logging
 internal import Synchronization
 
-/// Takes part in one generation after the other.
+/// The main loop of a node, which takes part in one generation after another.
+///
+/// A generation is one assignment of the work to nodes. The cluster starts a new generation when its nodes change, when
+/// work moves, or when the workers cannot go on. For each generation, ``run()`` creates this node's ``Part`` (its
+/// workers and their connections), runs the part until the generation ends, and then closes it. On the driver (the node
+/// that drives the epochs), the loop also carries out the effects of the ``EpochDriver`` and feeds their results back
+/// as events. See `Generations+Drive.swift` for that.
+///
+/// A node runs at most one part at a time, and the part's tasks have ended before the next part begins. The committed
+/// rows of an ended part stay readable through ``Served`` while the next generation catches up. A node without a
+/// cluster makes its own assignment, and starts again only after a failure that new workers avoid. Other components
+/// learn of the generation from ``CurrentGeneration``.
 @NodeActor final class Generations {
     let context: NodeContext
     let control: ControlLog
@@ -21,9 +32,10 @@ internal import Synchronization
     let changes: CatalogChanges
     let retention: Retention
     private var board = NoticeBroadcaster([])
-    /// For nodes that have joined since, and get no work.
+    /// Sends commit notices to nodes that have joined since the generation began and get no work.
     private var lateBoard: NoticeBroadcaster?
-    /// The snapshot that this node cannot get at, and why. Then it can take part in no generation.
+    /// The snapshot that this node cannot read, and the error. Once this is set, the node cannot take part in any
+    /// generation.
     private nonisolated let resignation = Mutex<(epoch: Epoch, error: CoordinationError)?>(nil)
     nonisolated let exchangeCounters = ExchangeCounters()
     nonisolated let formerWorkers = PreviousWorkers()
@@ -31,21 +43,22 @@ internal import Synchronization
     /// known only on the driver.
     private(set) var began = Instant(microseconds: 0)
     var recovery: Int64?
-    /// Why a generation has ended, and which one.
+    /// The last generation that broke off, and the reason.
     private(set) var lastEnd: (generation: Generation, reason: String)?
-    /// The generation has failed for a reason that the next one avoids: a damaged snapshot, or a view that is suspended now.
+    /// Whether the generation has failed for a reason that the next generation avoids, such as a damaged snapshot or a
+    /// view that is now suspended.
     var mayBeginAgain = false
     private var kept: PausedState?
-    /// On the driver: see ``CommitNotice/copied``.
+    /// The driver's value for ``CommitNotice/copied``.
     var copied: [Int64] = []
-    /// What backfills read before their first step.
+    /// The checkpoint that each backfill restores before its first step.
     var checkpoints: [DataflowID: SnapshotSource] = [:]
     nonisolated let meter: LoadMeter
     /// When connections to other nodes ended recently.
     var closings: [NodeName: Instant] = [:]
     /// When recent generations have ended because their streams could not reach a node.
     var failedStreams: [(peer: NodeName, time: Instant)] = []
-    /// When the last generations have ended, if this node could not restore their snapshots.
+    /// When recent generations ended because this node could not restore their snapshots.
     var failedRestores: [Instant] = []
 
     nonisolated init(
@@ -129,7 +142,8 @@ internal import Synchronization
         -> LocalMember
     {
         let memory = context.configuration.memory
-        // The edges that begin here may fill an eighth of what is not for views.
+        // Together, the edges that start on this node may buffer an eighth of the memory that is not reserved for
+        // views.
         let workers: Int = placement.members[index].workers
         let edges: Int = workers * (workers + placement.members.count - 1)
         let pool = WorkerPool(
@@ -222,7 +236,7 @@ internal import Synchronization
             var isOver = false
             while !isOver {
                 for effect in effects where !doAtOnce(effect) {
-                    // A task that begins on this actor wakes no other thread.
+                    // The task starts on this actor, so that it need not wake another thread.
                     let work: @NodeActor @Sendable () async -> Outcome = { .driver(await self.carryOut(effect, part)) }
                     group.addTask(operation: work)
                 }
@@ -264,7 +278,8 @@ internal import Synchronization
         exchange.open()
     }
 
-    /// Copies begin once the generation serves queries, because the rows during its recovery belong to no committed epoch.
+    /// Sends copies of this node's shards to another node. Sending starts once the generation serves queries, because
+    /// the rows that exist during its recovery belong to no committed epoch.
     private func keepCopies(of part: Part, _ sender: CopySender) async -> Outcome {
         let serves: Bool = await EventWatch(.epochs, context).wait {
             served.serving?.group.placement.generation == part.generation
@@ -283,7 +298,8 @@ internal import Synchronization
         return .background
     }
 
-    /// The views over a source that could not be read have missed records. New workers read them.
+    /// Ends the generation when a stopped source can be read again. The views over that source have missed records, and
+    /// the next generation's workers read them.
     private func untilSourceIsBack() async -> Outcome {
         guard let topic = await sources.outside.untilBack() else { return .background }
         context.logger.info("a stopped source can be read again", metadata: ["topic": "\(topic)"])
@@ -291,7 +307,8 @@ internal import Synchronization
         return .broken(CoordinationError(.superseded, "the topic \"\(topic)\" can be read again"))
     }
 
-    /// The readers of an external table keep their connection. New ones first check that the topic is still the same.
+    /// Ends the generation when the connection of an external table changes. The running readers would keep the old
+    /// connection, whereas new readers first check that the topic is still the same.
     private func untilConnectionChanges() async -> Outcome {
         guard await EventWatch(.catalog, context).wait(until: { sources.outside.isOutdated }) else {
             return .background
@@ -300,7 +317,8 @@ internal import Synchronization
         return .broken(CoordinationError(.superseded, "the connection of an external table has changed"))
     }
 
-    /// The views that have paused the pipeline are gone or suspended. A new generation runs the others.
+    /// Ends a paused generation when the views that need a missing plug-in have been dropped or suspended, so that the
+    /// next generation can run the other views.
     private func untilNoPluginIsLacked() async -> Outcome {
         guard await EventWatch(.catalog, context).wait(until: { membership.lackedPlugins.isEmpty }) else {
             return .background
@@ -324,7 +342,7 @@ internal import Synchronization
         return .over
     }
 
-    /// The jobs that delete. They rely on the driver's progress, so they end with its generation.
+    /// The jobs that archive and delete data. They rely on the driver's progress, so they end with its generation.
     private func orders() async -> [JobOrder] {
         guard current.progress.isCaughtUp else { return [] }
         return await retention.archiver.orders() + retention.orders + [
@@ -332,7 +350,7 @@ internal import Synchronization
         ]
     }
 
-    /// Forgets the previous generation, but not what queries see.
+    /// Resets the state of the previous generation. Queries keep seeing its last committed rows.
     private func begin(_ part: Part) {
         if context.cluster == nil { membership.notePlugins() }
         current.begin(part)
@@ -365,7 +383,8 @@ internal import Synchronization
         }
     }
 
-    /// A node that lacks a plug-in, is on the blocklist, or whose move waits, has no part. It must hear of epochs too, to answer its clients.
+    /// Sends commit notices to the nodes that have no part, because they lack a plug-in, are on the blocklist, or wait
+    /// for a move. Such nodes still need the notices to answer their clients.
     private func tellWaitingNodes(_ part: Part) async -> Outcome {
         var (told, sender): ([NodeID], Task<Void, Never>?) = ([], nil)
         while !Task.isCancelled {
@@ -413,7 +432,7 @@ internal import Synchronization
         lateBoard?.post(notice)
     }
 
-    /// Accepts the news of what is committed from the driver of the newest generation.
+    /// Accepts a commit notice, provided that it comes from the driver of the newest generation.
     func take(_ notice: CommitNotice, from caller: NodeID?) async throws(CoordinationError) {
         if notice.controlVersion > state.version { try await control.readOn() }
         try current.checkCommand(of: caller, notice.generation)

@@ -4,12 +4,13 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Deletes the topics that Dataprism kept for sinks and virtual topics which were dropped, and the writers that are gone.
+/// A job on the driver that deletes the internal topics of dropped sinks and virtual topics, and makes the log forget
+/// the writers of dropped sinks and former nodes. It cleans up once for each version of the catalog.
 @NodeActor struct OrphanedTopics: Job {
     let context: NodeContext
     let control: ControlLog
     let generation: CurrentGeneration
-    /// That of the catalog at the last deletion.
+    /// The catalog version at the last clean-up.
     var version: Int64?
 
     private static let prefixes: [String] = [SinkLog.topicPrefix, ExternalTopics.memoPrefix]
@@ -17,7 +18,7 @@ internal import Logging
     @NodeActor mutating func step() async throws -> Wake {
         let state: ControlState = control.state
         guard state.catalogVersion != version else { return .on(.catalog, after: .seconds(1)) }
-        // The driver lets go of a sink a moment after the control log has.
+        // The driver stops using a sink a moment after the control log has dropped it.
         if Set(generation.progress.sinks.sinks.map(\.id)).isSubset(of: state.sinks.map(\.id)) {
             do { try await delete() } catch { throw CoordinationError(error) }
             version = state.catalogVersion
@@ -31,7 +32,8 @@ internal import Logging
         }
         let writers: [String] = try await context.stored?.writers() ?? []
         guard !needed.isSuperset(of: found) || !gone(among: writers).isEmpty else { return }
-        // A topic is made after its relation. So a control log that is read later knows all that are still needed.
+        // A topic is created after its relation. So if the control log is read after the topics were listed, it has the
+        // relation of every listed topic that is still needed.
         try await context.log.confirmEnd(of: SystemTopic.control)
         do throws(CoordinationError) {
             try await control.readOn()
@@ -64,7 +66,7 @@ internal import Logging
     private var needed: Set<String> {
         let state: ControlState = control.state
         var names = Set(state.orderedTopics.map { ExternalTopics.memoTopic(of: $0, in: context.log) })
-        // A rollback may bring these back.
+        // A rollback may bring stopped sinks back, so their topics stay.
         let stopped: [SinkDefinition] = state.catalog.releases.kept.flatMap(\.stoppedSinks).compactMap { sink in
             state.catalog.with(stopped: sink).flatMap { SinkDefinition(sink.relation, $0) }
         }

@@ -20,9 +20,9 @@ struct Part: Sendable {
     var remotes: [RemoteMember] { group.members.compactMap { $0 as? RemoteMember } }
 }
 
-/// What queries see: a committed epoch, and where its rows are.
+/// What queries see: a committed epoch, and the workers that hold its rows.
 ///
-/// It stays while a new generation catches up. So reads go on, and never go back in time.
+/// ``Served`` keeps this value while a new generation catches up, so reads go on and never go back in time.
 struct Serving: Sendable {
     var group: WorkerGroup
     var epoch: Epoch

@@ -4,7 +4,11 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Deletes topics that no table reads, when a user asks for it. See `ControlState+Topics.swift` for the decision.
+/// Deletes topics that no table reads, for `DROP TOPIC` and `DROP UNREAD TOPICS`.
+///
+/// A deletion has three steps. A change of the catalog marks the topics as deleted, then the topics are removed from
+/// the log, and then a second change frees their names. Because the marks are in the control log, a background job can
+/// finish a deletion that a crash interrupted. `ControlState+Topics.swift` has the rules for the marks.
 @NodeActor final class TopicDeletion {
     private let context: NodeContext
     private let control: ControlLog
@@ -13,9 +17,9 @@ internal import Logging
     private let changes: CatalogChanges
     private let unread: UnreadTopics
 
-    /// How long a statement waits until the tables that were just dropped have let go of their topics.
+    /// How long a statement waits until tables that were just dropped no longer use their topics.
     private static let timeout: Duration = .seconds(10)
-    /// So many topics are marked by one record.
+    /// The most topics that one control record marks as deleted.
     private static let namesMax: Int = 1_000
 
     nonisolated init(
@@ -80,7 +84,8 @@ internal import Logging
         return notices + (hasShrunk ? [] : [kept])
     }
 
-    /// The version of a table that an amendment has replaced is dropped a moment later. Until then, it reads the topic.
+    /// Waits for table versions that an amendment has just replaced. Such a version is dropped a moment later, and
+    /// reads its topic until then.
     private func awaitFormerVersions() async throws(CoordinationError) {
         let end: ContinuousClock.Instant = .now + Self.timeout
         while true {
@@ -91,7 +96,7 @@ internal import Logging
         }
     }
 
-    /// Refuses names that are no unread topics. Returns notices about those that may be missing.
+    /// Throws unless each name is an unread topic. With `ifExists`, a missing topic gives a notice instead.
     private func check(_ names: [String], among found: Set<String>, ifExists: Bool, _ state: ControlState)
         async throws(CoordinationError) -> [String]
     {
@@ -158,7 +163,7 @@ internal import Logging
                     throw CoordinationError(
                         .notReady, "dropped relations still run; try again when their change has taken effect")
                 }
-                // It will overwrite records by their offsets.
+                // An unfinished erasure will overwrite records by their offsets, so its topics must stay.
                 for work in state.catalog.releases.erasures.compactMap(\.work) {
                     let former: [String] = state.topics[work.topic]?.tables.compactMap(\.schema.formerTopic) ?? []
                     let unread: [String] = work.unreadRecords?.keys.sorted() ?? []
@@ -172,7 +177,7 @@ internal import Logging
         }
     }
 
-    /// The topics with positions that belong to no source and to no topic, once these are gone.
+    /// Returns the position topics that will belong to no source and no topic once the topics in `gone` are deleted.
     private func belongings(without gone: Set<String>, _ state: ControlState, _ log: any StoredLog)
         async throws(CoordinationError) -> Set<String>
     {
@@ -212,7 +217,8 @@ internal import Logging
             var identities: [String: String] = [:]
             for name in names { identities[name] = try await identity(of: name, log) }
             let writers: [String] = try await context.once { () async throws(LogError) in try await log.writers() }
-            // A name that is still marked now has had no new topic. So this node deletes only the old ones, however late.
+            // A name that is still marked after this read cannot have been given to a new topic. So the identities
+            // above are those of the old topics, and this node deletes only those, however long it is delayed.
             try await context.once { () async throws(LogError) in try await log.confirmEnd(of: SystemTopic.control) }
             try await control.readOn()
             let version: Int64 = control.state.catalogVersion
@@ -237,7 +243,8 @@ internal import Logging
         try await context.once { () async throws(LogError) in try await log.identity(ofTopic: topic) }
     }
 
-    /// Deletes the marked topics now, if these relations need one of their names. Their change then has a conflict.
+    /// Finishes the deletion of marked topics if the new relations need one of their names. That changes the catalog
+    /// version, so the caller's change then fails with a conflict.
     func finish(before deployments: [Deployment]) async throws(CoordinationError) {
         let marked: Set<String> = control.state.catalog.deletedTopics
         guard !marked.isEmpty, let log: any StoredLog = context.stored else { return }
@@ -256,7 +263,7 @@ internal import Logging
         _ = try await finish()
     }
 
-    /// Finishes what a statement has left, as after a crash.
+    /// The job that finishes deletions which were interrupted, for example by a crash.
     var orders: [JobOrder] {
         control.state.catalog.deletedTopics.isEmpty
             ? []
@@ -272,10 +279,10 @@ internal import Logging
 }
 
 extension NodeRuntime {
-    /// Deletes topics that no table reads, or with nil all of them. Their positions and idempotency keys go with them.
-    /// Returns what to tell the client.
+    /// Deletes the named topics, or all topics that no table reads if `names` is nil. Their positions and idempotency
+    /// keys are deleted too. Returns notices for the client.
     ///
-    /// - Throws: `topicUnknown`, or `refused` if one of the named ones is in use. Nothing is deleted then.
+    /// - Throws: `topicUnknown`, or `refused` if a named topic is in use. Nothing is deleted then.
     package func dropTopics(_ names: [String]?, ifExists: Bool) async throws(CoordinationError) -> [String] {
         try await deletion.drop(names, ifExists: ifExists)
     }

@@ -9,24 +9,27 @@ internal import Logging
 package struct UnreadTopic: Sendable, Hashable, Codable {
     package var topic: String
     package var partitions: Int
-    /// With those of its archive. In Kafka, both are estimates.
+    /// The topic's size, including its archive. In Kafka, `records` and `bytes` are estimates.
     package var records: Int64
     package var bytes: Int64
 }
 
-/// Finds the topics that no table reads.
+/// Finds the topics that no table reads, so that the status can warn of them and users can delete them.
+///
+/// Listing topics calls the log, which may be slow. So ``adding(to:)`` uses a cached list, and refreshes it when the
+/// catalog has changed or the list is a minute old.
 @NodeActor final class UnreadTopics {
     private let context: NodeContext
     private let control: ControlLog
-    /// What the status shows, and at which version of the catalog and when that was found.
+    /// The cached list for the status. `looked` has the catalog version and the time at which it was made.
     private var known: [UnreadTopic] = []
     private var looked: (version: Int64, time: ContinuousClock.Instant)?
-    /// Those who wait for the look that is under way. nil if none is.
+    /// The callers that wait for the running refresh, or nil if no refresh is running.
     private var waiters: [AsyncSignal]?
 
-    /// The status must not wait for a log that stands still. It shows the last look then.
+    /// How long the status waits for a refresh. After that it shows the cached list, so a stalled log cannot block it.
     private static let timeout: Duration = .milliseconds(250)
-    /// Records may be trimmed or appended without a change of the catalog.
+    /// How often the list is refreshed, because records can be trimmed or appended without a change of the catalog.
     private static let interval: Duration = .seconds(60)
 
     nonisolated init(_ context: NodeContext, control: ControlLog) {
@@ -34,7 +37,7 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
         self.control = control
     }
 
-    /// By name.
+    /// Returns the topics that no table reads, ordered by name.
     func descriptions(in state: ControlState) async throws(LogError) -> [TopicDescription] {
         guard let log: any StoredLog = context.stored else { return [] }
         let unread: [TopicDescription] = try await log.tableTopics().filter { !state.reads(stored: $0.name) }
@@ -53,7 +56,10 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
         return names
     }
 
-    /// - Parameter former: sizes that still count if their topics have as many records.
+    /// Returns the unread topics with their sizes.
+    ///
+    /// - Parameter former: an earlier result. Its size in bytes is reused for each topic whose record count is the
+    ///   same.
     func list(former: [UnreadTopic] = []) async throws(LogError) -> [UnreadTopic] {
         guard let log: any StoredLog = context.stored else { return [] }
         let sizes: [String: UnreadTopic] = Dictionary(former.map { ($0.topic, $0) }) { $1 }
@@ -70,7 +76,7 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
                 }
                 found.append(UnreadTopic(topic: topic.name, partitions: count, records: records, bytes: bytes ?? 0))
             } catch {
-                // It was deleted meanwhile.
+                // The topic was deleted in the meantime.
                 guard error.code == .topicUnknown else { throw error }
             }
         }
@@ -79,7 +85,7 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
 
     // MARK: The status
 
-    /// The same status with these topics, and a warning if they have records.
+    /// Returns `given` with the unread topics added, and with a warning if any of them has records.
     func adding(to given: PipelineStatus) async -> PipelineStatus {
         guard control.isFollowing else { return given }
         if looked.map({ $0.version != control.state.catalogVersion || .now - $0.time > Self.interval }) != false {

@@ -2,23 +2,27 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// This node's workers in one generation.
+/// This node's workers in one generation, and the shards in which they keep their rows.
+///
+/// ``Generations`` creates one local member for each generation. The driver's commands arrive through ``perform(_:)``,
+/// directly or by way of ``MemberPort``, and queries read the shards. After ``close(_:)`` no step runs, but the rows of
+/// committed epochs can still be read.
 package actor LocalMember: Member {
     package nonisolated let pool: WorkerPool
     /// nil if this node has no folder for snapshots.
     nonisolated let snapshots: SnapshotStore?
     nonisolated let pace: EpochPace
     private nonisolated let memory: MemoryBudget
-    /// Ends this node, because it cannot get at the snapshot of an epoch.
+    /// Stops this node, because it cannot read the snapshot of an epoch.
     nonisolated let resign: @Sendable (_ epoch: Epoch, CoordinationError) -> Void
-    /// Of the main dataflow, per worker of this node.
+    /// The shards of the main dataflow, for each worker of this node.
     var shards: [ShardSet]
-    /// Of dataflows that build aside.
+    /// The shards of the dataflows that build new relations in the background.
     var aside: [DataflowID: [ShardSet]] = [:]
     /// See ``StageNodes``.
     var staged: [DataflowID: DataflowSetup] = [:]
     nonisolated let sinks: SinkHost
-    /// What the last generation has left to these workers, and what they leave to the next.
+    /// The state that the last generation has left to these workers. `handover` is what they leave to the next.
     nonisolated let inherited: Handover?
     var handover: Handover?
     /// Whether the workers have their first state. Until then, they may not answer.
@@ -27,13 +31,13 @@ package actor LocalMember: Member {
     /// nil if no other node keeps copies of the shards.
     nonisolated let copySender: CopySender?
 
-    /// Whether it could not get at the files of a recovery.
+    /// Whether this node could not read the snapshot files for a recovery.
     var hasFailedToRestore: Bool = false
 
-    /// What has become of the driver's commands. A ``SelfCheck`` looks at that.
+    /// Counts the driver's running and failed commands, for ``SelfCheck``.
     struct Commands {
         var begun: Int = 0
-        /// When each unfinished one began, by its number.
+        /// When each running command began, by its number.
         var running: [Int: ContinuousClock.Instant] = [:]
         var failureCount: Int = 0
     }
@@ -139,7 +143,8 @@ package actor LocalMember: Member {
         return facts
     }
 
-    /// For rates. It does not wait for workers that are in a long batch, so some figures may be old.
+    /// Returns facts for computing rates. Unlike ``facts()``, this does not wait for workers that are in a long batch,
+    /// so some figures may be old.
     func sample() async -> MemberFacts {
         var facts: MemberFacts = MemberFacts()
         for sample in await pool.samples() {

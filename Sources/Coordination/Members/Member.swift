@@ -2,10 +2,12 @@ package import Actors
 package import Dataflow
 internal import Log
 
-/// A node's part in one generation, as the driver sees it: workers that it can command.
+/// One node's workers in one generation, as the driver and queries see them. ``LocalMember`` is this node's, and
+/// ``RemoteMember`` is another node's, so callers need not know where a worker runs.
 ///
-/// Commands change the graph between steps only, and come one at a time, but for ``RunStep`` of different dataflows, ``WriteSnapshot``, reads and facts. All throw
-/// ``CoordinationError``: `superseded` when the generation is over or the node is gone; what the call itself is about otherwise.
+/// Commands change the graph only between steps, and come one at a time. The exceptions are ``RunStep`` for different
+/// dataflows, ``WriteSnapshot``, reads and facts. Every method throws `superseded` if the generation is over or the
+/// node is gone. Other error codes concern the call itself.
 protocol Member: Sendable {
     func perform<Command: MemberCommand>(_ command: Command) async throws(CoordinationError) -> Command.Answer
     /// The rows that the node's shards of a relation hold at an epoch, consolidated per worker.
@@ -27,7 +29,7 @@ protocol Member: Sendable {
 
 package typealias FragmentRows = Result<[Delta], QueryError>
 
-/// A member's report about its part.
+/// The sizes and statistics that a member reports for the status. The facts of several members can be merged.
 package struct MemberFacts: Sendable, Hashable, Codable {
     /// The rows and bytes of views, by name.
     package var views: [RelationID: ViewShard.Size] = [:]
@@ -42,14 +44,14 @@ package struct MemberFacts: Sendable, Hashable, Codable {
     /// What each operator has done and keeps, by id.
     package var operators: [OperatorID: OperatorStatistics] = [:]
 
-    // Only in a sample.
+    // The following fields are set only in a sample.
     /// The operators of the dataflows in which relations are built. nil if there are none.
     package var aside: [OperatorID: OperatorStatistics]?
-    /// Of a single member.
+    /// The member's limits for memory and disk. Merging does not add these up.
     package var room: Budget?
-    /// Of a single member: the bytes of its state on disk.
+    /// The bytes of the member's state on disk. Merging does not add these up.
     package var diskBytes: Int?
-    /// Whether a worker is in a long batch, so that only its time is up to date. nil for no.
+    /// True if a worker is in a long batch, so that only its time is up to date. Otherwise nil.
     package var isOld: Bool?
 
     package init() {}

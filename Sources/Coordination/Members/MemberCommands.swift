@@ -10,9 +10,9 @@ package import Log
 /// and that method's name on the wire.
 protocol MemberCommand: Sendable {
     associatedtype Answer: Sendable
-    /// Makes this node's workers do it.
+    /// Carries out the command on this node's workers.
     func perform(by member: isolated LocalMember) async throws(CoordinationError) -> Answer
-    /// Calls the method of another node.
+    /// Sends the command to another node, by calling the command's method on that node's port.
     func call(_ port: MemberPort, _ generation: Generation) async throws -> Answer
     /// How long another node may take.
     static var limit: Duration { get }
@@ -220,7 +220,7 @@ struct InstallNodes: MemberCommand {
             setup.sources = staged.sources
         }
         let made: [ShardSet]
-        // Late calls for the former sink must not cut the changes of the next one.
+        // The former sink's shards are removed first, so that a late call for it cannot discard the new sink's changes.
         if let former: RelationID = setup.handover?.former.sink {
             for index in member.shards.indices { member.shards[index].remove([former]) }
         }
@@ -289,7 +289,7 @@ extension MemberPort {
 }
 
 struct RemoveNodes: MemberCommand {
-    /// Of relations.
+    /// The relations to remove.
     let names: Set<RelationID>
     let nodes: Set<OperatorID>
 
@@ -352,7 +352,7 @@ extension MemberPort {
 
 // MARK: Snapshots
 
-/// Gives the main dataflow's workers what former ones kept, before their first step.
+/// Restores the state of a dataflow's workers, from a snapshot or from a handover, before their first step.
 struct RestoreDataflow: MemberCommand {
     let source: SnapshotSource
 
@@ -371,7 +371,7 @@ struct RestoreDataflow: MemberCommand {
             try await member.pool.restore(source, from: store)
             member.hasRun = true
         } catch {
-            // Only what is built aside depends on it.
+            // Only a background build needs this snapshot, so only that build fails.
             if source.only != nil || source.dataflow != nil { throw CoordinationError(.sourceFailed, error.message) }
             if !error.isTemporary, await store?.holds(source) == true {
                 throw CoordinationError(.sourceFailed, error.message)
@@ -398,12 +398,13 @@ extension MemberPort {
     }
 }
 
-/// Writes what the workers put out since the step before, while they go on. `run` begins the files' names.
+/// Writes the state that the workers have captured for a snapshot, while they go on with later steps. `run` is the
+/// prefix of the files' names.
 struct WriteSnapshot: MemberCommand {
     let run: String
     let epoch: Epoch
 
-    /// It may be all that the node keeps.
+    /// The limit is long, because the snapshot may hold all of the node's state.
     static let limit = RunStep.limit
 
     func perform(by member: isolated LocalMember) async throws(CoordinationError) -> [SnapshotPart] {
@@ -433,7 +434,7 @@ extension MemberPort {
 
 // MARK: Handovers
 
-/// The workers have paused. The node keeps them for the next generation.
+/// Tells a node whose workers have paused to keep their state for the next generation.
 struct KeepState: MemberCommand {
     let handover: Handover
 
@@ -444,7 +445,8 @@ struct KeepState: MemberCommand {
     }
 }
 
-/// Asks each of the keepers whether it has its state, and each other node whether it sees this file of a snapshot.
+/// Asks whether a node can continue from a handover. A node in `keepers` must still have its state, and every other
+/// node must see the file `snapshot`.
 struct CanTakeOver: MemberCommand {
     let keepers: Set<String>
     let snapshot: String?
@@ -455,7 +457,7 @@ struct CanTakeOver: MemberCommand {
             return member.inherited != nil
         }
         guard let snapshot else { return true }
-        // If not, the generation begins from the snapshot, and the node says what is wrong.
+        // If the answer is no, the generation begins from the snapshot, and the node then reports what is wrong.
         do { return try await member.snapshots?.names().contains(snapshot) == true } catch { return false }
     }
 

@@ -4,12 +4,15 @@ package import Dataflow
 package import Distributed
 package import Log
 
-/// The calls that nodes make to each other. Every node has one such actor, named ``MemberPort/name``.
+/// The remote interface of a node: the calls that nodes make to each other. Every node has one such actor, named
+/// ``MemberPort/name``, which passes each call on to the component that handles it.
 ///
-/// The connection shows who calls, never the message. Calls that change a generation need two things: it must be the
-/// one that this node takes part in, as read back from the control log, and the caller must be its driver. If the node
-/// has not read that far, it first reads on. Methods throw ``CoordinationError`` for errors of their own. After any
-/// other failure, the call may or may not have run.
+/// The caller's identity comes from the connection, never from the message. A call that changes a generation is
+/// accepted only if this node takes part in that generation, according to the control log, and if the caller is its
+/// driver. If the node has not read that far, it refuses the call and reads on.
+///
+/// Methods throw ``CoordinationError`` for errors of their own. After any other failure, the call may or may not have
+/// run.
 package distributed actor MemberPort {
     package typealias ActorSystem = ClusterActorSystem
 
@@ -72,7 +75,7 @@ package distributed actor MemberPort {
         return table
     }
 
-    /// A reader on another node waits for an epoch.
+    /// Tells the driver that a reader on the calling node waits for an epoch.
     package distributed func hurry() async throws { generations.served.gate.demand.notify() }
 
     // MARK: Calls from the driver
@@ -90,7 +93,7 @@ package distributed actor MemberPort {
         try await generations.take(notice, from: ClusterActorSystem.caller)
     }
 
-    /// Has this node's task of a sink do its next step.
+    /// Runs the next step of this node's task of a sink.
     package distributed func sink(_ generation: Generation, _ request: SinkRequest) async throws -> SinkAnswer {
         let part: Part = try await part(generation)
         return await part.member.sinks.perform(request, in: part.group)
@@ -128,7 +131,7 @@ package distributed actor MemberPort {
         try await changes.replay(partialBackfill, after: version, forwards: false)
     }
 
-    /// Does something for a transaction of the caller.
+    /// Handles a request of a transaction that runs on the calling node.
     package distributed func write(_ request: WriteRequest) async throws -> WriteAnswer {
         guard let caller: NodeID = ClusterActorSystem.caller else { return .no }
         return try await lockClient.answer(request, from: caller)

@@ -2,7 +2,8 @@ internal import Actors
 internal import Cluster
 internal import Log
 
-/// Keeps a node in its cluster: appends what the membership has decided, and reads the log back.
+/// The task that keeps a node in its cluster. In each round it makes the writes that ``NodeMembership`` has queued, in
+/// order, and then reads the control log and the heartbeats back.
 @NodeActor struct MembershipLoop {
     let control: ControlLog
     let membership: NodeMembership

@@ -1,12 +1,12 @@
 internal import Cluster
 internal import Log
 
-/// This node as a member of its cluster: the value that decides, and the effects that wait to be carried out.
+/// The mutable state of ``NodeMembership``: the state machine that decides, and the writes that it has asked for.
 struct MembershipState {
-    /// A decided write to the log.
+    /// A write to the log that has been decided but not yet made.
     enum Write: Sendable {
         case record(ClusterRecord)
-        /// The control state, as it is when the write is made.
+        /// Append the compacted control state, as it is at the time of the write.
         case fold
         /// Delete the control log's records below this offset.
         case trim(below: Int64)
@@ -18,7 +18,7 @@ struct MembershipState {
 
     private(set) var node: ClusterNode
     private var random = SystemRandomNumberGenerator()
-    /// In the order of the decisions.
+    /// The pending writes, in the order in which they were decided.
     var outbox: [Write] = []
     /// How far the heartbeats' topic was read.
     var heartbeatOffset: Int64
@@ -35,7 +35,7 @@ struct MembershipState {
 
     var own: NodeID? { node.own }
     var adopted: Assignment? { node.adopted }
-    /// nil while this process is no node.
+    /// The failure detector's view of the members, or nil while this process has not joined.
     var gossip: Membership? { node.membership }
 
     mutating func handle(_ event: ClusterNode.Event, controlState: ControlState, now: Instant) -> [ClusterNode.Effect] {

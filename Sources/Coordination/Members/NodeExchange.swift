@@ -4,15 +4,16 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// The exchange with a generation's other nodes: one stream to each node that gets anything, opened when it is needed.
+/// Carries rows and barriers between this node's workers and those of the generation's other nodes. There is one stream
+/// to each node, which is opened when it is first needed. Each ``Part`` of a cluster has its own exchange.
 ///
-/// The sender keeps a frame until the receiver has acknowledged it. If the connection breaks, it opens another stream
-/// and sends those frames again. The receiver skips the ones that it has. So only a node that cannot be reached ends the
-/// generation.
+/// The sender keeps a frame until the receiver has acknowledged it. If the connection breaks, the sender opens another
+/// stream and sends those frames again, and the receiver skips the frames that it already has. So each frame arrives
+/// once and in order, and a broken connection ends the generation only if the node cannot be reached again.
 ///
 /// A receiver passes each frame to its workers at once, so a busy worker holds up no other. It holds back the stream's
-/// credit only while they have more unprocessed bytes from that node than its accounts allow. Workers process their
-/// mail even when they cannot send, so the credit always comes back.
+/// credit only while the workers have too many unprocessed bytes from that node. Workers process their mail even when
+/// they cannot send, so the credit always comes back.
 package final class NodeExchange: ExchangeLink {
     /// Provides a connection for streams to a node.
     package typealias Connect = @Sendable (NodeID) async throws(CallError) -> PeerConnection
@@ -50,15 +51,16 @@ package final class NodeExchange: ExchangeLink {
 
     private struct Outgoing {
         var isWanted: Bool = false
-        /// nil while there is none.
+        /// The open stream to the peer, or nil while there is none.
         var stream: ByteStream?
-        /// How many frames were acknowledged, and those after them. Notes have no sender.
+        /// How many frames were acknowledged. `frames` has the later ones. A frame of barrier notes has no sender.
         var acknowledged: Int = 0
         var frames: ArraySlice<(bytes: [UInt8], sender: Int?)> = []
     }
 
     private struct Incoming {
-        /// A broken stream may end here later than its successor begins. Each has the credit that was held back.
+        /// The open streams, each with the credit that was held back. There can be several, because a broken stream may
+        /// end here after its successor has begun.
         var streams: [(stream: ByteStream, credit: Int)] = []
         var received: Int = 0
         var unacknowledgedCost: Int = 0
@@ -80,7 +82,7 @@ package final class NodeExchange: ExchangeLink {
 
     package let collector: Int
     private let fabric: ExchangeFabric
-    /// By member. This node's own is not used.
+    /// The peers, indexed by member. The entry for this node is not used.
     private let peers: [Peer]
     private let own: Int
     private let counters: ExchangeCounters
@@ -110,7 +112,8 @@ package final class NodeExchange: ExchangeLink {
 
     // MARK: Sending
 
-    /// The streams to and from the collector. They also tell both sides at once when the other one gives up.
+    /// Opens the streams to and from the collector. These streams also tell either side at once when the other gives
+    /// up.
     package func open() {
         for member in peers.indices where member != own && (own == collector || member == collector) {
             peers[member].outgoing.withLock { want(member, &$0) }
@@ -185,7 +188,7 @@ package final class NodeExchange: ExchangeLink {
         put(NodeFrame(notes: notes), from: nil, toMember: member, isFollowed: false)
     }
 
-    /// - Parameter isFollowed: whether it may wait for a barrier that follows.
+    /// - Parameter isFollowed: whether a barrier follows, so that the frame may wait to be sent together with it.
     private func put(_ content: NodeFrame, from sender: Int?, toMember member: Int, isFollowed: Bool) {
         let began: Int64 = MonotonicClock.nanoseconds
         let frames: [[UInt8]] = content.encoded()
@@ -218,7 +221,7 @@ package final class NodeExchange: ExchangeLink {
             outgoing.stream?.consumed(frame.credit)
             while outgoing.acknowledged < count {
                 let first: Int = outgoing.frames.startIndex
-                // A slice would keep the bytes of what it no longer shows.
+                // The bytes are cleared, because a slice keeps its removed elements alive.
                 let bytes: [UInt8] = exchange(&outgoing.frames[first].bytes, with: [])
                 if let sender: Int = outgoing.frames.removeFirst().sender {
                     fabric.drained(Self.cost(of: bytes), from: sender, to: peer.workers.lowerBound)
@@ -286,7 +289,7 @@ package final class NodeExchange: ExchangeLink {
             guard content.rows.allSatisfy({ peer.workers.contains($0.sender) && fabric.local.contains($0.receiver) })
             else { throw DeltaCodecError("the frame names workers of other nodes") }
         } catch {
-            // What follows it must not count either.
+            // The frames after an unreadable frame must be ignored too.
             fence()
             return broke("a frame from \(peer.node) cannot be read: \(error.message)")
         }
@@ -296,7 +299,8 @@ package final class NodeExchange: ExchangeLink {
             if isNew {
                 incoming.received += 1
                 incoming.held += content.rows.reduce(0) { $0 + $1.bytes }
-                // Under the lock, because the next frame may come on another stream and another thread.
+                // The rows are posted under the lock to keep their order: the next frame may come on another stream and
+                // thread.
                 post(content.rows)
             }
             incoming.unacknowledgedCost += Self.cost(of: frame.bytes)

@@ -2,15 +2,15 @@ package import Cluster
 internal import Dataflow
 internal import Log
 
-/// An operator's request to a cluster. Each becomes a record of the control log, so any node accepts it.
+/// An administrator's request to a cluster. Each request becomes a record of the control log, so any node accepts it.
 package enum AdminAction: Sendable, Hashable {
-    /// The node may no longer own anything, or may again.
+    /// Moves all work off the node (true), or lets it have work again (false).
     case drain(NodeName, Bool)
     /// Ends a node's incarnation, even if the node cannot do so itself.
     case remove(NodeName, isForced: Bool)
     /// Evens out the load.
     case rebalance
-    /// Makes this node the coordinator.
+    /// Makes the named node the coordinator.
     case moveLead(NodeName)
 }
 
@@ -33,7 +33,7 @@ extension NodeMembership {
             throw CoordinationError(
                 .refused, reason ?? "this node is not part of a cluster; start it with --listen")
         }
-        // The request before may have gone to another node.
+        // The administrator's previous request may have gone to another node, so the state is brought up to date.
         try await control.readOn()
 
         let record = try record(of: action, author: own.incarnation, reason: reason)

@@ -4,9 +4,10 @@ package import Dataflow
 internal import Log
 internal import Logging
 
-/// A node that lacks a function gets no work. If no node has it, the pipeline is paused, so that no state is lost.
+/// Handles missing plug-ins. A node that lacks a needed function gets no work. If no node has the function, the
+/// pipeline is paused, so that no state is lost.
 extension NodeMembership {
-    /// The keys of the items that a node with work lacks.
+    /// The keys of the plug-in items that views need and that a node with work lacks.
     var lackedPlugins: Set<String> {
         let state: ControlState = control.state
         guard membershipState != nil else { return state.neededPlugins.filter { PluginRegistry.entry(key: $0) == nil } }
@@ -14,7 +15,7 @@ extension NodeMembership {
             state.cluster.registrations.filter { adopted?.contains($0.node) == true }.flatMap(state.pluginsLacked))
     }
 
-    /// Decides whether the generation that begins is paused. That holds until the next one.
+    /// Decides whether the generation that begins is paused. The decision holds until the next generation.
     func notePlugins() {
         let keys: Set<String> = lackedPlugins
         pluginPause =
@@ -26,7 +27,8 @@ extension NodeMembership {
 }
 
 extension NodeRuntime {
-    /// The names of the nodes that have each item, by its key. A node that is alone has no name.
+    /// Returns the names of the nodes that have each plug-in item, by the item's key. Without a cluster, the lists are
+    /// empty.
     package func pluginsOfNodes() -> [String: [String]] {
         guard membership.membershipState != nil else {
             return Dictionary(uniqueKeysWithValues: PluginRegistry.all.map { ($0.signature.key, []) })
@@ -69,7 +71,8 @@ extension NodeRuntime {
 }
 
 extension ControlState {
-    /// A sentence for each item below this relation that a check on this node has found not to be pure.
+    /// Returns a message for each plug-in function under this relation that a check on this node has found to be
+    /// impure.
     func impurities(below id: RelationID) -> [String] {
         pluginKeys(below: id).sorted().compactMap { key in
             PluginPurity.finding(of: key).map { "the function \(PluginSignature.titles([key])) is not pure: \($0)" }

@@ -4,8 +4,15 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// This node's *membership* in its cluster. It carries out what the node's lifecycle, its gossip and, on the coordinator, its
-/// decisions ask for.
+/// Makes this node a member of its cluster, and tells the other components which nodes and which generation exist.
+///
+/// The decisions are made by ``ClusterNode``, a state machine without I/O: when to join, whom to probe, and, on the
+/// coordinator, how to assign the work. This type passes events to it through ``feed(_:)`` and carries out the effects.
+/// Gossip is sent at once. Writes to the log are queued, and ``MembershipLoop`` makes them in order.
+///
+/// ``NodeRuntime`` calls ``take()`` once, and then runs ``runClock()`` and the loop. A node acts on an assignment only
+/// after it has read the assignment back from the control log. On a node without a cluster, ``membershipState`` stays
+/// nil, and the node always holds its lease.
 @NodeActor final class NodeMembership {
     private let context: NodeContext
     let control: ControlLog
@@ -16,7 +23,7 @@ internal import Logging
     /// Notified when a decision may be due earlier than planned.
     private nonisolated let signal = AsyncSignal()
     nonisolated let events = Events<Event>()
-    /// This node leads, and waits for ``ClusterNode/Event/measured(_:)``.
+    /// Announces that this node, as the coordinator, waits for ``ClusterNode/Event/measured(_:)``.
     nonisolated let wantsLoad = Events<Void>()
 
     enum Event {
@@ -71,12 +78,12 @@ internal import Logging
 
     func holdsLease(at time: Instant) -> Bool { membershipState?.node.holdsLease(now: time) ?? true }
 
-    /// See ``notePlugins()``.
+    /// Why the pipeline is paused for a missing plug-in, or nil. ``notePlugins()`` sets it.
     var pluginPause: String?
-    /// What this node was last told that it lacks.
+    /// The missing plug-ins that were last logged.
     private var toldLack: Set<String> = []
 
-    /// Says once why this node gets no work.
+    /// Logs, once for each set of missing plug-ins, why this node gets no work.
     private func tellLack() {
         let state: ControlState = control.state
         let lacking: Set<String> =
@@ -115,7 +122,8 @@ internal import Logging
 
     func take() async throws(CoordinationError) {
         guard let cluster = context.cluster else { return }
-        // It creates the clock's topic, too. Any node may append a tick for a query, and the driver must know of it.
+        // The clock's topic is created here too. Any node may append a tick for a query, and the driver must know of
+        // the topic.
         for partition in [SystemTopic.clock, SystemTopic.heartbeats] { try await context.createTopic(partition.topic) }
         let bounds = try await context.bounds([SystemTopic.heartbeats])
         let value = ClusterNode(
@@ -135,14 +143,14 @@ internal import Logging
         return began
     }
 
-    /// Nothing is read or written any more. With a failure, the node counts as having left.
+    /// Notes that the membership loop has ended. With a failure, the node counts as having left.
     func close(_ failure: CoordinationError?) {
         self.failure = failure
         if failure != nil { membershipState?.hasLeft = true }
         events.send(.closed)
     }
 
-    /// Tells the decisions that time has passed, even while the log is slow.
+    /// Feeds a tick to the state machine at each of its deadlines, even while the log is slow.
     func runClock() async {
         while !Task.isCancelled, let membershipState, !membershipState.hasLeft {
             let due = membershipState.node.deadline
@@ -169,7 +177,7 @@ internal import Logging
                 reportTimeZones()
                 return id
             }
-            // 32 digits.
+            // The top bit is set, so that the id always has 32 hexadecimal digits.
             let id = String(UInt128.random(in: 1 << 127 ... .max), radix: 16)
             let found = ClusterRecord.Found(id: id, tzdata: TimeZones.version, vnodes: vnodes)
             await control.append(try ControlCodec.encode(.cluster(.found(found))))
@@ -336,7 +344,7 @@ internal import Logging
             do throws(LogError) {
                 return try await context.log.read(partition, from: max(offset, bounds.earliest), bytesMax: 1 << 16)
             } catch {
-                // Trimmed meanwhile, so there is something newer to read.
+                // The topic was trimmed in the meantime, so there is something newer to read.
                 guard error.code == .offsetOutOfRange else { throw error }
                 return []
             }
@@ -353,7 +361,8 @@ internal import Logging
 
     // MARK: Messages
 
-    /// Finds out whether the member's port is closed. The probe does not wait for this beyond its time-out.
+    /// Reports an undeliverable ping to the failure detector, after finding out whether the member's port is closed.
+    /// The probe does not wait for this beyond its time-out.
     func pingFailed(_ sequence: UInt32) {
         guard let cluster: ClusterContext = context.cluster, let target: NodeID = gossip?.target(ofProbe: sequence)
         else { return feed(.undeliverable(sequence: sequence)) }

@@ -2,8 +2,10 @@ internal import Actors
 internal import Cluster
 internal import Synchronization
 
-/// Sends the newest notice to the other nodes of a generation, to each at its own pace. A slow node misses the ones
-/// between.
+/// Sends the driver's newest ``CommitNotice`` to the other nodes, so that their queries see the newest epoch.
+///
+/// ``post(_:)`` never waits. ``run()`` serves each node at its own pace, so a slow node skips notices and delays
+/// nobody.
 final class NoticeBroadcaster: Sendable {
     private let latest = Mutex<CommitNotice?>(nil)
     private let readers: [(member: RemoteMember, signal: AsyncSignal)]
@@ -45,7 +47,8 @@ final class NoticeBroadcaster: Sendable {
                 sent = notice
                 backoff.reset()
             } catch {
-                // This does not decide whether the node is gone. While it is a member, it is told again.
+                // A failed call does not mean that the node is gone. The notice is sent again as long as this
+                // broadcaster runs.
                 await signal.wait(atMost: backoff.next())
             }
         }

@@ -3,17 +3,18 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The workers of another node in one generation.
+/// A proxy for the workers of another node in one generation. Commands go to that node's ``MemberPort``, and reads go
+/// over a data connection. A call that gets no answer throws `superseded`.
 struct RemoteMember: Member {
     let node: NodeID
     let generation: Generation
     let membership: ClusterContext
-    /// nil if no node keeps copies of its shards.
+    /// Reads the copies of the node's shards if the node does not answer. This is nil if no node keeps copies.
     var standIn: FailoverReader?
 
     /// How long a change between two steps, or a read, may take.
     static let callLimit = Duration.seconds(60)
-    /// A query cancels its scans when its own time is over. This only ends those that nobody cancels.
+    /// The time limit of a scan. A query cancels its own scans when it times out, so this only ends abandoned scans.
     private static let scanLimit = Duration.seconds(3_600)
 
     private func call<Answer: Sendable>(
@@ -33,12 +34,12 @@ struct RemoteMember: Member {
         try await call(within: .seconds(5)) { try await $0.commit(notice) }
     }
 
-    /// Ends the driver's rest between two epochs.
+    /// Asks the driver to end its pause between two epochs.
     func hurry() async {
         do throws(CoordinationError) {
             try await call(within: .seconds(1)) { try await $0.hurry() }
         } catch {
-            // The rest soon ends by itself.
+            // The driver's pause soon ends by itself.
         }
     }
 

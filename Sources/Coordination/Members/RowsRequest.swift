@@ -49,8 +49,8 @@ package struct RowsRequest: Sendable, Hashable, Codable {
     }
 }
 
-/// Asks for the result of a query's fragment on such rows. A node that does not understand the fragment in full refuses
-/// it. Then it is asked for the rows alone.
+/// Asks another node to run a query's fragment on the rows in its shards. A node that does not fully understand the
+/// fragment refuses the request, and is then asked for the plain rows.
 package struct FragmentRequest: Sendable, Hashable, Codable {
     package var generation: Generation
     package var shards: ShardSet.Kind
@@ -73,7 +73,7 @@ package struct FragmentRequest: Sendable, Hashable, Codable {
     package init?(_ bytes: [UInt8]) {
         do {
             self = try CBORDecoder().decode(Self.self, from: bytes)
-            // Decoding passes over keys that a later release has added.
+            // Decoding skips keys that a later release has added, so such keys show up as a difference in size.
             guard try encoded().count == bytes.count else { return nil }
         } catch {
             return nil

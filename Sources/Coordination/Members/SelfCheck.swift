@@ -4,27 +4,29 @@ internal import Glibc
 internal import Log
 internal import Logging
 
-/// Tries this node's duties when its work fails or stalls, and when another node reports that it fails at one of them.
+/// Finds out whether this node is sick: alive, but unable to do a duty such as reaching the log, its disk or the
+/// snapshots.
 ///
-/// So a node reports only what it has tried, and the coordinator learns whether the others have the same trouble. A cluster that
-/// works tries nothing. See docs/decisions/0139-sick-nodes.md.
+/// ``run()`` tests the duties when the node's work fails or stalls, and when another node reports that it fails at a
+/// duty. The results go to the other nodes as a ``SelfReport``. So the coordinator learns whether one node has the
+/// trouble or all do. A healthy cluster runs no tests. See docs/decisions/0139-sick-nodes.md.
 @NodeActor final class SelfCheck {
     private let context: NodeContext
     private let control: ControlLog
     private let membership: NodeMembership
     private let generations: Generations
     private let trials: [Trial]
-    /// The failures that were looked into.
+    /// The failures that have already triggered a test.
     private var seen: (commands: Int, generation: Generation?, snapshot: Epoch?) = (0, nil, nil)
     private var storeCall: (began: ContinuousClock.Instant, hasEnded: Bool) = (.now, true)
     private var told = SelfReport()
     private var sickness: String?
 
     private static let interval: Duration = .milliseconds(250)
-    /// A command of the driver that takes longer is a reason to try everything.
+    /// If a command of the driver takes longer than this, all duties are tested.
     private static let stallTime: Duration = .seconds(2)
 
-    /// The tries of one duty. A try that hangs is never repeated, because it may hold a thread.
+    /// The repeated test of one duty. No new attempt starts while an attempt hangs, because each may hold a thread.
     @NodeActor private final class Trial {
         let duty: SelfReport.Duties
         private let attempt: @Sendable () async throws -> Void
@@ -42,7 +44,7 @@ internal import Logging
             self.attempt = attempt
         }
 
-        /// It must have failed twice, or hang.
+        /// Whether the test has failed twice in a row, or hangs.
         var isFailing: Bool { failuresInRow >= 2 || runningSince.map { .now - $0 > Self.timeLimit } == true }
 
         /// Whether it has just worked, and has not failed for longer than other nodes need to recover from an outage.
@@ -151,7 +153,8 @@ internal import Logging
             || context.health.trouble != nil || commands?.running.values.contains { .now - $0 > Self.stallTime } == true
     }
 
-    /// The driver also writes and deletes files of snapshots outside its commands. A call that hangs there holds the store's thread.
+    /// Whether a call to the snapshot store hangs. The driver also writes and deletes snapshot files outside its
+    /// commands, and a call that hangs there blocks the store's thread.
     private func isStoreStuck() -> Bool {
         guard let store: SnapshotStore = generations.snapshots.store, .now - storeCall.began > Self.stallTime else {
             return false
@@ -176,7 +179,8 @@ internal import Logging
 
     // MARK: The tries
 
-    /// Readers of the heartbeats skip a record that is neither a heartbeat nor a question.
+    /// Tests the log by appending to the heartbeats' topic. Its readers skip a record that is neither a heartbeat nor a
+    /// question.
     private static func tryLog(_ context: NodeContext, _ control: ControlLog) async throws(CoordinationError) {
         _ = try await control.append(Array("check".utf8), to: SystemTopic.heartbeats, neededFrom: 0)
         let partitions: [TopicPartition] = control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(
@@ -184,7 +188,7 @@ internal import Logging
         _ = try await context.once { () async throws(LogError) in try await context.log.bounds(partitions) }
     }
 
-    /// A worker that computes for long is no sickness of its node. One that does not run at all is.
+    /// Tests that the workers' threads run. A worker that computes for a long time does not make its node sick.
     private static func tryWorkers(_ generations: Generations) async throws(CoordinationError) {
         // In a restore, a worker may wait for its second thread.
         guard let member: LocalMember = generations.current.part?.member, await member.hasRun,
@@ -217,7 +221,7 @@ extension NodeMembership {
         if let entry: SelfReport.BlockedNode = blockedNodes.first(where: { $0.isSick && $0.name == own?.name }) {
             return entry.reason
         }
-        // The coordinator's word does not reach a node that is cut off from it.
+        // The coordinator's blocklist does not reach a node that is cut off from it, so the node judges for itself.
         guard let own, let assignment: Assignment = adopted, !assignment.contains(own) else { return nil }
         let isAdmitted: Bool = control.state.cluster.registration(own.incarnation)?.isAdmitted == true
         let lost: [String] = assignment.nodes.filter { node in

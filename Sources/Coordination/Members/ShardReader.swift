@@ -2,10 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Reads the shards of one node's workers, or their copies on another node. See ``Member`` for what each method returns.
+/// Reads the shards of one node's workers, or their copies on another node. A shard is one worker's share of a
+/// relation's rows. See ``Member`` for what each method returns.
 struct ShardReader: Sendable {
     let workers: Range<Int>
-    /// For each worker.
+    /// The shards of each worker in `workers`.
     let shards: [ShardSet]
     /// The shards of versions that no longer serve.
     var superseded: [RelationID: [ViewShard]] = [:]
@@ -21,8 +22,8 @@ struct ShardReader: Sendable {
         guard kind != .views || own.count == shards.count else { throw Self.dropped(name) }
         let reservation = memory.share(.queries)
         for shard in own {
-            // Made at once, so there must be room before.
-            // The changes of a sink have a budget of their own.
+            // The rows are copied in one piece, so the memory is reserved first. A sink's changes have a budget of
+            // their own.
             if kind != .sinks, !reservation.set(reservation.bytes + (await shard.size.bytes)) {
                 throw Self.tooLarge(name, reservation.queryError)
             }
@@ -83,7 +84,7 @@ struct ShardReader: Sendable {
         let found = shards.compactMap { $0.shard(kind, of: name) }
         guard kind != .views || found.count == shards.count else { throw Self.dropped(name) }
         var parts: [Result<[Delta]?, QueryError>] = []
-        // Held until all are there.
+        // The memory stays reserved until all shards have answered.
         let reservations = found.map { _ in memory.share(.queries) }
         defer { for reservation in reservations { reservation.set(0) } }
         if found.count == 1 {
@@ -158,7 +159,7 @@ enum ShardRequest: Sendable {
         }
     }
 
-    /// This does not run on the node's actor, which must answer gossip meanwhile.
+    /// Returns the encoded answer. This runs outside the node's actor, which must stay free to answer gossip.
     @concurrent func answer(by reader: ShardReader) async throws(CoordinationError) -> [UInt8] {
         switch self {
         case .program(let request): return await request.answer(by: reader)

@@ -2,9 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// All workers of one generation, on all nodes. The driver commands them.
+/// All workers of one generation, on all nodes. The driver sends its commands to the group, and queries read rows from
+/// it.
 ///
-/// A call goes to all members at once and returns when all are done. It throws the first failure.
+/// A call goes to all members at once and returns when all are done. The first failure cancels the other calls and is
+/// thrown.
 struct WorkerGroup: Sendable {
     let placement: Placement
     let members: [any Member]
@@ -70,7 +72,8 @@ struct WorkerGroup: Sendable {
                     do throws(CoordinationError) {
                         return try await member.facts()
                     } catch {
-                        // Operators ask for the status mostly when a member is gone. So it reports what is known.
+                        // Administrators ask for the status mostly when a member is gone, so the other members are
+                        // still reported.
                         return nil
                     }
                 }

@@ -2,19 +2,23 @@ internal import Actors
 internal import Cluster
 internal import Synchronization
 
-/// Wakes one task when something that it waits for may have happened. Make it before the first look, so that nothing is missed.
+/// Lets one task wait for a kind of ``NodeEvent`` instead of polling.
+///
+/// Create the watch before you first check your condition, so that no event is missed. Then call
+/// ``wait(atMost:until:)``, or ``next(within:)`` in a loop. A wake-up only means that something may have changed, so
+/// always check the condition again.
 package final class EventWatch: Sendable {
     fileprivate let signal: AsyncSignal
     private let bus: EventBus
-    /// Updates of the log and the status can come very often. All within this time count as one.
+    /// The time within which several events count as one, because the log and the status can change very often.
     private let gap: Duration
-    /// They bring the updates of other nodes.
+    /// The tasks that forward the status changes of other nodes.
     private let relays: [Task<Void, Never>]
 
-    /// A safety net: no wait is longer, so an event that nobody announces cannot hang a statement.
+    /// The longest time between two wake-ups. With this limit, a change that nobody announces cannot hang a statement.
     package static let silenceMax: Duration = Wake.silenceMax
 
-    /// - Parameter others: the nodes whose status counts, too.
+    /// - Parameter others: the nodes whose status changes also wake the task.
     init(_ kind: NodeEvent, _ context: NodeContext, others: [NodeID] = []) {
         let signal: AsyncSignal = .init()
         self.signal = signal
@@ -55,7 +59,8 @@ package final class EventWatch: Sendable {
                     try await $0.statusVersion(after: seen)
                 }
             } catch {
-                // The node is away, or its build announces nothing.
+                // The node cannot be reached, or its build does not announce changes, so the watch falls back to
+                // polling.
                 await AsyncSignal().wait(atMost: .milliseconds(200))
             }
             signal.notify()
@@ -63,7 +68,9 @@ package final class EventWatch: Sendable {
     }
 }
 
-/// Passes what the parts of a node announce on to its jobs and every ``EventWatch``, from any thread.
+/// Delivers the events that a node's components announce to the node's jobs and to each ``EventWatch``.
+///
+/// Any thread may announce an event. A `catalog` event wakes all watches, whatever their kind.
 final class EventBus: Sendable {
     fileprivate struct State {
         var signals: [ObjectIdentifier: (kind: NodeEvent, signal: AsyncSignal)] = [:]
@@ -87,7 +94,8 @@ final class EventBus: Sendable {
 }
 
 extension NodeContext {
-    /// For another node: waits a while for a status other than the one it has `seen`, and returns its version.
+    /// Waits a limited time for this node's status version to differ from `seen`, and returns the current version.
+    /// Other nodes call this to watch this node's status.
     func statusVersion(after seen: Int64) async -> Int64 {
         let own: EventWatch = .init(.status, self)
         if eventBus.state.withLock({ $0.statusVersion }) != seen { own.signal.notify() }
@@ -97,12 +105,12 @@ extension NodeContext {
 }
 
 extension NodeRuntime {
-    /// Updates of this node.
+    /// Returns a watch for one kind of event on this node.
     package nonisolated func watch(of kind: NodeEvent) -> EventWatch { EventWatch(kind, context) }
 
     package nonisolated var jobs: JobRunner { context.jobs }
 
-    /// Updates of the status of all nodes.
+    /// Returns a watch that wakes when the status of any node may have changed.
     package func statusWatch() -> EventWatch {
         EventWatch(
             .status, context, others: control.state.cluster.registrations.map(\.node).filter { $0 != membership.own })

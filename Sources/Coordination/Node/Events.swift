@@ -1,13 +1,13 @@
 internal import Synchronization
 
-/// A stream of what happens in one part of a node, for the parts that are made after it.
+/// Lets a component of a node notify the components that were created after it, without depending on them.
 ///
-/// The part that sends does not know who listens, and gets no answer. Listeners take an event before ``send(_:)``
-/// returns, in the order in which they were made. So nothing else runs on ``NodeActor`` between a cause and its effects.
+/// The sender does not know who listens, and gets no answer. All listeners handle an event before ``send(_:)`` returns,
+/// in the order in which they registered. So nothing else runs on ``NodeActor`` between a cause and its effects.
 final class Events<Event>: Sendable {
     private let listeners = Mutex<[@NodeActor (Event) -> Void]>([])
 
-    /// Call it in the initialiser of `part`. The stream does not keep the part alive.
+    /// Registers a listener. Call this in the initialiser of `part`, which is referenced weakly.
     func listen<Listener: AnyObject & Sendable>(
         _ part: Listener, _ take: @escaping @NodeActor (Listener, Event) -> Void
     ) {

@@ -1,7 +1,7 @@
-/// The executor of everything that a node decides, keeps and answers. It does one thing at a time.
+/// The global actor to which the components of a node are isolated. A process is one node.
 ///
-/// A process is one node. Values without I/O decide, and types that are isolated to this actor carry out the decisions.
-/// So a part sees the state of the parts below it without waiting, and nothing changes between two suspensions.
+/// Because the components share one actor, each can read the state of the others synchronously, and none of that state
+/// changes between two suspension points.
 @globalActor package actor NodeActor {
     package static let shared = NodeActor()
 }

@@ -4,12 +4,15 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// What all parts of a node need: its settings, its log and the way to other nodes.
+/// The dependencies that all components of a node share: its configuration, its log, and the way to other nodes.
+///
+/// ``NodeRuntime`` creates one context and passes it to each component. Components wrap their calls to the log in
+/// ``once(_:)`` if a client is waiting, and in ``retrying(_:)`` if the work should outlast an outage of the log.
 struct NodeContext: Sendable {
     let log: any EventLog
-    /// The same without its archive, if it has an identity.
+    /// The underlying log, without its archive. This is nil if the log is not a `StoredLog`.
     let stored: (any StoredLog)?
-    /// Whether the log works.
+    /// Tracks whether calls to the log succeed.
     let health: LogHealth
     let configuration: RuntimeConfiguration
     let logger: Logger
@@ -48,11 +51,13 @@ struct NodeContext: Sendable {
 
     var now: Instant { Instant(microseconds: MonotonicClock.nanoseconds / 1_000) }
 
-    /// The suffix of this node's writer names. It is the data directory's id, because only one process can have that. A
-    /// process can claim a node's name and be refused later, so it must not shut out the real node's writers.
+    /// The suffix of this node's writer names. It is the data directory's id, because only one process can have that
+    /// directory. The node's name would not do: a process can claim a name and be refused later, and by then it would
+    /// have fenced the real node's writers.
     var writerSuffix: String { cluster.map { ".\($0.directory)" } ?? "" }
 
-    /// Makes a call once. This is for clients: they learn at once what is wrong, and can try again.
+    /// Calls the log without retrying. Use this for a client's request: the client learns at once what is wrong, and
+    /// can try again.
     func once<Result: Sendable>(
         _ body: () async throws(LogError) -> Result
     ) async throws(CoordinationError) -> Result {
@@ -83,7 +88,7 @@ struct NodeContext: Sendable {
         }
     }
 
-    /// Refuses a topic whose records may be another system's. Call it before any are deleted.
+    /// Throws `refused` if the topic's records may belong to another system. Call this before deleting records.
     func checkOwnership(of topic: String) async throws(CoordinationError) {
         let reason: String? = try await once { () async throws(LogError) in
             try await stored?.reasonToKeep(topic: topic)

@@ -21,10 +21,10 @@ package struct ViewRead: Sendable {
     package var stoppedTables: [String]
     /// The parts of the query that `query` leaves out.
     package var fragments: [RelationID: QueryFragment] = [:]
-    /// With ``QueryPlan/scansLogs``: these give the results for tables without a key, and `rows` has none. They also
-    /// give those for another relation, if the query only sorts them and they exceed memory.
+    /// With ``QueryPlan/scansLogs``, these pages give the results for tables without a key, which then have no `rows`.
+    /// Pages also replace the rows of another relation if the query only sorts them and they exceed memory.
     package var scans: [RelationID: any RowPages] = [:]
-    /// Set if the rows are those of the epoch at which an expectation holds them.
+    /// The hold, if an expectation keeps the relations at an earlier epoch. The rows are then that epoch's.
     package var hold: ViewHold?
     /// The views that lacked failed rows at this epoch, each with the nearest view that had dead letters. It names only those
     /// that the query aggregates or searches for missing partners, or in which it has found nothing.
@@ -33,7 +33,15 @@ package struct ViewRead: Sendable {
     var holdingLetters: HoldingLetters = [:]
 }
 
-/// Answers queries with the rows of one committed epoch.
+/// Reads the rows that a query needs, all at one committed epoch, so that the query sees a consistent state.
+///
+/// A read waits until an epoch covers the input that the caller names, and pins that epoch so that workers keep its
+/// rows. It then collects the rows of views from the workers of all nodes, and reads tables without shards from the
+/// log. If a recovery makes the epoch unreadable, the read starts again at a newer epoch.
+///
+/// A read never mixes epochs, and times out instead of answering with an epoch that is too old. The node's lease is
+/// checked after the rows are read, so a node that is cut off from the control log does not answer. ``PastReads`` reads
+/// earlier epochs.
 @NodeActor final class Reads {
     let context: NodeContext
     let control: ControlLog
@@ -45,7 +53,8 @@ package struct ViewRead: Sendable {
     let replays: Replays
     /// How many queries are replaying tables now.
     private var replaying: Int = 0
-    /// For look-ups. It is made anew when a view comes that it does not know.
+    /// Which worker holds which key of each view, for look-ups. It is rebuilt when a look-up names a view that it
+    /// lacks.
     var places = ViewPartitioning([])
 
     nonisolated init(
@@ -103,7 +112,7 @@ package struct ViewRead: Sendable {
         while true {
             guard let serving = served.serving, !served.isOutlived else { throw served.catchingUp }
             if let hold: ViewHold = serving.holds.oldest(over: relations + (query?.inlined?.views ?? [])) {
-                // The caller reads its epoch.
+                // The caller reads the rows at the hold's epoch instead.
                 return ViewRead(
                     epoch: serving.epoch, frontier: serving.frontier, rows: [:], stoppedTables: [], hold: hold)
             }
@@ -120,7 +129,7 @@ package struct ViewRead: Sendable {
                         progress: progress.done < progress.total ? progress : nil)
                 }
                 await served.awaitBuilds(of: all, atMost: deadline - .now)
-                // A view may have been set aside meanwhile.
+                // A view may have been suspended or begun a rebuild in the meantime.
                 if let rows = try await staleRows(all, for: query, after: served.relevant(after), before: deadline) {
                     return rows
                 }
@@ -179,7 +188,7 @@ package struct ViewRead: Sendable {
         return nil
     }
 
-    /// The same at an epoch that the caller names, on its workers. It neither waits nor tries again.
+    /// Reads at the epoch and on the workers that `serving` names. This neither waits nor retries.
     func read(_ relations: [RelationID], for query: QueryPlan?, at serving: Serving) async throws(CoordinationError)
         -> ViewRead
     {
@@ -236,7 +245,7 @@ package struct ViewRead: Sendable {
             rows[id] = []
             failure = nil
         }
-        // Sinks add to their dead letters later.
+        // Only fragment results are used to narrow scans. A sink's dead letters are not complete until further below.
         let known: [RelationID: [Delta]] = failure == nil ? rows.filter { fragments[$0.key] != nil } : [:]
         if !replayed.isEmpty { rows.merge(try await replay(replayed, at: serving.logPosition)) { $1 } }
         for table in tables where !replayed.contains(table) {
@@ -257,7 +266,8 @@ package struct ViewRead: Sendable {
             failure: failure, stoppedTables: stopped, fragments: fragments, scans: scans)
     }
 
-    /// nil unless a fragment's results exceed memory, or leave too little of it for a sort.
+    /// Returns pages to read in place of a fragment's results, or nil unless the results exceed memory or leave too
+    /// little of it for a sort.
     private func pages(
         of id: RelationID, _ fragment: QueryFragment, inPlaceOf rows: [Delta], _ failure: QueryError?,
         at serving: Serving

@@ -4,28 +4,37 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// What queries see on this node: the newest committed epoch that they may read, and which nodes keep its rows.
+/// Tracks what queries see on this node: the newest committed epoch that they may read, and the nodes that hold its
+/// rows. It also says whether the node is ready for clients.
+///
+/// The driver calls ``serve(_:)`` after each commit, and other nodes call ``take(_:)`` with the driver's notice.
+/// Readers wait at ``gate`` for an epoch that covers their input, take ``serving``, and pin its epoch while they read.
+///
+/// ``serving`` outlasts its generation, so reads go on while the next generation catches up. The workers of an ended
+/// generation are retained for that purpose. Once this node's incarnation has ended, its own queries no longer see the
+/// epoch, because the cluster has gone on without the node.
 @NodeActor final class Served {
     private let context: NodeContext
     let control: ControlLog
     private let membership: NodeMembership
     private let generation: CurrentGeneration
-    /// nil before the first commit that queries may see.
+    /// The epoch that queries see, or nil before the first commit that they may see.
     private(set) var serving: Serving?
     /// Whether `serving` comes from an incarnation of this node that has ended. The other nodes have gone on since, so queries
     /// must not see it. But other nodes may still read its rows here.
     private(set) var isOutlived = false
     /// The epoch from which all relations of `serving` have their rows.
     private var allActiveAt: Epoch = .min
-    /// When queries first saw the generation of `serving`, and the control version of then.
+    /// When queries first saw the generation of `serving`, and the control version at that time.
     private var began: (time: ContinuousClock.Instant, version: Int64) = (.now, -1)
     /// On nodes that do not drive: the driver's newest notice.
     private(set) var notice: CommitNotice?
     /// This node's workers of earlier generations whose committed rows are still read, by generation.
     private var retained: [Generation: LocalMember] = [:]
-    /// Epochs that reads are using, with their number.
+    /// How many reads are using each epoch.
     private var pins: [Epoch: Int] = [:]
-    /// When `serving` was last renewed, in nanoseconds of the monotonic clock. The second has that during a recovery, and else 0.
+    /// When `serving` was last renewed, in nanoseconds of the monotonic clock. `recoveringSince` has the same value
+    /// during a recovery, and is 0 otherwise.
     private var servedAt: Int64 = 0
     private nonisolated let recoveringSince = Atomic<Int64>(0)
     /// The copies of other nodes' shards.
@@ -33,14 +42,14 @@ internal import Synchronization
     private var stage = PipelineStatus.Phase.idle
     var throughput = Throughput()
     var appendTimes: AppendTimes = AppendTimes()
-    /// It has the ``LogPosition/reach`` of `serving`.
+    /// Lets readers wait until the ``LogPosition/reach`` of `serving` covers a frontier.
     nonisolated let gate = CommitGate()
     /// The names of topics by their ``ControlState/Topic/tag``, and the version of the catalog that they are of.
     var tagged: (version: Int64?, names: [String: String]) = (nil, [:])
     nonisolated let tickets: LookUpTickets = LookUpTickets()
-    /// Queries see other relations than before.
+    /// Announces that queries see other relations than before.
     nonisolated let relationsChanged = Events<Void>()
-    /// The driver has said what is committed. It need not be a newer epoch.
+    /// Announces that the driver has said what is committed. The epoch need not be newer than before.
     nonisolated let committed: Events<Void> = Events()
 
     /// How long other nodes can read the rows of a generation after the next one has begun to serve.
@@ -67,7 +76,7 @@ internal import Synchronization
 
     // MARK: Committed rows
 
-    /// Another generation's driver now decides what is committed.
+    /// Forgets the last notice, because a new generation's driver now decides what is committed.
     func forgetNotice() { notice = nil }
 
     private func forgetRows() {
@@ -109,7 +118,7 @@ internal import Synchronization
         retained = retained.filter { $0.key >= generation }
     }
 
-    /// The part is over. Its rows stay for a while if queries see them.
+    /// Keeps the workers of an ended part readable, if queries still see that part's rows.
     func retain(_ part: Part) {
         guard serving?.group.placement == part.placement else { return }
         retained[part.generation] = part.member
@@ -147,7 +156,7 @@ internal import Synchronization
     /// The nodes that keep the rows of a generation that another node drives. nil unless it is the generation that was
     /// read back.
     private func keepers(of generation: Generation) -> WorkerGroup? {
-        // Nothing is accepted of an incarnation that has ended, although its part may still be stopping.
+        // An incarnation that has ended accepts no notices, although its part may still be stopping.
         guard let assignment = membership.adopted, assignment.generation == generation else { return nil }
         if let part = self.generation.part {
             return part.generation == generation && !part.leads ? part.group : nil
@@ -195,13 +204,13 @@ internal import Synchronization
         return membership.pause == nil ? .replaying : .paused
     }
 
-    /// The node begins to run.
+    /// Notes that the node has begun to run.
     func open() {
         precondition(stage == .idle, "a node runs once")
         stage = .replaying
     }
 
-    /// The node stops. Nothing more will be committed.
+    /// Notes that the node is stopping, and wakes all readers, because nothing more will be committed.
     func close() {
         stage = .stopped
         tickets.revoke()
@@ -274,8 +283,9 @@ internal import Synchronization
 
     private nonisolated static let buildWaitMax: Duration = .seconds(5)
 
-    /// Waits a while for relations that will soon have rows, or progress to show. They have neither just before a backfill
-    /// and just after it. And those that a generation's snapshot lacks are mostly new and small.
+    /// Waits a few seconds for relations that will soon have rows, or progress to show. A relation has neither just
+    /// before and just after its backfill. This also waits for relations that a new generation's snapshot lacks,
+    /// because they are mostly new and small.
     func awaitBuilds(of relations: [RelationID], atMost limit: Duration = Served.buildWaitMax) async {
         func isComing(_ relation: RelationID) -> Bool {
             let id: RelationID = relation.ownerOfDeadLetters.map { RelationID($0) } ?? relation
@@ -300,7 +310,7 @@ internal import Synchronization
         return .now < deadline && phase != .stopped && !Task.isCancelled
     }
 
-    /// Waits for the rows of a transaction that has made any of these relations.
+    /// Waits until the transactions that have created any of these relations have committed their rows.
     func awaitCommit(of relations: [RelationID], atMost timeout: Duration) async throws(CoordinationError) {
         guard !control.state.catalog.commits.isEmpty,
             let id: RelationID = relations.first(where: control.state.catalog.awaitsCommit)
