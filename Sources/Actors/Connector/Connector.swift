@@ -1,7 +1,10 @@
 package import Log
 
-/// Runs one task of a source, independently of all others. It restarts the task after a failure, with growing delays,
-/// and reports its status.
+/// Supervises one task of a source, so that its failures affect no other source.
+///
+/// The owner calls ``run()`` once, and ``stop()`` to end the task. After a failure, the connector starts another try,
+/// with growing delays, unless the error is final. Meanwhile the owner can ask for the task's ``status`` and for the
+/// phases of its tables.
 package actor Connector {
     let log: any EventLog
     private let work: @Sendable (SourceHost) async throws(ConnectorError) -> Void
@@ -13,13 +16,13 @@ package actor Connector {
     package private(set) var failure: ConnectorError?
     private let failed: @Sendable (ConnectorError?) async -> Void
     private var backoff: Backoff
-    /// Whether it tries again after it was fenced.
+    /// Whether the control log has placed the task on this node. Such a task tries again after it was fenced.
     private let isPlaced: Bool
 
     private static let standardBackoff: Backoff = Backoff(first: .milliseconds(200), most: .seconds(30))
-    /// After a try that has lasted so long, the delays start over.
+    /// After a try that has lasted this long, the delays start over.
     private static let steadyTime: Duration = .seconds(60)
-    /// A task that has failed for so long counts as stopped. A lost connection is usually back sooner.
+    /// The tables of a task that has failed for this long count as stopped. A lost connection is usually back sooner.
     private static let failingTimeMax: Duration = .seconds(10)
 
     /// - Parameter isPlaced: whether the control log says that this node runs the task, and stops it when it no longer
@@ -56,7 +59,7 @@ package actor Connector {
 
     package var status: ConnectorStatus { status(of: nil) }
 
-    /// As one table of its group sees it. nil for all.
+    /// The task's status as the table with this topic sees it. With nil, the status covers all tables of the group.
     package func status(of topic: String?) -> ConnectorStatus {
         var status: ConnectorStatus = current
         let figures: SourceMeter.Figures = meter.figures
@@ -72,7 +75,7 @@ package actor Connector {
         }
         if !notes.isEmpty { status.notes = notes }
         status.behind = status.state == .finished ? SourceLag(records: 0, microseconds: 0) : figures.lag
-        // A task that fails reports nothing, and falls behind all the same.
+        // A failing task reports no lag, but still falls behind.
         if current.state != .finished, let since: ContinuousClock.Instant = figures.failingSince {
             let time: Int64 = Int64((.now - since) / .microseconds(1))
             status.behind = SourceLag(
@@ -109,7 +112,7 @@ package actor Connector {
         return phases
     }
 
-    /// Lets a task go on that waits until the log has the phases of this ``TaskPhases/declaration``.
+    /// Tells the task that the log has the phases of this ``TaskPhases/declaration``, so that it may continue.
     package nonisolated func confirmPhases(_ declaration: Int) { meter.confirm(declaration: declaration) }
 
     /// Ends the task for good.
@@ -164,7 +167,7 @@ package actor Connector {
         }
     }
 
-    /// Takes back that the input is missing, once a later try reads it.
+    /// Clears ``failure`` once a later try reads the input that was missing.
     private func watchRecovery() async {
         while !Task.isCancelled {
             await meter.recovered.wait()

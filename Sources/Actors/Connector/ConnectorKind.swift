@@ -19,18 +19,19 @@ package import Reading
 package protocol ConnectorKind: Sendable {
     var description: ConnectorDescription { get }
 
-    /// What does not work on this node, such as with an old library. The status of each source and sink says it.
+    /// Describes what does not work on this node, for example because of an old library. The status of each source and
+    /// sink shows it. nil if everything works.
     var shortcomings: String? { get }
 
-    /// The one task of a source that has one position. Others implement ``source(for:)``.
+    /// Makes the source for a connector with one position. Other connectors implement ``source(for:)``.
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource
 
     /// Tables with the same answer are a *group*: one source feeds them all, and one append may span them. The answer
     /// must stay the same while the table exists. nil if the table has a source of its own, which is the default.
     func group(of table: TableSchema) -> String?
 
-    /// Whether the option `tasks` gives so many tasks on all nodes, which is the default. Otherwise there is one, and
-    /// it reads the option itself.
+    /// Whether the option `tasks` sets a number of tasks that are spread over all nodes, which is the default.
+    /// Otherwise the source has one task, which interprets the option itself.
     func spreadsTasks(of table: TableSchema) -> Bool
 
     /// The source of a group, or of one table. This does no I/O. By default, it is ``source(_:_:)``.
@@ -39,7 +40,7 @@ package protocol ConnectorKind: Sendable {
     /// For a connector that copies tables: what the positions of its source say about one. This does no I/O.
     func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState
 
-    /// Looks at the other side, on a ``DedicatedThread``. It throws if it cannot connect or log in.
+    /// Inspects the external system, on a ``DedicatedThread``. It throws if it cannot connect or log in.
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings
 
     /// The topic of a table with `storage = 'virtual'`. This does no I/O, because the control log's fold calls it.
@@ -49,7 +50,7 @@ package protocol ConnectorKind: Sendable {
         _ table: TableSchema, format: any RecordFormat, partitions: [String]
     ) throws(OptionError) -> any VirtualTopic
 
-    /// Where a sink's changes go.
+    /// Makes the target to which a sink's changes are written.
     func target(_ sink: SinkDefinition, _ context: SinkContext) throws(OptionError) -> any SinkTarget
 }
 
@@ -107,6 +108,6 @@ package struct SourceContext: Sendable {
 package struct SinkContext: Sendable {
     /// The sink's options, with their types and defaults.
     package let options: OptionValues
-    /// It has a writer.
+    /// The sink's format. It is always one that can write.
     package let format: any RecordFormat
 }

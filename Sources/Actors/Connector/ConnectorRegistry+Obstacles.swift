@@ -7,7 +7,7 @@ package protocol FileGuard: ConnectorKind {
     func refusal(ofPath path: String, isSecret: Bool) -> String?
 }
 
-/// What keeps a new source or sink from ever running, as far as a node can tell before it creates them.
+/// Finds out, before a source or sink is created, whether something would keep it from ever running.
 extension ConnectorRegistry {
     /// How long a statement waits for the target of a new sink. The sink itself looks again before it writes.
     private static let targetTimeout: Duration = .seconds(3)
@@ -69,7 +69,8 @@ extension ConnectorRegistry {
             + "each other's rows. Name another target. If their keys never meet, create the sink with take_over = true"
     }
 
-    /// What tells the target of a sink from others of its connector. nil if its messages never replace anything.
+    /// The values that identify a sink's target among those of its connector. nil if its messages never replace
+    /// anything.
     private func place(of sink: SinkDefinition) -> [String?]? {
         guard sink.connector != "mqtt" || sink.retainsMessages, let known = description(of: sink.connector) else {
             return nil

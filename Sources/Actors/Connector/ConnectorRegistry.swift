@@ -1,11 +1,14 @@
 package import Dataflow
 package import Reading
 
-/// The connectors and formats of a node. The module `Connectors` lists them, and the node hands them in.
+/// Finds connectors and formats by name, and makes sources, virtual topics and sink targets from the definitions of
+/// tables and sinks. The module `Connectors` implements them and the node passes them in, so this module depends on no
+/// particular connector.
 package struct ConnectorRegistry: Sendable {
     package let kinds: [any ConnectorKind]
     package let formats: FormatRegistry
-    /// Those of the kinds, with the formats' options. The SQL compiler checks statements against them.
+    /// The description of each of ``kinds``, with the formats' options. The SQL compiler checks statements against
+    /// them.
     package let descriptions: [ConnectorDescription]
 
     package init(_ kinds: [any ConnectorKind], formats: [any RecordFormat]) {

@@ -1,15 +1,15 @@
 package import Dataflow
 package import Log
 
-/// The task of a connector: it appends outside records to a stored topic until there are no more.
+/// A source with one position. It appends records from an external system to a stored topic until there are no more.
 ///
-/// Each atomic append holds records together with the connector's new position (``ConnectorWriter``). So after any
-/// failure, it continues exactly where the log ends, without gaps or repetitions.
+/// Each atomic append holds records together with the source's new position (``ConnectorWriter``). So after any
+/// failure, the source continues exactly where the log ends, without gaps or repetitions.
 package protocol ConnectorSource: SplitSource {
     /// Runs until all records are appended, an error occurs or the task is cancelled.
     func run(_ writer: ConnectorWriter) async throws(ConnectorError)
 
-    /// Its position after a reset. By default, it has none.
+    /// Returns the position from which the source reads after a reset. By default it is nil, as for a new source.
     func restart(from old: WholePosition?) async throws(ConnectorError) -> WholePosition?
 }
 
@@ -31,7 +31,7 @@ extension ConnectorSource {
     }
 }
 
-/// Why a connector's task failed. It is tried again after a delay.
+/// Why a source's task or a sink's call has failed. It is tried again after a delay, unless the error ``isFinal``.
 package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertible {
     package var message: String
     /// Whether trying again cannot help, so that somebody has to act.
@@ -53,7 +53,8 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
         self.isMissing = isMissing
     }
 
-    /// A fenced writer has a successor. Fencing it in turn would start a duel.
+    /// Wraps an error of the log. Being fenced is final: the writer has a successor, and two that retried would keep
+    /// fencing each other.
     init(_ error: LogError) {
         self.init(error.description, isFinal: error.code == .fenced)
         isFenced = error.code == .fenced
@@ -81,7 +82,7 @@ package actor ConnectorWriter {
     private let caughtUp: @Sendable () -> Void
     /// The last recorded position. nil before the first append.
     package private(set) var position: [UInt8]?
-    /// What the position points into, if the source has said so.
+    /// Identifies the input that the position refers to, if the source has named one.
     package private(set) var identity: [UInt8]?
     private let appended: @Sendable (_ records: Int, _ bytes: Int) -> Void
     private let noted: @Sendable (String) -> Void
@@ -93,7 +94,7 @@ package actor ConnectorWriter {
     /// The task, if it keeps its own copy of the position (``DividedSource``).
     private let task: SourceTask?
     private let screen: (any RecordFilter)?
-    /// Whether records are only shown to the screen. Nothing then reaches the log, the status or readers that wait.
+    /// Whether records are only shown to the filter. Nothing then reaches the log, the status or readers that wait.
     private let isPreview: Bool
 
     /// The partitions that this task writes.
@@ -133,7 +134,7 @@ package actor ConnectorWriter {
         }
     }
 
-    /// With the writer of a task. It has the source's position if it `isWhole`, and else the task's copy.
+    /// Uses the log writer of `task`. With `isWhole` it keeps the source's position, and otherwise the task's own copy.
     init(
         _ task: SourceTask, _ table: FedTable, isWhole: Bool, screen: (any RecordFilter)? = nil, isPreview: Bool = false
     ) async throws(ConnectorError) {
@@ -166,7 +167,7 @@ package actor ConnectorWriter {
         }
     }
 
-    /// Leaves no position.
+    /// Removes the recorded position, so that the source begins as if it were new.
     func forget() async throws(ConnectorError) {
         var state: RecordSet = RecordSet()
         state.append(value: nil)
@@ -186,8 +187,8 @@ package actor ConnectorWriter {
         if lag.records == 0 { noteCaughtUp() }
     }
 
-    /// Says that the log has all that the other side had when the source began, so that its table is live. A lag of zero records
-    /// says that too.
+    /// Reports that the log has everything that the external system had when the source began, so that its table is
+    /// live. A lag of zero records reports the same.
     package nonisolated func noteCaughtUp() { caughtUp() }
 
     /// Appends a table's records together with the position that covers them, all or none. If the table has a key, that

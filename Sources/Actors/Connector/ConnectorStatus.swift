@@ -1,7 +1,7 @@
-/// A connector's report about itself.
+/// The state and the counters of a source or a sink, as its status shows them to users.
 package struct ConnectorStatus: Sendable, Hashable, Codable {
     package enum State: String, Sendable, Hashable, Codable {
-        /// It has no task: clients push the records, or workers read the virtual topic.
+        /// The table has no task: clients push its records, or workers read its virtual topic.
         case passive
         case starting, running
         /// A try failed. The next one follows after a delay.
@@ -33,10 +33,10 @@ package struct ConnectorStatus: Sendable, Hashable, Codable {
     package var behind: SourceLag?
     /// For a source with several tasks: the status of each, in order. The other fields then sum them up.
     package var tasks: [ConnectorStatus]?
-    /// For one of these: its number, from 0.
+    /// For an entry of ``tasks``: the task's number, from 0.
     package var task: Int?
 
-    /// It does not go on: ``lastError`` says why.
+    /// Whether an error keeps the connector from working. ``lastError`` says which.
     package var isFailing: Bool { (state == .waiting || state == .stopped) && lastError != nil }
 
     package init(connector: String, state: State) {

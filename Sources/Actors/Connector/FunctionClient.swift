@@ -1,12 +1,12 @@
 package import Dataflow
 
-/// What answers the calls of a recorded function: a service, or code of a plug-in.
+/// Answers the calls of a recorded function, by asking a service or by running a plug-in's code.
 package protocol FunctionClient: Sendable {
-    /// One call, with an outcome for each row. Many may be under way.
+    /// Makes one call, and returns an outcome for each row of the arguments. Many calls may run at a time.
     func answer(_ arguments: [Column]) async throws(CallFailure) -> [Result<Datum, CallFailure>]
 }
 
-/// A connector over whose connections recorded functions can ask.
+/// A connector whose connections recorded functions can use for their calls.
 package protocol ServiceConnector: Sendable {
     func functionClient(parameters: [String], result: ColumnSchema, _ options: OptionValues) -> any FunctionClient
 }
@@ -15,7 +15,7 @@ package struct CallFailure: Error, Sendable {
     package enum Kind: Sendable {
         /// No argument would get an answer now. Calls wait for as long as it takes.
         case outage
-        /// It is tried again a few times.
+        /// The failure may pass, so the call is tried again a few times.
         case passing
         /// The argument is refused.
         case lasting
@@ -23,12 +23,12 @@ package struct CallFailure: Error, Sendable {
 
     package let kind: Kind
     package let message: String
-    /// How long the service asks to be left alone.
+    /// How long the service has asked callers to wait before the next try.
     package let wait: Duration?
-    /// Whether it does not say if the argument is refused, or the function's set-up.
+    /// Set if the failure does not show whether the argument or the function's configuration is at fault.
     package var isUnclear: Bool = false
 
-    /// For an answer of HTTP, whether the node has asked or a plug-in.
+    /// Classifies a failure by its HTTP status, whether the node or a plug-in has made the request.
     package init(status: Int, _ message: String, wait: Duration?) {
         switch status {
         case 300...399, 401...403, 405, 407, 429, 502, 503, 529:

@@ -4,13 +4,13 @@ package import Dataflow
 package enum KeyFormat: String, CaseIterable, Sendable {
     /// One value as SQL writes it. A `bytea` is its bytes.
     case text
-    /// The same, but a number has the bytes that Java's serializer of its type gives.
+    /// Like ``text``, but a number has the bytes that Java's serializer for its type gives.
     case java
     case json
 
     package static let javaNumbers: [DataType] = [.smallint, .integer, .bigint, .real, .double]
 
-    /// Returns false if the message has no key.
+    /// Appends the key of one row to `bytes`. Returns false if the key is NULL, so that the message has none.
     func append(_ names: [String], _ columns: [Column], row: Int, to bytes: inout [UInt8]) -> Bool {
         guard self != .json else {
             JSONFormat.appendRow(names, columns, row: row, to: &bytes)

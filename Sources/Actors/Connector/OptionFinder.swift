@@ -1,13 +1,13 @@
 package import Dataflow
 package import Reading
 
-/// A connector with options that it can find out on the other side, if the statement of a new source leaves them out.
-/// The definition stores what was found, so each such question is decided once.
+/// A connector that can look up options in the external system, if the statement of a new source leaves them out. The
+/// source's definition stores what was found, so each option is looked up only once.
 package protocol OptionFinder: ConnectorKind {
     /// The names of the options that the table needs and lacks.
     func openOptions(of table: TableSchema, _ format: any RecordFormat) -> [String]
 
-    /// The value of one of these options. nil if the other side does not tell yet.
+    /// Looks up the value of an open option. Returns nil if the external system does not show it yet.
     func find(_ option: String, of table: TableSchema, _ format: any RecordFormat) async throws(ConnectorError)
         -> String?
 }

@@ -2,8 +2,9 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// Tells a table of which origins a connector's records are, by marks in their keys. It leaves the records of upsert
-/// tables as they are, and those of tables with older rules.
+/// Adds markers to a connector's records that say from which origin, such as a file or a partition, they come. The
+/// table then tracks event times for each origin, so that one origin does not make another's records late. The markers
+/// go into the records' keys. Records of upsert tables, and of tables with older reading rules, stay unchanged.
 package struct OriginMarkers {
     private let isMarking: Bool
     /// Whether the table cares when origins begin, are idle and end.

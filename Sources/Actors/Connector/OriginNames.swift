@@ -9,7 +9,7 @@ package protocol OriginNamingConnector: ConnectorKind {
     /// - Parameter positions: those of the source's tasks.
     func name(of origin: Origin, in table: TableSchema, positions: [WholePosition]) -> String?
 
-    /// The same for a partition of an external table.
+    /// Describes a partition of an external table for users.
     ///
     /// - Parameter found: see ``VirtualTopic/findPartitions()``.
     func name(ofExternalPartition partition: Int, in table: TableSchema, found: [String]) -> String

@@ -3,7 +3,7 @@ package import Log
 package import Reading
 
 extension RecordSet.Lengths {
-    /// Those of the record that a reader has just added, which has so many bytes.
+    /// The lengths of the record that a reader has just added to a builder, where it takes `bytes` bytes.
     package init(_ outcome: RecordBuilder.Outcome, bytes: Int) {
         let length = Int32(bytes)
         self.init(key: outcome == .deletion ? length : -1, value: outcome == .value ? length : -1)
@@ -35,7 +35,7 @@ extension RecordSet {
         self.init(reading: messages, input, reader)
     }
 
-    /// The log's records for messages of a table, one for each.
+    /// Converts a table's messages into the records that the log stores, one for each message.
     package init(reading messages: [[UInt8]], as format: any RecordFormat, for table: TableSchema) {
         let input = FormatInput(messagesOf: table)
         self.init(reading: messages, input, format.reader(input))

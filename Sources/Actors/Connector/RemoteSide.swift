@@ -1,23 +1,24 @@
 package import Dataflow
 
-/// The other side of a source or a sink with a key, as `VERIFY` reads it. Calls come one at a time.
+/// The external system behind a keyed source or sink, as `VERIFY` reads it to compare its rows with Dataprism's. Calls
+/// come one at a time.
 package protocol RemoteSide: Sendable {
     typealias Barrier = @Sendable ([String: [UInt8]]) throws(ConnectorError) -> Bool
 
-    /// The columns of the rows that are compared, of which the first is the key. By default nil, for those of our side.
+    /// The columns of the compared rows, of which the first is the key. The default, nil, means the local columns.
     var columns: [ColumnSchema]? { get }
 
-    /// Our rows in these columns.
+    /// Converts local rows to ``columns``.
     func project(_ own: [Delta]) -> [Delta]
 
-    /// The rows that differ: ours with the weight 1, and its own with −1. It may stop once it has `limit` of them.
+    /// Returns the rows that differ: local ones with the weight 1, and remote ones with −1. It may stop after `limit`.
     func differences(from own: SlicedRows, limit: Int) async throws(ConnectorError) -> Differences
 
-    /// Its rows with the keys of these.
+    /// Returns the remote rows that have the same keys as `some`.
     func rows(withKeysOf some: [Delta]) async throws(ConnectorError) -> [Delta]
 
-    /// For a source: a test of its positions, which holds once the log has all that the other side has now. With nil, the
-    /// task's own lag decides.
+    /// For a source, returns a test of its positions, which passes once the log has all that the remote side has now.
+    /// With nil, the task's own lag decides.
     func barrier() async throws(ConnectorError) -> Barrier?
 
     /// For a sink: writes the rows with the weight 1, which are those of this epoch, and removes the others.
@@ -30,7 +31,7 @@ extension RemoteSide {
     package func project(_ own: [Delta]) -> [Delta] { own }
 }
 
-/// The rows of our side, in slices by key that each fit into memory. Each call reads a slice's newest rows.
+/// The local rows of a comparison, in slices by key that each fit into memory. Each call reads a slice's newest rows.
 package struct SlicedRows: Sendable {
     package let sliceCount: Int
     package let slice: @Sendable (Int) async throws(ConnectorError) -> [Delta]
@@ -44,16 +45,17 @@ package struct Differences: Sendable {
     package var rows: [Delta] = []
     /// Whether all rows were compared.
     package var isWhole: Bool = true
-    /// How many of its rows were read, because their checksums differed, and how many of them do not fit our columns.
+    /// How many remote rows were read because checksums differed. `unfitCount` of them do not fit the local columns.
     package var readCount: Int = 0
     package var unfitCount: Int = 0
-    /// Which rows were left out.
+    /// Notes for the user about rows that were not compared.
     package var notes: [String] = []
 
     package init() {}
 }
 
-/// A connector that can read its other side. A final error says that this source or sink can never be compared.
+/// A connector that can read its external system for `VERIFY`. A final error means that this source or sink can never
+/// be compared.
 package protocol ComparingConnector: ConnectorKind {
     /// - Parameter columns: how many of the table's columns count. The others are those of another version.
     func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)

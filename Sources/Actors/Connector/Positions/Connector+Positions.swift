@@ -1,10 +1,10 @@
 package import Log
 
-/// What a reader asks a task of a source about some of its tables.
+/// A question to a source's task, which translates between positions in the external system and frontiers of the log.
 package enum SourceQuestion: Hashable, Sendable, Codable {
-    /// Which frontier has these writes? The task may take so many milliseconds to reach them.
+    /// Asks for a frontier that covers these writes. The task may take `milliseconds` to reach them.
     case frontier(covering: SourceGoal, milliseconds: Int64)
-    /// Which position does this frontier cover?
+    /// Asks for the newest external position that this frontier covers.
     case mark(coveredBy: Frontier)
 }
 

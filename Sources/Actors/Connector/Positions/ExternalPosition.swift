@@ -1,4 +1,5 @@
-/// A place in another system's order of commits, as an application gets it after a write.
+/// A position in an external system's order of commits, as an application gets it after a write. A query can wait until
+/// a source has read up to it.
 package enum ExternalPosition: Hashable, Sendable, Codable {
     /// A place in PostgreSQL's write-ahead log, such as `0/16B3748`.
     case lsn(UInt64)
@@ -56,7 +57,7 @@ package enum ExternalPosition: Hashable, Sendable, Codable {
 }
 
 extension ExternalPosition.Form {
-    /// Spells the position that a source has reached. nil if nothing can be said in this form.
+    /// Formats the position that a source has reached. Returns nil if it cannot be expressed in this form.
     package func text(of mark: SourceOffsets) -> String? {
         let items: [String]
         switch self {

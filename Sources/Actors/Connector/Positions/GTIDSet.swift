@@ -6,7 +6,7 @@ package struct GTIDSet: Hashable, Sendable, Codable {
     /// By origin: a UUID, a UUID with a tag, or a domain with a server.
     private var intervals: [String: [ClosedRange<UInt64>]] = [:]
 
-    /// nil if the text is no such set. Blanks and line breaks do not count.
+    /// Parses a set, ignoring blanks and line breaks. Returns nil if the text is not a set of GTIDs.
     package init?(_ text: String) {
         for item in text.lowercased().filter({ !$0.isWhitespace }).split(separator: ",") {
             guard item.contains(":") ? addMySQL(item) : addMariaDB(item) else { return nil }

@@ -1,10 +1,11 @@
 package import Dataflow
 
-/// A connector whose sources tell how far they have read, so that a query can wait for a write to the other side.
+/// A connector whose sources tell how far they have read, so that a query can wait for a write to the external system.
 ///
-/// A task calls ``SourceProgress/open(topics:finder:)`` at its start, and then tells each ``SourceOffsets`` that it reaches.
+/// A task calls ``SourceProgress/open(topics:finder:)`` at its start, and then reports each ``SourceOffsets`` that it
+/// reaches.
 package protocol PositionedConnector: ConnectorKind {
-    /// This does no I/O.
+    /// Says which positions the table's source understands. This does no I/O.
     func positioning(of table: TableSchema) -> Positioning
 }
 
@@ -23,7 +24,7 @@ package struct Positioning: Sendable {
     }
 }
 
-/// An external table whose keeper can be asked where its partitions end.
+/// The topic of an external table whose system can be asked where its partitions end.
 package protocol PositionedTopic: ExpiringTopic {
     func endFinder() -> any EndFinder
 }
@@ -48,7 +49,7 @@ package struct SourceOffsets: Hashable, Sendable, Codable {
     }
 }
 
-/// Asks the other side of a source where its log ends. It gets one call of each method at a time.
+/// Asks a source's external system where its log ends. Each method has at most one call running at a time.
 package protocol EndFinder: Sendable {
     func end() async throws(ConnectorError) -> SourceEnd
     /// Makes the other side pass on all that it has written so far. See ``SourceEnd/needsFlush``.
@@ -61,13 +62,13 @@ extension EndFinder {
     package func close() {}
 }
 
-/// Where the other side's log ends. Every commit that was confirmed before the question lies before it.
+/// The end of the external system's log. Every commit that was confirmed before the question lies before it.
 package struct SourceEnd: Sendable {
-    /// As in ``SourceOffsets/offsets``.
+    /// The end of each split, in the form of ``SourceOffsets/offsets``.
     package var offsets: [UInt64]
     /// The transactions before the end.
     package var gtids: GTIDSet?
-    /// For how long a true position may lie beyond the end. nil for any time, as on a replica.
+    /// For how long a valid position may still lie beyond the end. nil if there is no bound, as on a replica.
     package var lag: Duration? = .zero
     /// Whether the other side may keep the last part of its log to itself until somebody writes more.
     package var needsFlush: Bool = false
@@ -119,7 +120,7 @@ package struct SourceObstacle: Error, Hashable, Sendable, Codable {
     package var kind: Kind
     /// The topic of the table in question, if the obstacle is not the whole source's.
     package var topic: String?
-    /// It may quote the other side's rows, so it is not for every client.
+    /// The underlying error. It may quote rows of the external system, so not every client may see it.
     package var detail: String?
 
     package init(_ kind: Kind, topic: String? = nil, detail: String? = nil) {

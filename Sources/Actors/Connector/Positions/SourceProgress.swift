@@ -1,15 +1,18 @@
 package import Log
 internal import Synchronization
 
-/// Knows which records of the log belong to which position of the other side, for one task of a source.
+/// Maps positions in an external system to offsets in the log, for one task of a source. With it, a query can wait
+/// until a view reflects a write to that system.
 ///
-/// The task tells each ``SourceOffsets`` once the log has the records before it. Nothing of this is stored: a new try of
-/// the task begins with the position that it has stored anyway, and with the ends of its tables.
+/// The task calls ``open(topics:finder:)`` when a try begins, reports its appends, and calls ``reach(_:)`` once the log
+/// has all records before a position. Readers call ``frontier(covering:of:in:)`` and ``mark(coveredBy:of:in:)``.
+///
+/// The mapping is kept only in memory. A new try begins with the source's stored position and the ends of its tables.
 package final class SourceProgress: Sendable {
     /// What a task has reached, and the tables that it does not keep current at that point.
     package struct Report: Equatable, Sendable {
         var mark: SourceOffsets
-        /// By topic.
+        /// Why a table is not kept current, by its topic.
         var obstacles: [String: SourceObstacle.Kind]
 
         package init(_ mark: SourceOffsets, obstacles: [String: SourceObstacle.Kind] = [:]) {
@@ -32,7 +35,7 @@ package final class SourceProgress: Sendable {
         let makeFinder: @Sendable () -> any EndFinder
         /// nil until a reader has a question.
         var questions: SourceQuestions?
-        /// Oldest first.
+        /// The positions that the try has reached, the oldest first.
         var steps: [Step] = []
         var appended = Frontier()
         /// Whether an append has begun whose mark is not among the steps yet.
@@ -40,7 +43,7 @@ package final class SourceProgress: Sendable {
         /// By topic: ends that cover the records of earlier tries, and those that other nodes have copied. They are
         /// read when a reader needs them.
         var floors: [String: Frontier] = [:]
-        /// How often the floors were dropped.
+        /// Counts how often `floors` were dropped, so that a read which overlaps a drop is not cached.
         var floorVersion: Int = 0
     }
 
@@ -52,9 +55,9 @@ package final class SourceProgress: Sendable {
 
     private let state = Mutex(State())
 
-    /// An epoch that is further behind than so many appends has no known position.
+    /// The most steps that are kept. An epoch that is further behind has no known position.
     private static let stepsMax = 512
-    /// As a rule, a position arrives within this time, and the other side need not be troubled.
+    /// How long a reader waits for a position before it asks the external system. Most positions arrive sooner.
     private static let timeout = Duration.milliseconds(3)
     /// How long an epoch's position waits for the append that is under way.
     private static let appendTimeout = Duration.milliseconds(250)
@@ -96,7 +99,7 @@ package final class SourceProgress: Sendable {
         }
     }
 
-    /// Call it when the log has all records before the mark.
+    /// Records a position and wakes waiting readers. Call it when the log has all records before the position.
     package func reach(_ report: Report) {
         let waiters = state.withLock { state -> [ObjectIdentifier: AsyncSignal] in
             guard var run = state.run.take() else { return [:] }
@@ -163,7 +166,7 @@ package final class SourceProgress: Sendable {
         return step.report.mark
     }
 
-    /// The try, if it keeps the tables of all these topics current.
+    /// Returns the current try. Throws unless it keeps the tables of all these topics current.
     private static func current(_ run: Run?, for topics: [String], id: Int? = nil) throws(SourceObstacle) -> Run {
         guard let run, run.id == id ?? run.id, let newest = run.steps.last else { throw SourceObstacle(.starting) }
         for topic in topics {

@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// The questions that all readers of one source have for its other side.
+/// Asks a source's external system where its log ends, on behalf of all readers that wait. Concurrent readers share one
+/// request, so their number does not add load there.
 package final class SourceQuestions: Sendable {
     private let finder: any EndFinder
     private let ends = SharedQuestion<SourceEnd>()
