@@ -2,12 +2,12 @@ internal import Cluster
 package import Dataflow
 
 extension CatalogState {
-    /// Whether it is a new version that has never served.
+    /// Whether the relation is a new version that has never served.
     package func isInOpenRelease(_ id: RelationID) -> Bool {
         standsBy(id) && releases.open.contains { $0.members.contains { $0.new?.id == id } }
     }
 
-    /// Why the fold of an earlier build, which knows one open release, refuses this record. nil if it does not.
+    /// Returns why an earlier build, which allows only one open release, refuses this release, or nil if it does not.
     func obstacle(to release: Release) -> String? {
         let open: [JobRecord] = releases.jobs.filter { $0.release?.isOpen == true || $0.replay?.state == .replaying }
         guard release.isOpen, let other: JobRecord.Head = open.map(\.head).first(where: { $0.number != release.number })
@@ -20,7 +20,7 @@ extension Release {
     /// The version that does not serve.
     func standing(_ member: Member) -> Version? { state == .switched ? member.old : member.new }
 
-    /// By their places among the members, the relations whose only version is to be built again.
+    /// The relations whose only version must be built again, by their index among the members.
     var absentRelations: [Int: Relation] {
         var absent: [Int: Relation] = [:]
         for (place, member) in members.enumerated() where member.old == nil || member.new == nil {
@@ -33,7 +33,7 @@ extension Release {
 extension [CatalogOperation] {
     var onlyCreate: Bool { allSatisfy { if case .create = $0 { true } else { false } } }
 
-    /// Whether they let other versions serve, or give a sink another input.
+    /// Whether these operations let other versions serve, or give a sink another input.
     package var switchVersions: Bool {
         contains { operation in
             switch operation {

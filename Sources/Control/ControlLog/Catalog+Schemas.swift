@@ -1,6 +1,6 @@
 package import Dataflow
 
-/// Why the fold refuses a change that concerns a schema. nil if it does not.
+/// Checks of changes to schemas and connections. Each returns why the change is refused, or nil if it is allowed.
 extension CatalogState {
     func lack(ofSchema name: String) -> String? { namespaces[name] == nil ? "schema \"\(name)\" does not exist" : nil }
 
@@ -15,7 +15,7 @@ extension CatalogState {
 }
 
 extension [CatalogOperation] {
-    /// Whether a build without schemas, comments, constraints and indexes could not read them.
+    /// Whether these operations need a build that knows schemas, connections, comments, constraints and indexes.
     package var needSchemas: Bool {
         contains { operation in
             switch operation {

@@ -125,7 +125,7 @@ package indirect enum ClusterRecord: Hashable, Sendable {
         }
     }
 
-    /// The next generation.
+    /// Begins the next generation, with a new assignment of work to nodes.
     package struct Assign: Hashable, Sendable, Codable {
         package var assignment: Assignment
         /// The generation before this one.
@@ -143,9 +143,9 @@ package indirect enum ClusterRecord: Hashable, Sendable {
         }
     }
 
-    /// Where connector tasks run from now on. The generation, its vnodes and its state stay.
+    /// Says where connector tasks run from now on. The generation, its vnodes and its state stay.
     package struct Place: Hashable, Sendable, Codable {
-        /// In order of the task's name.
+        /// The placements, in order of the task's name.
         package var tasks: [Assignment.TaskPlacement]
         package var generation: Generation
         package var author: Incarnation
@@ -163,7 +163,8 @@ package indirect enum ClusterRecord: Hashable, Sendable {
         }
     }
 
-    /// A node may no longer own anything, or may again. It can leave once a generation without it has begun.
+    /// Begins or ends the draining of a node, which takes its work away. The node can leave once a generation without
+    /// it has begun.
     package struct Drain: Hashable, Sendable, Codable {
         package var incarnation: Incarnation
         package var isDraining: Bool

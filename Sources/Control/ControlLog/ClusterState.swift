@@ -2,7 +2,11 @@ package import Cluster
 internal import Dataflow
 package import Log
 
-/// The part of the control state about nodes, leadership and placement.
+/// The part of the control state that says which nodes are members, which one coordinates, and who has which work.
+///
+/// ``ControlState`` passes each ``ClusterRecord`` to ``apply(_:offset:)``, so the value is the same on every node. A
+/// name has at most one current incarnation, and a term has one coordinator. Terms and generations grow by one at a
+/// time, and a record whose author's incarnation has ended changes nothing.
 package struct ClusterState: Hashable, Sendable, Codable {
     /// A node's current incarnation.
     package struct Registration: Hashable, Sendable, Codable {
@@ -22,7 +26,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
         }
     }
 
-    /// nil in logs of a single node that are older than clusters.
+    /// The cluster's id. It is nil in logs of a single node that are older than clusters.
     package private(set) var id: String?
     /// The release of tzdata that the first node used. nil in logs that do not record it.
     package private(set) var tzdata: String?
@@ -32,7 +36,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     package private(set) var registrations: [Registration] = []
     /// The last incarnation of each name that has no current one, in order of name.
     package private(set) var past: [NodeID] = []
-    /// 0 before the first coordinator.
+    /// The current coordinator's term, or 0 before the first coordinator.
     package private(set) var term: Term = 0
     /// The node that became coordinator in this term. Its incarnation may have ended since.
     package private(set) var lead: NodeID?
@@ -44,7 +48,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
     /// Whether an operator has asked to even out the load, and nothing is planned yet.
     package private(set) var wantsRebalance = false
     package private(set) var move: Move?
-    /// Set once the workers have paused: the assignment that can go on with their state.
+    /// The assignment that can continue with the workers' state. It is set once the workers have paused.
     package private(set) var successor: Assignment?
 
     private enum CodingKeys: String, CodingKey {
@@ -62,7 +66,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     package var vnodeCount: Int { vnodes ?? Assignment.vnodes }
 
-    /// What another log keeps of it that is founded on a snapshot.
+    /// The part of this state that a new log keeps when it is founded on a snapshot.
     package var inherited: ClusterState {
         var state = ClusterState()
         state.vnodes = vnodes

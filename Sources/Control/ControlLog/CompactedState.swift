@@ -2,22 +2,23 @@ package import Actors
 package import Dataflow
 package import Reading
 
-/// A ``ControlState`` as a record. If a log begins with it, the fold starts from it.
+/// A whole ``ControlState`` in stored form. It lets the control log be trimmed, because a node can start from it
+/// instead of from the earlier records.
 ///
-/// Its maker trims earlier records only after it has read this one back as accepted. So a trimmed log always begins with
-/// a state that every complete fold has accepted. A build that has not understood every record in full writes no such
-/// state, because its fold lacks something.
+/// Its author trims earlier records only after reading the state back as accepted. A trimmed log therefore always
+/// begins with a state that every node that understood all records has accepted. A build that has not understood every
+/// record in full writes no compacted state, because its own state lacks something.
 package struct CompactedState: Hashable, Sendable, Codable {
-    /// The version of the state in it. The record counts only if it is also the version of the fold that reads it.
+    /// The control version of the stored state. The record counts only if the reader's state has the same version.
     package var version: Int64
     package var catalogVersion: Int64
     package var hash: UInt64
     package var catalog: CatalogState
     package var nodes: [GraphNode]
-    /// In order of name.
+    /// The topics, in order of name.
     package var topics: [Topic]
     package var cluster: ClusterState
-    /// nil if no view is suspended.
+    /// The suspended views, or nil if there are none.
     package var suspended: [RelationID: ControlState.Suspension]?
     /// See ``ControlState/wire``. nil stands for 1.
     package var wire: Int?
@@ -25,7 +26,7 @@ package struct CompactedState: Hashable, Sendable, Codable {
     package var snapshots: [SnapshotManifest]?
     /// See ``ControlState/crashes``; nil for none.
     package var traps: [RelationID: [CrashRecord]]?
-    /// nil if nothing was ever granted or created.
+    /// The roles and rights, or nil if nothing was ever granted or created.
     package var access: Access?
     /// See ``ControlState/history``.
     package var history: HistoryLink?
@@ -71,7 +72,7 @@ package struct CompactedState: Hashable, Sendable, Codable {
             source = topic.source
         }
 
-        /// nil if a table's options are not valid.
+        /// Restores the topic. Returns nil if it has no table with valid options.
         package func topic(_ connectors: ConnectorRegistry) -> ControlState.Topic? {
             guard let first = tables.first else { return nil }
             do throws(OptionError) {

@@ -1,9 +1,10 @@
 /// The limits of a control record. They are checked before it is appended, because no node could start behind a record
 /// that it cannot read.
 extension ControlCodec {
-    /// A change goes to other nodes as one argument of a call, which may have 64 MB.
+    /// The most bytes of a record. A change goes to other nodes as one argument of a call, which may have 64 MB.
     package static let bytesMax: Int = 48 << 20
-    /// JSON and calls may have 512 levels. The rest is for the compacted states and calls that will hold the same plan.
+    /// The deepest nesting of a record. JSON and calls may have 512 levels, and the difference is left for the
+    /// compacted states and calls that will wrap the same plan.
     package static let depthMax: Int = 504
 
     static let tooDeep: CoordinationError = CoordinationError(

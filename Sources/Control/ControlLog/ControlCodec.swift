@@ -9,7 +9,7 @@ package import Log
 package enum ControlCodec {
     private static let version = 1
 
-    /// The kinds of records in the control topic. The last one belongs to the epochs' topic.
+    /// The kinds of records. All belong to the control topic except `epoch`, which belongs to the epochs' topic.
     package enum Kind: String, Codable, CaseIterable {
         case deploy, drop, suspend, resume, snapshot, trim
         case crash = "trap"
@@ -55,7 +55,8 @@ package enum ControlCodec {
     private static func encode(_ record: ClusterRecord) throws(CoordinationError) -> [UInt8] {
         switch record {
         case .found(let body) where body.vnodes != nil:
-            // Earlier builds stop at a `drop` that they cannot read. Of a `found`, they would pass over the vnodes.
+            // An earlier build would ignore the vnodes in a `found` record. It stops at a `drop` that it cannot read,
+            // so the record is stored under that kind.
             try encode(Envelope(version: WireVersions.nodeStreams, kind: Kind.drop.rawValue, body: body))
         case .found(let body): try encode(Envelope(version: version, kind: Kind.found.rawValue, body: body))
         case .join(let body): try encode(Envelope(version: version, kind: Kind.join.rawValue, body: body))
@@ -112,7 +113,7 @@ package enum ControlCodec {
         }
     }
 
-    /// nil if it has something that is not known.
+    /// Decodes a change in an earlier format. Returns nil if the record has a field that this build does not know.
     private static func earlier<Body: EarlierChange>(_: Body.Type, _ header: Header, _ bytes: [UInt8]) throws
         -> ControlEntry?
     {
@@ -123,7 +124,7 @@ package enum ControlCodec {
         return .record(.change(change))
     }
 
-    /// nil for a kind that is not known.
+    /// Decodes the body of a record. Returns nil for an unknown kind.
     private static func record(_ header: Header, _ data: Data) throws -> ControlRecord? {
         switch Kind(rawValue: header.kind) {
         case .deploy:
@@ -165,7 +166,7 @@ package enum ControlCodec {
         try encode(Envelope(version: version, kind: Kind.epoch.rawValue, body: record))
     }
 
-    /// nil for a record of another kind.
+    /// Decodes an epoch's record. Returns nil for a record of another kind.
     ///
     /// - Throws: if only a later release can read the epoch. If this build skipped it, another epoch would get its
     ///   number.
@@ -196,7 +197,7 @@ package enum ControlCodec {
     /// A heartbeat of the coordinator of a term, in a topic of its own.
     package static func encodeHeartbeat(term: Term) -> [UInt8] { Array("{\"term\":\(term)}".utf8) }
 
-    /// nil if the record is no heartbeat.
+    /// Returns the term of a heartbeat, or nil if the record is not a heartbeat.
     package static func decodeHeartbeat(_ bytes: [UInt8]) -> Term? {
         struct Heartbeat: Codable { var term: Term }
         do {
@@ -206,10 +207,10 @@ package enum ControlCodec {
         }
     }
 
-    /// A question to the coordinator of a term, in the same topic.
+    /// Encodes a request for a heartbeat from the coordinator of a term. It goes into the heartbeats' topic.
     package static func encodeQuestion(term: Term) -> [UInt8] { Array("{\"asked\":\(term)}".utf8) }
 
-    /// nil if the record is no question.
+    /// Returns the term that a question asks about, or nil if the record is not a question.
     package static func decodeQuestion(_ bytes: [UInt8]) -> Term? {
         struct Question: Codable { var asked: Term }
         do {
@@ -231,7 +232,7 @@ package enum ControlCodec {
         do {
             return Array(try encoder.encode(value))
         } catch EncodingError.invalidValue(_, let context) where context.codingPath.isEmpty {
-            // Each value has its JSON, but the encoder does not write so many levels.
+            // Every value can be written as JSON, so the encoder has failed because the nesting is too deep.
             throw tooDeep
         } catch {
             throw CoordinationError(.refused, "the record cannot be encoded: \(error)")

@@ -26,7 +26,7 @@ package struct ControlHistory: Sendable {
 
     package init(_ connectors: ConnectorRegistry) { state = ControlState(connectors) }
 
-    /// Starts from a state that was put together, and describes its mark.
+    /// Starts from a state that was assembled from chunks, and returns the entry for its marker.
     package mutating func begin(with found: StateChunks.Found) -> Entry {
         let verdict: ControlState.Verdict = state.begin(with: found)
         return Entry(
@@ -206,7 +206,7 @@ package struct ControlHistory: Sendable {
 }
 
 extension CatalogOperation {
-    /// For the history and the audit log.
+    /// Describes the operation for the history and the audit log.
     package func text(_ catalog: any CatalogView, withVerb: Bool = true) -> String {
         switch self {
         case .create(let deployment): (withVerb ? "create " : "") + deployment.relation.name

@@ -12,7 +12,7 @@ extension ControlState {
 }
 
 extension TableSchema {
-    /// How long the log itself keeps a record, in microseconds. nil for ever.
+    /// How long the log itself keeps a record, in microseconds, or nil if it keeps records for ever.
     package var logRetention: Int64? { options["retention"].flatMap(OptionType.microseconds) }
 
     /// How long a record may wait for the archive, in microseconds.

@@ -27,7 +27,7 @@ extension ControlState {
     }
 }
 
-/// Something that follows from the catalog. It is worked out again only after a change.
+/// Caches a value that is derived from the catalog, and computes it again only after the catalog has changed.
 package struct ByCatalog<Value: Sendable>: Sendable {
     private var known: (version: Int64, value: Value)?
 

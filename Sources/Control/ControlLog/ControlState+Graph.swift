@@ -2,9 +2,9 @@ internal import Actors
 package import Dataflow
 package import Log
 
-/// Who reads what.
+/// Answers which relations and operators depend on which others.
 extension ControlState {
-    /// Nodes of a relation.
+    /// Returns the operators that a relation owns.
     package func nodes(of id: RelationID) -> [GraphNode] { catalog.nodes(ownedBy: [id]) }
 
     /// Relations without operators: suspended views and everything that reads them.
@@ -52,7 +52,7 @@ extension ControlState {
         return nil
     }
 
-    /// Such operators and all that feed them, in order.
+    /// Returns the operators that `isWanted` accepts and all operators that feed them, in order.
     package func feeders(of isWanted: (GraphNode) -> Bool) -> [GraphNode] {
         var needed: Set<OperatorID> = []
         for node in nodes.reversed() where isWanted(node) || needed.contains(node.id) {
@@ -64,7 +64,8 @@ extension ControlState {
     /// Relations whose rows depend on the time.
     package var clockReaders: Set<RelationID> { readers { if case .temporal = $0.kind { true } else { false } } }
 
-    /// The views and sinks that get rows through such operators, and everything that reads them.
+    /// Returns the views and sinks that get rows through an operator that `isWanted` accepts, and everything that reads
+    /// them.
     package func readers(of isWanted: (GraphNode) -> Bool) -> Set<RelationID> {
         var readers: Set<RelationID> = []
         var feeding: Set<OperatorID> = []
@@ -86,7 +87,7 @@ extension ControlState {
         let reason = suspended[source]?.reason ?? ""
         let (own, other): (String, String) = (catalog.name(of: id), catalog.name(of: source))
         let subject = source == id ? "\"\(own)\" is suspended" : "\"\(own)\" reads \"\(other)\", which is suspended"
-        // Such a version does not stay to be resumed.
+        // A version in an open release is not kept, so it cannot be resumed.
         if catalog.isInOpenRelease(source) {
             return "\(subject): \(reason). That ends its release: fix the cause, and release it again"
         }
@@ -124,7 +125,7 @@ extension ControlState {
 }
 
 extension Deployment {
-    /// Whether it may read the source of an upsert table, and not only its rows.
+    /// Whether the relation may read the source of an upsert table, and not only the table's rows.
     var readsSources: Bool {
         takesDeadLetters || graph.nodes.contains { if case .records = $0.kind { true } else { false } }
     }

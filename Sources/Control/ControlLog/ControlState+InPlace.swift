@@ -3,8 +3,8 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The operations that change a table in place. Its topic has a copy of its schema, which follows. Each function returns the
-/// reason if its operation does not fit.
+/// Applies the operations that change a table in place, and updates the copy of the table's schema that its topic has.
+/// Each function returns the reason if its operation does not fit.
 extension ControlState {
     mutating func dismiss(_ id: RelationID, _ operation: CatalogOperation) -> String? {
         if let reason: String = update(id, operation) { return reason }
@@ -44,7 +44,8 @@ extension ControlState {
         }
     }
 
-    /// External tables have a copy of their connection's options, because workers have no catalog.
+    /// Updates the external tables of a changed connection. They have a copy of its options, because workers have no
+    /// catalog.
     mutating func reconnect(from old: Connection?) -> String? {
         guard let old else { return nil }
         for table in catalog.externalTables(ofConnection: old.name) {

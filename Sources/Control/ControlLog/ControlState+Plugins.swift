@@ -1,9 +1,9 @@
 internal import Cluster
 package import Dataflow
 
-/// Which items of plug-ins the views call, and who lacks them.
+/// Answers which functions of plug-ins the views call, and which nodes lack them.
 extension ControlState {
-    /// The keys of those that running operators call.
+    /// The keys of the plug-in items that running operators call.
     var calledPlugins: Set<String> {
         let callers: Set<RelationID> = dependents(of: Set(catalog.relations(with: .plugins).map(\.id)))
         guard !callers.isEmpty else { return [] }
@@ -11,7 +11,7 @@ extension ControlState {
         return Set(catalog.nodes(ownedBy: callers).filter { !resting.contains($0.id) }.flatMap(\.pluginKeys))
     }
 
-    /// What a node would need in order to get work.
+    /// Returns the plug-in items that a node lacks and would need in order to get work.
     package func pluginsLacked(by registration: ClusterState.Registration) -> Set<String> {
         neededPlugins.isEmpty ? [] : neededPlugins.subtracting(registration.description.plugins ?? [])
     }
@@ -30,7 +30,7 @@ extension ControlState {
         return catalog.ordered.filter { readers.contains($0.id) && $0.node.map(marked.contains) == true }
     }
 
-    /// Such as `score(bigint) version 2, which "scored" needs`.
+    /// Names plug-in items and their callers for a message, such as `score(bigint) version 2, which "scored" needs`.
     package func need(of keys: Set<String>) -> String {
         let views: [String] = callers(of: keys).map { "\"\($0.name)\"" }
         let shown: String = views.prefix(10).joined(separator: ", ") + (views.count > 10 ? " and others" : "")
@@ -50,7 +50,7 @@ extension ControlState {
         return nil
     }
 
-    /// What keeps nodes from getting work.
+    /// One warning for each node that gets no work because it lacks a plug-in.
     package var pluginWarnings: [String] {
         cluster.registrations.compactMap { registration in
             let lacking: Set<String> = pluginsLacked(by: registration)
@@ -59,14 +59,15 @@ extension ControlState {
         }
     }
 
-    /// Of these nodes, those that should work: with all plug-ins and not draining, as far as there are such.
+    /// Chooses the nodes that should work: those that have all plug-ins and are not draining. A condition that no node
+    /// meets is ignored.
     package func preferred(of registrations: [ClusterState.Registration]) -> [ClusterState.Registration] {
         let able: [ClusterState.Registration] = registrations.filter { pluginsLacked(by: $0).isEmpty }
         let staying: [ClusterState.Registration] = (able.isEmpty ? registrations : able).filter { !$0.isDraining }
         return !staying.isEmpty ? staying : able.isEmpty ? registrations : able
     }
 
-    /// What to say of a crash in these relations.
+    /// Returns a hint for the message about a crash in these relations, or nil if they call no plug-in.
     package func blame(forCrashIn ids: some Sequence<RelationID>) -> String? {
         let outputs: Set<OperatorID?> = Set(ids.map { catalog[$0]?.node })
         let keys: Set<String> = Set(feeders { outputs.contains($0.id) }.flatMap(\.pluginKeys))

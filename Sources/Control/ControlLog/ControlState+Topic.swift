@@ -19,10 +19,11 @@ extension ControlState {
         package var tables: [Table]
         /// For each partition, the offset below which records may be deleted. Missing for those that are whole.
         package var trimmed: [Int: Int64] = [:]
-        /// Where the partitions ended whenever another primary key may have begun to place the records, oldest first. A row
-        /// before such a place and its deletion behind it may lie in different partitions, so no step of a replay crosses it.
+        /// The ends of the partitions at each point where another primary key may have begun to place the records,
+        /// oldest first. A row before such a point and its deletion after it may lie in different partitions, so no
+        /// step of a replay crosses the point.
         package var keyChanges: [[Int64]] = []
-        /// nil until its source has said how complete it is.
+        /// How complete the topic is according to its source, or nil until the source has said so.
         package var source: SourceState?
 
         package struct Table: Sendable, Hashable {
@@ -31,7 +32,7 @@ extension ControlState {
             package var start: [Int: Int64]
             /// For each partition, the highest event time among the deleted records. It decides which others are late.
             package var highest: [Int: Int64]?
-            /// The same for partitions whose deleted records had marks.
+            /// What is kept instead of ``highest`` for partitions whose deleted records had origin markers.
             package var origins: [Int: Origins]?
         }
 

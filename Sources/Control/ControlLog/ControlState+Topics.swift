@@ -7,7 +7,7 @@ extension ControlState {
     /// Whether a table reads this topic of the log.
     package func reads(stored topic: String) -> Bool { topics[topic]?.plan.origin.isStored == true }
 
-    /// Why the fold refuses these operations. nil if it does not.
+    /// Returns why these operations conflict with the deletion of a topic, or nil if they do not.
     package func obstacle(inTopicsOf operations: [CatalogOperation]) -> String? {
         for operation in operations {
             switch operation {

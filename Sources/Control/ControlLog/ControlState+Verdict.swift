@@ -35,7 +35,8 @@ extension ControlState {
             ? .rejected("its author, incarnation \(author), is not current") : nil
     }
 
-    /// Why a change does not count whose record in the history was made before another change got one, if so.
+    /// Refuses a change whose history record is out of date, because another change has entered the history since.
+    /// Returns nil if the link is the next one.
     func stale(_ link: HistoryLink?) -> Verdict? {
         guard let link, link.change != (history?.change ?? 0) + 1 else { return nil }
         return .stale(expected: link.change - 1)

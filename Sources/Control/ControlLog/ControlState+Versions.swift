@@ -7,7 +7,8 @@ extension ControlState {
     /// The tables that judge a topic's new records and run its connector.
     package func servingTables(of topic: Topic) -> [Topic.Table] { topic.tables(servingIn: catalog) }
 
-    /// What the relation takes from this snapshot instead of its own state. nil if it has that, or neither.
+    /// Returns the state that a relation takes from another version in this snapshot. Returns nil if the snapshot has
+    /// the relation's own state, or nothing that it can use.
     func inheritance(of id: RelationID, from snapshot: SnapshotManifest) -> Inheritance? {
         if let lease: Inheritance = snapshot.loans?[id] { return lease }
         guard let relation: Relation = catalog[id], !snapshot.has(relation),
@@ -23,7 +24,7 @@ extension ControlState {
         return successor
     }
 
-    /// Whether the snapshot covers just the records before a start. See ``Inheritance/limits``.
+    /// Whether the snapshot covers exactly the records before `start`. See ``Inheritance/limits``.
     package func lies(_ snapshot: SnapshotManifest, at start: [StartOffsets]?) -> Bool {
         guard let start else { return true }
         guard let frontier: Frontier = frontier(of: snapshot) else { return false }
@@ -54,7 +55,8 @@ extension ControlState {
         return table.key.isEmpty || !snapshots(withRowsOf: [id]).isEmpty
     }
 
-    /// A new version that has history from these relations, which neither the log nor the newest snapshot has.
+    /// Returns a new version whose history would be lost with the relations `gone`, because neither the log nor the
+    /// newest snapshot has that history.
     package func successorWithoutSnapshot(of gone: Set<RelationID>) -> Relation? {
         guard !gone.isEmpty else { return nil }
         return catalog.ordered.first { relation in
@@ -68,7 +70,8 @@ extension ControlState {
 }
 
 extension Inheritance {
-    /// The same for a table whose former version has borrowed its rows by this `lease`. nil if it cannot take that version's rows.
+    /// Adapts this inheritance to a former version that has borrowed its rows by `lease`. Returns nil if the table
+    /// cannot take that version's rows.
     fileprivate func takingRows(through lease: Inheritance) -> Inheritance? {
         guard var own: Rows = rows, let lent: Rows = lease.rows, let origins: ColumnOrigins = lease.columnOrigins else {
             return nil
@@ -84,11 +87,11 @@ extension Inheritance {
 }
 
 extension ControlState.Topic {
-    /// Of the versions of a table, that is one.
+    /// Returns the topic's tables that serve. Of the versions of one table, only one serves.
     package func tables(servingIn catalog: CatalogState) -> [Table] {
         guard tables.count > 1 else { return tables }
         var serving: [Table] = tables.filter { !catalog.standsBy($0.schema.id) }
-        // While names switch, queries have both.
+        // While names switch, both versions are active, and the newer one serves.
         let ids: Set<RelationID> = Set(serving.map(\.schema.id))
         serving.removeAll { catalog[$0.schema.id]?.inheritance.map { ids.contains($0.from) } == true }
         return serving.isEmpty ? tables : serving
@@ -96,7 +99,8 @@ extension ControlState.Topic {
 }
 
 extension ControlRecord.Change {
-    /// The schema versions of new versions of tables end where their topics do now. Those without records are left out.
+    /// Ends the schema versions of new table versions at the current ends of their topics. Schema versions without
+    /// records are left out.
     package mutating func endSchemaVersions(_ bounds: (_ topic: String) -> [Int: Range<Int64>]) {
         for case (let place, .create(var deployment)) in operations.enumerated() {
             guard var schema: TableSchema = deployment.relation.schema,

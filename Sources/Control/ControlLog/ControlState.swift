@@ -4,13 +4,18 @@ package import Dataflow
 internal import Log
 internal import Reading
 
-/// The cluster's state according to the control log. It is a pure fold of the log's records, so it is the same on every
-/// node.
+/// What the whole cluster agrees on: the catalog, roles, nodes, placement and snapshots.
 ///
-/// A record is accepted only if its expectation is true and its author is a current incarnation. Other records change nothing.
-/// The version is the offset of the last accepted record. Two states of the same ``version`` have the same ``hash``.
+/// Nodes reach agreement through the order of the control log. Every node passes each record, in order, to
+/// ``apply(_:offset:appendTime:size:)``, which is called folding the record. Folding is deterministic and does no I/O,
+/// so every node arrives at the same state. To change the state, a node appends a ``ControlRecord``, reads it back, and
+/// looks at the ``Verdict``.
+///
+/// A record is accepted only if what it expects is still true and its author is a current incarnation. Other records
+/// decide nothing. The ``version`` is the offset of the last accepted record, and two states of the same version have
+/// the same ``hash``.
 package struct ControlState: Sendable {
-    /// −1 before the first accepted record.
+    /// The offset of the last accepted record, or −1 before the first.
     package private(set) var version: Int64 = -1
     /// The offset of the last accepted change of the catalog. The next change must expect it. −1 before the first.
     package private(set) var catalogVersion: Int64 = -1
@@ -18,7 +23,7 @@ package struct ControlState: Sendable {
     package private(set) var hash: UInt64 = 0
     /// Nodes, leadership and placement.
     @Indirect package private(set) var cluster = ClusterState()
-    /// Set on a node without a cluster. Its log may come from a backup of a cluster.
+    /// Whether this node runs without a cluster. Its log may still come from a backup of a cluster.
     package var isAlone: Bool = false
     /// The move that is under way. A node that is alone has no part in one.
     package var move: Move? { isAlone ? nil : cluster.move }
@@ -28,11 +33,11 @@ package struct ControlState: Sendable {
     package private(set) var access: Access = Access()
     /// The newest record of the history of definitions. nil until a change has one.
     package private(set) var history: HistoryLink?
-    /// All nodes deployed, in order of deployment, which is a topological one.
+    /// All deployed operators in order of deployment, so each comes after its inputs.
     package var nodes: [GraphNode] { catalog.nodes }
     /// Topics that tables read, by name.
     package internal(set) var topics: SortedMap<String, Topic> = SortedMap()
-    /// The same in order of name. The first call after a change copies them.
+    /// The topics in order of name. The first call after a change copies them.
     package var orderedTopics: [Topic] { topics.values }
     /// Views that outgrew the memory of a node. Neither they nor their readers have operators: see ``idle``.
     package private(set) var suspended: [RelationID: Suspension] = [:]
@@ -109,14 +114,15 @@ package struct ControlState: Sendable {
         return isChange && member(below: version) == nil ? miss(reason) : .rejected(reason)
     }
 
-    /// Something of the catalog is not understood.
+    /// Notes that this build has not understood a part of the catalog, and rejects the record.
     private mutating func miss(_ reason: String) -> Verdict {
         isComplete = false
         gap = gap ?? reason
         return .rejected(reason)
     }
 
-    /// Why a change that was decided at `version` of the catalog does not count, if so.
+    /// Returns why a change that was decided at `version` of the catalog does not count, or nil if that version is
+    /// current.
     private mutating func stale(_ version: Int64) -> Verdict? {
         guard version != catalogVersion else { return nil }
         // What made that version was a record that this build does not know.
@@ -215,7 +221,7 @@ package struct ControlState: Sendable {
         return hash == self.hash ? .accepted : .rejected("its hash differs from this node's at that version")
     }
 
-    /// A mark counts like a compacted state, which follows it in chunks.
+    /// Judges a marker like the compacted state that follows it in chunks.
     private mutating func mark(_ mark: StateChunks.Marker, offset: Int64, time: Int64) -> Verdict {
         if let member: NodeID = member(below: WireVersions.stateChunks) {
             return .rejected("\(member) runs a build that cannot read a folded state in pieces")
@@ -227,7 +233,7 @@ package struct ControlState: Sendable {
         return .accepted
     }
 
-    /// Starts from a state that was put together. The next record to fold is the one behind its mark.
+    /// Starts from a state that was assembled from chunks. The next record to fold is the one after its marker.
     package mutating func begin(with found: StateChunks.Found) -> Verdict {
         let verdict: Verdict = apply(.record(.state(found.state)), offset: found.offset, appendTime: found.time)
         chunks.begin(at: found.offset, time: found.time, relations: catalog.relations.count)

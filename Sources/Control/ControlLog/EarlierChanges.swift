@@ -7,6 +7,7 @@ protocol EarlierChange: Codable {
     var change: ControlRecord.Change { get }
 }
 
+/// The stored form of a change that created relations, up to wire version 6.
 struct EarlierDeploy: EarlierChange {
     var after: Int64
     var author: Incarnation?
@@ -25,6 +26,7 @@ struct EarlierDeploy: EarlierChange {
     }
 }
 
+/// The stored form of a change that dropped relations, up to wire version 6.
 struct EarlierDrop: EarlierChange {
     var after: Int64
     var author: Incarnation?

@@ -25,7 +25,7 @@ package struct HistoryRecord: Hashable, Sendable, Codable {
     }
 
     package var change: Int64
-    /// nil for the first record.
+    /// The link to the record before this one, or nil for the first record.
     package var previous: HistoryLink?
     package var act: Release.Act
     package var cause: Cause
@@ -45,7 +45,7 @@ package struct HistoryRecord: Hashable, Sendable, Codable {
 
 /// One object before and after a change. This is a stored format.
 package struct DefinitionChange: Hashable, Sendable, Codable {
-    /// Names are unique within each of these.
+    /// The kind of object. Names are unique within each kind.
     package enum Subject: String, Sendable, Codable {
         case relation, schema, connection
         /// All policies of one relation, and whether they are enabled. They have the relation's name.
@@ -53,9 +53,9 @@ package struct DefinitionChange: Hashable, Sendable, Codable {
     }
 
     package struct State: Hashable, Sendable, Codable {
-        /// For a relation, with its schema unless that is `public`.
+        /// The object's name. A relation's name includes its schema unless that is `public`.
         package var name: String
-        /// Such as `materialized view`.
+        /// The kind of object in SQL's words, such as `materialized view`.
         package var kind: String
         /// The statements that create the object. They name where secrets are, and hold none.
         package var sql: String
@@ -76,9 +76,9 @@ package struct DefinitionChange: Hashable, Sendable, Codable {
     package static let erasedText: String = "[erased]"
 
     package var subject: Subject
-    /// nil if the change creates the object.
+    /// The object before the change, or nil if the change creates it.
     package var before: State?
-    /// nil if the change drops it.
+    /// The object after the change, or nil if the change drops it.
     package var after: State?
 
     package init(_ subject: Subject, before: State?, after: State?) {

@@ -1,14 +1,17 @@
 internal import Cluster
 internal import Dataflow
 
-/// A new version mostly has the history of the one before it: a table its amendments, and a sink its former inputs. Its
-/// record only names these. So the record does not grow with the history, and all versions share its memory.
+/// Refers to the history that a new version shares with the version before it: a table's amendments, or a sink's former
+/// inputs.
+///
+/// A change's record holds this reference instead of the items. The record therefore does not grow with the history,
+/// and all versions share the items' memory.
 package struct InheritedHistory: Hashable, Sendable, Codable {
     let from: RelationID
-    /// Their places in that relation's list, as the offsets of partition 0.
+    /// The indices of the shared items in the list of the relation `from`, stored as offsets of partition 0.
     let places: OffsetSet
 
-    /// Takes them out of a list that is in the order of `key`. nil if there are none.
+    /// Removes the items that `former` also has from `list`, which must be sorted by `key`. Fails if no item is shared.
     fileprivate init?<Item: Equatable, Key: Comparable>(
         outOf list: inout [Item], _ former: [Item], of id: RelationID, by key: (Item) -> Key
     ) {
@@ -26,7 +29,7 @@ package struct InheritedHistory: Hashable, Sendable, Codable {
         places = OffsetSet(offsets: [0: found])
     }
 
-    /// nil if the former list lacks one.
+    /// Returns `list` with the shared items put back, or nil if `former` lacks one of them.
     fileprivate func added<Item, Key: Comparable>(to list: [Item], _ former: [Item], by key: (Item) -> Key) -> [Item]? {
         let ranges: [Range<Int64>] = places.ranges[0] ?? []
         guard ranges.last?.upperBound ?? 0 <= Int64(former.count) else { return nil }
@@ -35,7 +38,7 @@ package struct InheritedHistory: Hashable, Sendable, Codable {
 }
 
 extension ControlRecord.Change {
-    /// Leaves out what the fold can find itself.
+    /// Removes from the new relations the history that every node can find in its own catalog.
     package mutating func leaveOutHistory(in state: ControlState) {
         var all: [RelationID: InheritedHistory] = [:]
         for case (let place, .create(var new)) in operations.enumerated() {
@@ -56,7 +59,8 @@ extension ControlRecord.Change {
         inherited = all
     }
 
-    /// Puts it back, from the catalog before the change. Returns false if that does not have it.
+    /// Puts the omitted history back, from the catalog before the change. Returns false if that catalog does not have
+    /// it.
     mutating func restoreHistory(from catalog: CatalogState) -> Bool {
         guard let all: [RelationID: InheritedHistory] = inherited.take() else { return true }
         for case (let place, .create(var new)) in operations.enumerated() {

@@ -1,21 +1,22 @@
 package import Dataflow
 
-/// A change that creates relations, and also drops or renames others. The fold has it at once, but queries get the
-/// former relations under their former names until all new ones have their rows.
+/// A change that creates relations, and also drops or renames others. The control state has the change at once, but
+/// queries see the former relations under their former names until all new relations have their rows.
 package struct NameSwitch: Sendable {
-    /// Of the change.
+    /// The catalog version of the change.
     package let version: Int64
-    /// As they were before the change, in order of creation, and what the change has given their names to.
+    /// The relations that lose their names, as they were before the change and in order of creation, each with the
+    /// relation that gets its name.
     let former: [(relation: Relation, successor: RelationID?)]
-    /// For the switch or the rollback of a release: the version that takes the place of each.
+    /// For the switch or the rollback of a release, the version that replaces each relation.
     let versions: [RelationID: RelationID]
 
-    /// Builds take long, but few such changes wait at once.
+    /// How many switches the control state remembers. Builds take long, but few such changes wait at once.
     static let keptMax: Int = 16
 
-    /// nil if nobody has to wait for anything.
+    /// Fails if the change gives queries nothing to wait for.
     init?(_ operations: [CatalogOperation], version: Int64, before: CatalogState, after: CatalogState) {
-        // Nobody waits for what it creates and drops again.
+        // Nobody waits for a relation that the same change creates and drops again.
         let creates: Bool = operations.deployments.contains { after[$0.relation.id] != nil }
         guard !operations.onlyCreate, creates || operations.versions != nil else { return nil }
         versions = operations.versions ?? [:]
@@ -27,7 +28,7 @@ package struct NameSwitch: Sendable {
 }
 
 extension [CatalogOperation] {
-    /// The relations of a catalog that they create, drop or rename, in order of creation.
+    /// Returns the relations of a catalog that these operations create, drop or rename, in order of creation.
     func named(in catalog: CatalogState) -> [Relation] {
         let ids: [RelationID] = flatMap { operation -> [RelationID] in
             switch operation {
@@ -40,7 +41,7 @@ extension [CatalogOperation] {
         return catalog.relations(among: Set(ids))
     }
 
-    /// See ``NameSwitch/versions``. nil unless it is a switch or a rollback.
+    /// See ``NameSwitch/versions``. It is nil unless the operations switch or roll back a release.
     var versions: [RelationID: RelationID]? {
         guard contains(where: { if case .setInactive = $0 { true } else { false } }) else { return nil }
         return Dictionary(handovers.map { ($0.from, $0.to) }) { $1 }
@@ -55,7 +56,7 @@ extension ControlState {
     ///   - hasRows: whether the workers still keep a view's rows.
     package func catalogForQueries(isPending: (Int64) -> Bool, hasRows: (RelationID) -> Bool) -> CatalogState {
         var shown: CatalogState = catalog
-        // If two changes wait, the names of before the first one count.
+        // If two changes wait, the names from before the first of them count.
         for (relation, successor) in switches.reversed().filter({ isPending($0.version) }).flatMap(\.former) {
             // A later change that has taken effect counts.
             guard shown[named: relation.name]?.id == successor else { continue }

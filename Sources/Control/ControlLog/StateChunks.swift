@@ -1,11 +1,13 @@
 internal import Cluster
 internal import Dataflow
 
-/// A ``CompactedState`` as several records of the control log, so that none grows with the catalog. This is a stored format.
+/// Stores a ``CompactedState`` as several records of the control log, so that no record grows with the catalog. This is
+/// a stored format.
 ///
-/// First comes a small ``Marker``, which the fold judges like a whole state. If it counts, its maker appends the chunks, and
-/// other records may come between them. Together the chunks are lines of JSON: the state without its relations, nodes
-/// and topics, and then these in parts. Only a node that starts reads them. It goes on with the record behind the mark.
+/// First comes a small ``Marker``, which ``ControlState`` judges like a whole state. If the marker is accepted, its
+/// author appends the chunks, and other records may come between them. Together the chunks are lines of JSON: first the
+/// state without its relations, operators and topics, and then these in parts. Only a starting node decodes the chunks.
+/// It continues with the record after the marker.
 package enum StateChunks {
     package static let chunkKind: String = "piece"
     /// The most bytes of the state in one chunk. Kafka's usual limit for a record is twice as much.
@@ -14,17 +16,17 @@ package enum StateChunks {
     private static let partMax: Int = 256
 
     package struct Marker: Hashable, Sendable, Codable {
-        /// Of the state before it.
+        /// The version of the control state just before the marker.
         package var version: Int64
         package var hash: UInt64
     }
 
-    /// As a record, it is ``start``, a line with the header, and the bytes.
+    /// One part of a state's text. Its record consists of ``start``, a line with the header, and the bytes.
     package struct Chunk: Hashable, Sendable {
         struct Header: Hashable, Sendable, Codable {
-            /// The offset of the mark.
+            /// The offset of the marker that the chunk belongs to.
             var mark: Int64
-            /// From 0.
+            /// The chunk's position among the state's chunks, counted from 0.
             var number: Int
             var count: Int
         }
@@ -36,7 +38,7 @@ package enum StateChunks {
 
         var isLast: Bool { header.number == header.count - 1 }
 
-        /// nil if the record is no chunk.
+        /// Parses a record, and fails if it is not a chunk.
         init?(record: [UInt8]) {
             guard record.starts(with: Self.start), let end: Int = record.firstIndex(of: StateChunks.newline) else {
                 return nil
@@ -50,14 +52,15 @@ package enum StateChunks {
         }
     }
 
-    /// Like other control records, so that an earlier build says that it is of a later release.
+    /// A marker has the envelope of other control records, so that an earlier build can tell that a later release wrote
+    /// it.
     private struct MarkerRecord: Codable {
         var version: Int = WireVersions.stateChunks
         var kind: String = "mark"
         var body: Marker
     }
 
-    /// Keys are sorted, so this ends every mark.
+    /// The last bytes of every marker's record. They are fixed because keys are sorted.
     private static let markEnd: [UInt8] = Array(#""kind":"mark","version":\#(WireVersions.stateChunks)}"#.utf8)
 
     private struct Part: Codable {
@@ -70,7 +73,8 @@ package enum StateChunks {
 
     // MARK: Writing
 
-    /// The lines of a state. Each is read back, because the records that it stands for will be deleted.
+    /// Encodes a state as lines of JSON. Each line is decoded again as a check, because the records that the state
+    /// replaces will be deleted.
     @concurrent package static func text(of state: ControlState) async throws(CoordinationError) -> [UInt8] {
         let (head, parts): (CompactedState, [Part]) = split(state.folded)
         var text: [UInt8] = try line(head)
@@ -96,7 +100,7 @@ package enum StateChunks {
         head.catalog = folded.catalog.bare
         head.nodes = []
         head.topics = []
-        // As its mark will have it.
+        // Accepting the marker raises the state's wire version in the same way.
         head.wire = max(folded.wire ?? 1, WireVersions.stateChunks)
         var parts: [Part] = cut(folded.catalog.ordered, partMax).map { Part(relations: Array($0)) }
         parts += cut(folded.nodes, partMax).map { Part(nodes: Array($0)) }
@@ -134,7 +138,7 @@ package enum StateChunks {
 
     // MARK: Reading
 
-    /// nil if the record is neither a mark nor a chunk.
+    /// Decodes a marker or a chunk. Returns nil for any other record.
     static func entry(_ record: [UInt8]) -> ControlEntry? {
         if let chunk = Chunk(record: record) { return .chunk(chunk) }
         guard record.suffix(markEnd.count) == markEnd[...] else { return nil }
@@ -156,7 +160,7 @@ package enum StateChunks {
         return value
     }
 
-    /// A state that was put together, and the offset and append time of its mark.
+    /// A state that was assembled from chunks, with the offset and append time of its marker.
     package struct Found: Sendable {
         package let state: CompactedState
         package let offset: Int64
@@ -177,7 +181,7 @@ package enum StateChunks {
 
         package init() {}
 
-        /// The offset of the mark of that state.
+        /// The offset of the marker of the newest complete state.
         package var offset: Int64? { whole?.offset }
 
         package mutating func add(_ record: [UInt8], offset: Int64, time: Int64) {
@@ -193,7 +197,7 @@ package enum StateChunks {
             open = open.filter { $0.key > mark }
         }
 
-        /// nil if there is none, or if a later release has written what this build cannot read.
+        /// Decodes the newest complete state. Returns nil if there is none, or if this build cannot read it.
         package func found() -> Found? {
             guard let whole else { return nil }
             let lines: [ArraySlice<UInt8>] = whole.bytes.split(separator: StateChunks.newline)
@@ -213,12 +217,13 @@ package enum StateChunks {
         }
     }
 
-    // MARK: When the next one is due
+    // MARK: When the next compacted state is due
 
-    /// What a fold knows of states in chunks. It decides nothing about other records.
+    /// Counts the bytes of the control log and of its compacted states, to tell when another state is worth writing. It
+    /// has no influence on which records are accepted.
     package struct Tally: Sendable {
         package struct State: Sendable {
-            /// Of its mark.
+            /// The offset of the state's marker.
             package let offset: Int64
             package let time: Int64
             let relations: Int
@@ -227,7 +232,7 @@ package enum StateChunks {
             fileprivate var bytes: Int = 0
         }
 
-        /// The newest one that has all its chunks. Records before it are no longer needed.
+        /// The newest state that has all its chunks. The records before it are no longer needed.
         package private(set) var whole: State?
         private var open: State?
         private var bytes: Int = 0
