@@ -1,9 +1,9 @@
 internal import Dataflow
 
-/// The order in which the rows of an ordered sink's batch leave. It depends on nothing but the rows.
+/// Sorts the rows of an ordered sink's batch. The order depends only on the rows, so a repeated batch has it too.
 ///
-/// The events of a partition keep their order, and partitions are merged by append time. Before them come the removed rows, and then those that
-/// do not know their records, both by their hashes.
+/// The events of a partition keep their order, and partitions are merged by append time. Before the events come the
+/// removed rows, and then the rows whose source records are unknown, both sorted by their hashes.
 struct EventOrder {
     struct Row {
         fileprivate var time: Int64
@@ -11,7 +11,7 @@ struct EventOrder {
         fileprivate let offset: Int64
         let place: (delta: Int32, row: Int32)
 
-        /// Their texts decide between such rows.
+        /// Whether both rows have the same rank. Such rows are ordered by their text.
         func ties(with other: Row) -> Bool { partition == other.partition && offset == other.offset }
     }
 

@@ -1,14 +1,15 @@
 internal import Dataflow
 
-/// Tells which rows of a batch have changed again since its end.
+/// Tells which rows of a batch have changed again since the batch's end. ``SinkTask`` asks this when the target refuses
+/// a row: if a later change has corrected the row, the sink leaves it to the next batch instead of waiting.
 struct SinkCorrections {
     private let columns: [Int]
     private let hasKey: Bool
     private let encoder: KeyEncoder
     private let batch: [Delta]
-    /// Of the batch's rows, if they have a key.
+    /// The encoded keys of the batch's rows, if the sink has a key. They are computed on first use.
     private var keys: [EncodedKeys] = []
-    /// Where they are, in the order of their hashes.
+    /// The positions of the batch's rows, sorted by the hashes of their keys.
     private var places: [(hash: UInt64, delta: Int32, row: Int32)] = []
     /// The sorted hashes of the later changes. A false hit does no harm: the row only comes with the next batch.
     private var later: [UInt64] = []

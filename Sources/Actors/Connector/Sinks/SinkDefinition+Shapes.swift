@@ -1,8 +1,10 @@
 package import Dataflow
 
-/// A release may give a sink other columns. Each batch has those of the input that it ends with.
+/// A release may give a sink a new input with other columns. Each set of columns is called a shape, and a batch is
+/// written in the shape of the input that it ends with.
 extension SinkDefinition {
-    /// The ``SinkShape/lastInput`` of the columns that it had with an input. `Int64.max` for the present ones.
+    /// The ``SinkShape/lastInput`` of the shape that the sink had with `input`. `Int64.max` stands for the present
+    /// shape.
     func shape(of input: Int64?) -> Int64 { shapes.first { $0.lastInput >= input ?? id }?.lastInput ?? .max }
 
     /// The sink as it was with an input.
@@ -24,7 +26,7 @@ extension SinkDefinition {
         return columns
     }
 
-    /// Adds a column that says which columns the rows have.
+    /// Adds a last column that says which shape the rows have.
     static func marking(_ rows: [Delta], as shape: Int64) -> [Delta] {
         rows.map { delta in
             let mark: Column = .repeating(.bigint(shape), type: .bigint, count: delta.count)
@@ -32,7 +34,7 @@ extension SinkDefinition {
         }
     }
 
-    /// The changes of its shards by their shape, without the column that says it.
+    /// Groups the changes of the sink's shards by their shape, and removes the column that names it.
     func byShape(_ changes: [Delta]) -> [Int64: [Delta]] {
         guard !shapes.isEmpty else { return [.max: changes] }
         var found: [Int64: [Delta]] = [:]
@@ -43,7 +45,7 @@ extension SinkDefinition {
         return found
     }
 
-    /// The changes of its shards, once it has written all that were in former columns.
+    /// The changes in the present shape. Use it once the sink has written all changes in earlier shapes.
     package func inPresentColumns(_ changes: [Delta]) -> [Delta] { byShape(changes)[.max] ?? [] }
 
     /// The changes of a batch that ends with an input, in its columns.
@@ -68,7 +70,7 @@ extension SinkDefinition {
         return SinkText.withoutRemovalsOfAddedKeys(former + Self.netted(own, sink.columns), sink)
     }
 
-    /// For an ordered sink, rows that do not know their records get NULLs.
+    /// For an ordered sink, pads rows whose source records are unknown with NULLs in the columns that name the record.
     func withPlaces(_ rows: Delta) -> Delta {
         var rows: Delta = rows
         rows.columns += batchColumns.dropFirst(rows.columns.count).map { Column(nulls: rows.count, of: $0.type) }
@@ -84,7 +86,7 @@ extension SinkDefinition {
         return isOrdered == true && SinkBatch.removesRows(net) ? EventOrder(net, of: self).withoutOpposites : net
     }
 
-    /// The same changes without rows that cancel each other, within the budget of backlogs.
+    /// Removes the rows that cancel each other. The memory for this counts against the budget of backlogs.
     static func netted(_ changes: [Delta], _ columns: [ColumnSchema]) -> [Delta] {
         guard SinkBatch.removesRows(changes) else { return changes }
         let table = ViewTable(types: columns.map(\.type), key: [], in: .backlog)

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// A sink as it was created.
+/// Everything that a sink's task and target need to know about the sink: its identity, options and columns. It is made
+/// from the catalog, and can be sent to the nodes that write for the sink.
 package struct SinkDefinition: Sendable, Equatable, Codable {
     package var relation: RelationID
     /// The name that it was created with. Its files, topics and keys have it, so it never changes.
@@ -25,7 +26,7 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     private var hasOlderNodes: Bool? = false
     /// The columns that it had with former inputs, the oldest first.
     package var shapes: [SinkShape] = []
-    /// How many nodes write at most.
+    /// The most nodes that write for the sink.
     package var tasks: Int = 1
 
     /// For the target of one of several tasks: its number, from 0. The target gets only that task's share of each batch,
@@ -36,14 +37,14 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     /// `tasks` says, because one task could clear a route that another task has just filled.
     package var retainsMessages: Bool { connector == "mqtt" && options["retain"] == "true" }
 
-    /// Those of the rows in a batch.
+    /// The columns of the rows in a batch. An ordered sink has additional ones that name each row's source record.
     var batchColumns: [ColumnSchema] { isOrdered == true ? columns + SinkShape.places : columns }
 
     /// The columns in the key of a message, and those in its value.
     package var messageKey: [Int] { columns.places(of: options["key_columns"]) ?? key }
     package var messageValue: [Int] { columns.places(of: options["value_columns"]) ?? Array(columns.indices) }
 
-    /// nil if the key is a record in the format of the value.
+    /// How a message's key is written. nil if the key is a record in the format of the value.
     package var keyFormat: KeyFormat? {
         guard let name: String = options["key_format"] else {
             return options["key_columns"] != nil && messageKey.count == 1 ? .text : nil
@@ -51,7 +52,7 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
         return KeyFormat(rawValue: name)
     }
 
-    /// The last batch, unless the sink has begun anew since.
+    /// Returns the last recorded batch, or nil if the sink has started over since.
     package func written(_ last: SinkRecord?) -> SinkRecord? {
         last?.to.input ?? id > forgetsUpTo ?? .min ? last : nil
     }
@@ -66,7 +67,7 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
         }.joined()
     }
 
-    /// nil if the relation is not a sink with a target.
+    /// Reads a sink from the catalog. Returns nil if the relation is not a sink with a target.
     package init?(_ relation: Relation, _ catalog: CatalogState) {
         guard case .sink = relation.kind, let node = catalog.node(relation.node),
             case .sink(let sink) = node.kind, sink.connector != BlackholeConnector.name

@@ -1,7 +1,7 @@
 package import Dataflow
 package import Reading
 
-/// One file or request of a sink. Each call returns its next bytes.
+/// Assembles one file or request body of a sink. Each call returns the next bytes to write, beginning with the header.
 package struct SinkFile {
     package private(set) var header: [UInt8]
     let packer: (any RowPacker)?

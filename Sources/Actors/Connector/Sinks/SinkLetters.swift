@@ -1,10 +1,11 @@
 package import Dataflow
 package import Log
 
-/// A dead letter of a sink, and what has become of it.
+/// A row that a sink has skipped, and whether it has since been dismissed, requested again or sent.
 ///
-/// Its record has the row behind the texts, unless that is large. Records with the key `withheld <order> …` name letters
-/// by their keys: those that are `dismissed`, `wanted` again, or `sent <epoch>` with the batch that ends there.
+/// In the log, a letter's record has its texts and then the row, unless the row is large. Later records with the key
+/// `withheld <order> …` list the keys of letters that are `dismissed`, `wanted` again, or `sent <epoch>` with the batch
+/// that ends at that epoch.
 package struct SinkLetter: Sendable {
     package let key: String
     /// A row of ``TableSchema/rowErrorColumns``.
@@ -32,7 +33,8 @@ package struct SinkLetter: Sendable {
         return SkippedRows.hashes(of: row, undone: false, sink).first == Self.hash(in: key)
     }
 
-    /// The records of an order for letters. `number` is the batch's last epoch, or any that no other order has.
+    /// Encodes an order for the letters with these keys. `number` is the batch's last epoch, or any other unique
+    /// number.
     package static func records(_ order: Order, _ number: Int64, for keys: [String]) -> RecordSet {
         stride(from: 0, to: keys.count, by: 2_000).reduce(into: RecordSet()) { records, start in
             records.append(

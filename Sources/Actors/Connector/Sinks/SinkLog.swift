@@ -1,7 +1,8 @@
 package import Dataflow
 package import Log
 
-/// The log's record of a sink: the last batch that was written. Only its newest writer can add to it.
+/// Stores a sink's progress in the event log, so that the sink continues after a crash with the batch that it recorded
+/// last. Opening it fences earlier writers, so only one process records batches for a sink.
 ///
 /// The topic `_dataprism.sink.<name>.<id>` ends with the last ``SinkRecord``. Before it are the rows that a batch has left
 /// to the next one, in chunks, with the key `<place> <chunk>`. The rows that the sink has skipped are in a second topic,
@@ -14,11 +15,11 @@ package actor SinkLog {
     private let writer: any LogWriter
     private let partition: TopicPartition
     private let deadLetters: TopicPartition
-    /// The offset of the last dead letter. nil until this has appended one.
+    /// The offset of the last dead letter. nil until this instance has appended one.
     private var lastLetter: Int64?
-    /// By the last epoch of the batch that has left them.
+    /// The rows that batches have left to their successors, by the last epoch of the batch that left them.
     private var left: [Epoch: LeftRows] = [:]
-    /// nil until it is asked for.
+    /// The skipped changes that no later change has undone. nil until they are first read from the log.
     private var skipped: SkippedRows?
     /// What the last recorded batch has withheld, if anything, and where the log has that.
     private var withheld: (epoch: Epoch, firstOffset: Int64, hashes: [UInt64])?
@@ -28,13 +29,14 @@ package actor SinkLog {
     private struct LeftRows {
         var firstOffset: Int64
         var byteCount: Int = 0
-        /// By place.
+        /// The encoded rows, by their ``SinkRecord/place``.
         var encoded: [Substring: [UInt8]] = [:]
     }
 
     /// The most bytes of rows that one batch may leave to the next.
     static let leftBytesMax: Int = 64 << 20
-    /// The dead letters within so many offsets of the newest count. Older ones go a little later, because of readers.
+    /// Dead letters count within `lettersMax` offsets of the newest. Older ones are deleted only `lettersSlack` offsets
+    /// later, for the sake of running reads.
     static let (lettersMax, lettersSlack): (Int64, Int64) = (100_000, 10_000)
     /// Any log takes a record of this size.
     private static let chunkBytes: Int = 256 << 10
@@ -110,14 +112,14 @@ package actor SinkLog {
         }
     }
 
-    /// The number of this writer.
+    /// The epoch of the log writer, which no other process shares.
     package nonisolated var number: Int64 { writer.epoch }
 
     // MARK: Appends
 
     func append(_ record: SinkRecord) async throws(LogError) { try await append(record, after: RecordSet(), with: []) }
 
-    /// Also keeps the rows at a place for the next batch.
+    /// Records a batch, and stores the refused `rows` at `place` for the next batch.
     func append(_ record: SinkRecord, leaving rows: [Delta], at place: String) async throws(LogError) {
         var bytes: [UInt8] = []
         var chunks = RecordSet()
@@ -148,7 +150,8 @@ package actor SinkLog {
         if let hash { skipped?.add(hash, at: lastLetter ?? 0, span: Self.lettersMax) }
     }
 
-    /// Also notes which skipped changes a new batch has undone by withholding others, and which letters it sends again.
+    /// Records a new batch, together with the skipped changes that it has undone and the dead letters that it sends
+    /// again.
     func append(_ record: SinkRecord, withholding hashes: [UInt64], sending letters: [String] = [])
         async throws(LogError)
     {

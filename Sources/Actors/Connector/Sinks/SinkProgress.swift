@@ -1,7 +1,7 @@
 package import Log
 
-/// Decides what one sink does next. It is a value without I/O: ``SinkTask`` carries out its ``step``, and tells it the
-/// outcome.
+/// The state machine that decides what one sink does next, so that each batch arrives once despite failures. It is a
+/// value without I/O: ``SinkTask`` carries out ``step``, and passes the outcome to ``handle(_:now:)``.
 ///
 /// ```
 /// open ──► look ──► take ──► prepare ──► record ──► publish ──► (record that it has arrived) ──► look
@@ -20,9 +20,9 @@ package struct SinkProgress: Sendable {
         case open(SinkRecord?)
         /// Find the newest committed epoch. Outcome: `looked`.
         case look
-        /// The workers need not keep the changes up to here.
+        /// Tell the workers that they need not keep the changes up to this point.
         case release(SinkPoint)
-        /// Until a later epoch is committed.
+        /// Wait until a later epoch is committed.
         case wait(after: Epoch)
         case pause(Duration)
         /// Fetch the changes after an epoch, up to a point or else the newest one. If it `nets`, let the rows of different
@@ -37,28 +37,28 @@ package struct SinkProgress: Sendable {
         case examine(SinkRecord)
         /// Append to the sink's log that the batch goes on without the refused row, which is at this place.
         case pass(SinkRecord, place: String, Disposition)
-        /// It has failed for good.
+        /// The sink has failed for good.
         case end
     }
 
     /// What becomes of a refused row.
     package enum Disposition: Sendable, Equatable {
         case deadLetter
-        /// There it meets its correction.
+        /// The row is left to the next batch, where a later change corrects it.
         case nextBatch
     }
 
     package enum Outcome: Sendable {
-        /// Of a step that has nothing else to tell.
+        /// The step has succeeded and has no result.
         case done
         case opened(hasArrived: Bool)
         case looked(newest: Epoch)
-        /// `count` rows come or go. Before they were netted, they were `gross`.
+        /// The batch adds or removes `count` rows. Before netting, there were `gross`.
         case taken(upTo: SinkPoint, count: Int64, gross: Int64)
         case prepared(note: String?)
         case examined(hasChanged: Bool)
         case failed(ConnectorError)
-        /// It was cancelled, and may have been done or not.
+        /// The step was cancelled, and may or may not have taken effect.
         case interrupted
     }
 
@@ -90,7 +90,7 @@ package struct SinkProgress: Sendable {
     private var recorded: SinkRecord?
     /// All changes up to here are written or on their way. nil before the first.
     private var position: SinkPoint?
-    /// The rows of the batch that is on its way. nil if none is.
+    /// The number of rows in the batch that is being written. nil between batches.
     private var pendingCount: Int64?
     /// When the last batch was taken, and when the target last had everything that was committed, in nanoseconds.
     private var taken: Int64?
@@ -98,8 +98,8 @@ package struct SinkProgress: Sendable {
     private var report: ConnectorStatus
     /// All changes up to here are at the target. nil before the first.
     package private(set) var written: SinkPoint?
-    /// The rows of the batches that have arrived at the first try, and how long these took. The `last` batch has
-    /// arrived so long after its oldest changes were committed.
+    /// The rows of the batches that arrived at the first try, and the nanoseconds that these batches took. `last` is
+    /// the time from the commit of the last batch's oldest changes to its arrival.
     package private(set) var pace: (rows: Int64, nanoseconds: Int64, last: Int64?) = (0, 0, nil)
     private var restartsBefore: Int64 = 0
     /// Whether the batch that ends at `position` has left rows to the next one.
@@ -202,7 +202,7 @@ package struct SinkProgress: Sendable {
             step = settings.knowsArrival ? arrived() : .record(batch)
         default: preconditionFailure("\(outcome) is no outcome of \(step)")
         }
-        // A batch that was tried in vain comes to its last step again and again.
+        // A failing batch repeats steps that succeed, so the backoff is reset only once no batch is pending.
         if !hasBatch { goOn() }
     }
 
@@ -281,7 +281,7 @@ package struct SinkProgress: Sendable {
     private mutating func narrow(_ batch: SinkRecord, _ error: ConnectorError) {
         var batch = batch
         if batch.part == nil, !sink.isAppendOnly, let part: SinkPart = error.refusal?.part {
-            // The numbers of its rows count only once it is netted.
+            // Row numbers are stable only after netting, so the slice is first tried again as a whole.
             batch.part = SinkPart(slices: part.slices, slice: part.slice, task: part.task)
             return step = .open(batch)
         }

@@ -1,7 +1,7 @@
 package import Dataflow
 
-/// Where in a batch a sink goes on, once its target has refused some rows. All rows before it have arrived, or were
-/// passed.
+/// Says where in a batch a sink continues after its target has refused some rows. The sink halves the part until it has
+/// found the one refused row. All rows before the part have arrived, or were skipped or left to the next batch.
 package struct SinkPart: Sendable, Hashable {
     /// Into how many slices the batch is cut (``SinkText``).
     package var slices: Int
@@ -22,7 +22,7 @@ package struct SinkPart: Sendable, Hashable {
         return SinkPart(slices: slices, slice: slice, rows: half, size: size, task: task)
     }
 
-    /// What follows: so many times as many rows, or the later slices.
+    /// The part that follows this one: `times` as many rows of the same slice, or else the later slices.
     func next(times: Int) -> SinkPart {
         guard let rows, rows.upperBound < size else { return SinkPart(slices: slices, slice: slice + 1, task: task) }
         return SinkPart(
@@ -35,7 +35,7 @@ package struct SinkPart: Sendable, Hashable {
         return (numbers + (task.map { [$0] } ?? [])).map { "\($0)" }.joined(separator: ",")
     }
 
-    /// nil for a text that is none.
+    /// Parses ``text``. Returns nil if the text is not a valid part.
     init?(_ text: Substring) {
         var numbers: [Int] = text.split(separator: ",").compactMap { Int($0) }
         let task: Int? = [3, 6].contains(numbers.count) ? numbers.removeLast() : nil
@@ -47,13 +47,13 @@ package struct SinkPart: Sendable, Hashable {
     }
 }
 
-/// A target has taken none of some rows, because of what they hold or how large they are.
+/// Says that a target has rejected a range of rows as a whole, because of their content or their size.
 package struct SinkRefusal: Sendable, Equatable {
-    /// It has ``SinkPart/rows``.
+    /// The refused rows. Its ``SinkPart/rows`` is always set.
     package var part: SinkPart
     /// The first of these rows, with the weight 1 or −1.
     package var row: Delta
-    /// That row for people: the beginning of its JSON, with the key's columns first.
+    /// Describes the row for messages: the beginning of its JSON, with the key's columns first.
     package var name: String
     package var isTooLarge: Bool
 

@@ -1,8 +1,7 @@
 internal import Dataflow
 
-/// How a batch is divided among the tasks of a sink, and what each has noted. It is the ``SinkRecord/note`` of the whole.
-///
-/// So after a crash the same shares are made again, whichever nodes there are then.
+/// Says how a batch is divided among the tasks of a sink, and holds each task's note. It is stored as the batch's
+/// ``SinkRecord/note``, so after a crash the same shares are made again, whichever nodes there are then.
 struct SinkShares: Sendable, Equatable {
     /// The task of each vnode. Empty if the batch is not divided.
     var owners: [Int]
@@ -14,7 +13,7 @@ struct SinkShares: Sendable, Equatable {
 
     init(owners: [Int]) { self.owners = owners }
 
-    /// nil if the note is damaged.
+    /// Parses a batch's note. Returns nil if the note is damaged.
     init?(_ note: String?) {
         owners = []
         guard let note, note.hasPrefix(Self.prefix) else {
@@ -37,7 +36,7 @@ struct SinkShares: Sendable, Equatable {
         }
     }
 
-    /// Such as `tasks:0*128,1*128;0=first;1=second`.
+    /// The shares as a batch's note, such as `tasks:0*128,1*128;0=first;1=second`.
     var note: String? {
         guard !owners.isEmpty else { return notes[Self.whole] ?? nil }
         var runs: [(task: Int, count: Int)] = []

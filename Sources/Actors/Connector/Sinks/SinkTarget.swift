@@ -1,14 +1,15 @@
 package import Dataflow
 package import Log
 
-/// The target of a sink's changes: a folder, a server or an outside topic. Calls come one at a time. A call that throws
-/// is repeated.
+/// The destination of a sink's changes: a folder, a server or an external topic. ``SinkTask`` makes one call at a time,
+/// and repeats a call that throws.
 ///
-/// A batch goes out in three steps, so that it arrives once, whatever fails in between: it is prepared, then recorded in the log, then
-/// published. After a crash the batch that was recorded last may have been published or not; so it is after a failure.
+/// A batch goes out in three steps, so that it arrives once, whatever fails in between: it is prepared, then recorded
+/// in the log, then published. After a crash or a failure, the last recorded batch may or may not have been published,
+/// and ``open(_:)`` finds out which.
 package protocol SinkTarget: Sendable {
-    /// Gets ready. `last` is the batch recorded last; the answer is whether it has arrived, now at the latest. If it has not, or nobody can
-    /// know, it is prepared and published again with the same rows.
+    /// Makes the target ready, and returns whether `last`, the last recorded batch, has arrived by now. If it has not,
+    /// or if that cannot be known, the batch is prepared and published again with the same rows.
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool
 
     /// Says what the target has that a new sink would overwrite or delete, such as `the table public.prices has rows`. nil
@@ -18,8 +19,8 @@ package protocol SinkTarget: Sendable {
     /// Whether a row may replace one that another writer has put there under the same key. It changes nothing either.
     func replacesRows() async throws(ConnectorError) -> Bool
 
-    /// Does all that can be done before the batch is recorded, and says what ``SinkRecord/note`` shall be. After a crash the batch may never
-    /// be recorded, and its rows come with more.
+    /// Does all that can be done before the batch is recorded, and returns the batch's ``SinkRecord/note``. After a
+    /// crash the batch may never be recorded; its rows then come again as part of a larger batch.
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String?
 
     /// Makes the batch visible. A second call has no further effect.
@@ -35,10 +36,11 @@ package protocol SinkTarget: Sendable {
     /// forget the batch's rows, one after the other, so a snapshot may have only some of them.
     var knowsArrival: Bool { get }
 
-    /// Whether it gets a first batch, and one after each change of its input, also without rows. Its columns may have to follow.
+    /// Whether the target gets the first batch, and one after each change of the sink's input, even without rows. A
+    /// target needs these if it must create or alter its columns.
     var hasSchema: Bool { get }
 
-    /// What opening and writing have shown that the user should know.
+    /// Notes for the user that opening and writing have produced.
     func notes() async -> [String]
 }
 
@@ -76,9 +78,9 @@ package struct SinkRecord: Sendable, Hashable {
     /// nil for the first batch, which has all rows of the sink's input.
     package var from: SinkPoint?
     package var to: SinkPoint
-    /// By what the target finds out whether the batch has arrived; without spaces.
+    /// The target's own text, by which it finds out whether the batch has arrived. It contains no spaces.
     package var note: String?
-    /// Whether rows of different workers cancel each other in it.
+    /// Whether rows of different workers have cancelled each other in the batch.
     package var isNetted = false
     /// nil unless the target has refused rows of it. From then on its rows are netted, so that their numbers do not depend
     /// on the workers. Rows that cancel each other are in the same slice.
@@ -87,7 +89,7 @@ package struct SinkRecord: Sendable, Hashable {
     package var leavesRows: Bool = false
     package var inheritsRows: Bool = false
 
-    /// Where its part begins, such as `42.0.17`.
+    /// Identifies where the batch's part begins, by epoch, slice and row, such as `42.0.17`.
     package var place: String {
         "\(to.epoch).\(part?.slice ?? 0).\(part?.rows?.lowerBound ?? 0)" + (part?.task.map { ".\($0)" } ?? "")
     }
@@ -118,7 +120,7 @@ package struct SinkRecord: Sendable, Hashable {
         return Array(("\(front)\(head) \(writer) \(text(from)) \(text(to))" + (note.map { " " + $0 } ?? "")).utf8)
     }
 
-    /// nil if the bytes are no such record, or come from a later release.
+    /// Parses ``encoded``. Returns nil if the bytes are not a record, or come from a later release.
     package init?(_ bytes: [UInt8]) {
         var fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
         var (front, head): ([Substring], [Substring]) = (["3", "-", "-", "-"], ["2", "-", "-", "-"])
@@ -159,7 +161,7 @@ package struct SinkBatch: Sendable {
     }
 
     package var rowCount: Int { changes.reduce(0) { $0 + $1.count } }
-    /// The rows that come or go. Equal ones count as often as they occur.
+    /// Counts the rows that are added or removed. Equal rows count as often as they occur.
     package static func count(_ changes: [Delta]) -> Int64 {
         changes.reduce(0) { sum, delta in
             sum + (delta.weights?.withValues(as: Int64.self) { $0.reduce(0) { $0 + abs($1) } } ?? Int64(delta.count))

@@ -2,7 +2,8 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// The committed changes of a sink's input. For a target that ``SinkTarget/awaitsRecord``, the newest epoch may still lack its record.
+/// Gives a ``SinkTask`` the committed changes of the sink's input. For a target that ``SinkTarget/awaitsRecord``, the
+/// commit of the newest epoch may not be in the log yet.
 package protocol SinkFeed: Sendable {
     /// The newest committed epoch.
     func newest() async throws(ConnectorError) -> SinkPoint
@@ -10,7 +11,7 @@ package protocol SinkFeed: Sendable {
     /// Waits until there is a committed epoch after this one, or until the task is cancelled.
     func wait(after epoch: Epoch) async
 
-    /// Waits until an epoch that it has given has its record. Returns false if the task is cancelled first.
+    /// Waits until the log has the commit of an epoch that the feed has returned. Returns false if cancelled first.
     func waitForCommit(of epoch: Epoch) async -> Bool
 
     /// The net change after one epoch, up to another epoch or the newest one, and the end epoch.
@@ -20,7 +21,7 @@ package protocol SinkFeed: Sendable {
         after epoch: Epoch, upTo end: SinkPoint?
     ) async throws(ConnectorError) -> (upTo: SinkPoint, changes: [Delta])
 
-    /// The changes after the last ones that were requested, which end with this epoch. Both stay as they are.
+    /// Returns the changes after the last requested ones, which end with `epoch`. It takes and releases nothing.
     func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta]
 
     /// Whether vnodes have moved since an epoch, or are about to. The changes of a key may then lie on several workers.
@@ -44,7 +45,10 @@ extension SinkFeed {
     }
 }
 
-/// Sends a sink's changes to its target, independently of all views. ``SinkProgress`` decides each step.
+/// Writes a sink's changes to its target, batch by batch, without ever delaying the views.
+///
+/// ``SinkProgress`` decides each step, and this actor does the step's I/O: it takes changes from the ``SinkFeed``,
+/// records batches in the ``SinkLog``, and calls the ``SinkTarget``. At most one batch is in flight.
 ///
 /// While the target is slow or away, the epochs committed meanwhile wait as one net change. So they never take more
 /// memory than the rows that the sink's input had and has.
@@ -54,30 +58,30 @@ package actor SinkTask {
     private let log: SinkLog
     private let feed: any SinkFeed
     private var progress: SinkProgress
-    /// Of the batch that is on its way.
+    /// The changes of the batch in flight.
     private var changes: [Delta] = []
     private var isNetted: Bool = false
     /// The outcome of the next step `publish`, if that has run beside `record`.
     private var published: Result<Void, ConnectorError>?
-    /// The sink with that batch's columns.
+    /// The sink's definition with the columns of the batch in flight.
     private var shaped: SinkDefinition
-    /// Whether its rows have stayed on their nodes.
+    /// Whether the batch's rows have stayed on the nodes that write them, so that `changes` is empty.
     private var isAfar: Bool = false
-    /// Whether it ends before the next batch.
+    /// Whether the task returns before it begins another batch.
     private var isEnding: Bool = false
-    /// The skipped changes that it undoes (``SkippedRows``), until the log has them.
+    /// The hashes of the skipped changes that the batch undoes (``SkippedRows``), until the log has them.
     private var undone: [UInt64] = []
-    /// The keys of the dead letters that it sends again, until the log has them.
+    /// The keys of the dead letters that the batch sends again, until the log has them.
     private var resent: [String] = []
-    /// Whether dead letters may be wanted again.
+    /// Whether a user may have asked for dead letters to be sent again.
     private var retries: Bool = false
-    /// nil until a row of that batch is refused.
+    /// Tracks later changes to the batch's rows. nil until the target refuses a row of the batch.
     private var corrections: SinkCorrections?
     /// The newest epoch that `corrections` knows, and when they may be read again, in nanoseconds.
     private var examined: (epoch: Epoch, until: Int64) = (.min, .min)
-    /// Whether all that the target has is somebody else's, and the sink was not told to take it over.
+    /// Whether the target must be empty: the sink has written nothing yet, and was not told to take the target over.
     private var needsEmptyTarget: Bool
-    /// It has stopped because another process has opened the sink's log.
+    /// Whether the task has stopped because another process has opened the sink's log.
     package private(set) var isFenced = false
 
     /// See ``SinkProgress/Settings``.
@@ -122,7 +126,7 @@ package actor SinkTask {
     /// Whether it has failed for good, as when another process writes for the sink.
     package var hasEnded: Bool { progress.step == .end }
 
-    /// Lets ``run(skipping:)`` return once no batch is on its way, or that fails.
+    /// Makes ``run(skipping:retries:stepped:)`` return once no batch is in flight, or once that batch fails.
     package func endSoon() { isEnding = true }
 
     /// Whether a batch is on its way, and has not failed.
@@ -277,7 +281,7 @@ package actor SinkTask {
         undone = end != nil ? [] : sink.key.isEmpty ? hashes : skipped.undone(by: changes, shaped)
         let all: Int64 = SinkBatch.count(nets ? parts.values.flatMap { $0 } : changes)
         let gone: Set<UInt64?> = Set(undone)
-        // A batch is known by its last epoch, so they wait for a new one.
+        // A batch is identified by its last epoch, so dead letters are sent again only with a new epoch.
         let again: [SinkLetter] = wanted.filter { point.epoch > epoch && !gone.contains(SinkLetter.hash(in: $0.key)) }
         let rows: [Delta] = again.compactMap(\.row).map(shaped.withPlaces)
         if !rows.isEmpty { (changes, isNetted) = (netted(changes + rows), true) }
@@ -308,9 +312,9 @@ package actor SinkTask {
 
     // MARK: Refused rows
 
-    /// How much of a row its dead letter has.
+    /// The most bytes of a row's text that its dead letter keeps.
     private static let letterBytesMax: Int = 4 << 10
-    /// Between two looks at the later changes lies so many times what the last one took.
+    /// The pause between two reads of the later changes is this many times the time that the last read took.
     private static let examineShare: Int64 = 10
 
     private var refusal: SinkRefusal {

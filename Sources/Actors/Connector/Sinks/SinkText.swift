@@ -2,14 +2,15 @@ internal import Dataflow
 internal import Glibc
 package import Reading
 
-/// The rows of a batch as text, in slices of limited size.
+/// Formats the rows of a batch for a target, in slices of limited size.
 ///
-/// The same changes give the same bytes, whatever the number of workers. For this, rows are divided into slices by the
-/// hash of their key, and sorted. Those of an ordered sink are in their ``EventOrder``.
+/// The same changes give the same bytes, whatever the number of workers, so a batch that is repeated after a crash is
+/// identical. For this, rows are divided into slices by the hash of their key, and sorted. The rows of an ordered sink
+/// follow their ``EventOrder``.
 package struct SinkText {
     private let sink: SinkDefinition
     private let writer: any RowWriter
-    /// It knows all columns, also those that only the key has.
+    /// Writes the keys of messages. It knows all columns, including those that only the key has.
     private let keyWriter: any RowWriter
     /// Whether each row becomes a message with a key.
     private let isMessages: Bool
@@ -117,7 +118,7 @@ package struct SinkText {
         }
     }
 
-    /// An encoded key, as long as its batch lives.
+    /// An encoded key. It points into its ``EncodedKeys``, and is valid only as long as they live.
     struct Key: Hashable {
         private let bytes: UnsafeBufferPointer<UInt8>
 
@@ -196,10 +197,10 @@ package struct SinkText {
         }
     }
 
-    /// How much of a row names it.
+    /// The most bytes of a row that a message about it shows.
     private static let nameBytesMax: Int = 200
 
-    /// Says that a target has refused these of a slice's rows.
+    /// Makes the refusal for a range of a slice's rows that the target has rejected.
     package func refusal(of range: Range<Int>, in rows: SinkRows, slice: Int, isTooLarge: Bool) -> SinkRefusal? {
         var first: SinkRows.Entry?
         rows.forEachEntry(in: range.prefix(1)) { first = $0 }
@@ -218,7 +219,7 @@ package struct SinkText {
     }
 }
 
-/// Rows as text, sorted by their key.
+/// The formatted rows of one slice of a ``SinkText``, in the order in which they are written.
 package struct SinkRows: Sendable {
     fileprivate struct Entry {
         /// Where the key begins. It is empty if there is no key.
@@ -229,9 +230,9 @@ package struct SinkRows: Sendable {
         var isRemoved: Bool
         /// How many equal rows were added or removed.
         var times: Int
-        /// Where it is among the changes.
+        /// The row's position among the batch's changes.
         var place: (delta: Int32, row: Int32)
-        /// It comes before the key in the order.
+        /// Rows are sorted by this rank first, and then by their key.
         var rank: Int32
         var hasKey: Bool
     }
@@ -241,7 +242,7 @@ package struct SinkRows: Sendable {
     fileprivate var bytes: [UInt8] = []
     fileprivate var entries: [Entry] = []
 
-    /// What decides most comparisons of two entries.
+    /// A short prefix of an entry's sort key, which decides most comparisons without reading the bytes.
     private struct Head {
         /// Eight bytes of the key, behind those that all keys share.
         var bytes: UInt64
@@ -351,7 +352,7 @@ package final class CachedText {
 
     package init(_ text: SinkText, of batch: SinkBatch) { (self.text, hasPart) = (text, batch.record.part != nil) }
 
-    /// nil if the batch has been netted since (``SinkRecord/part``).
+    /// Returns this cache, or nil if the batch has been netted since it was made (``SinkRecord/part``).
     package func ifValid(for batch: SinkBatch) -> CachedText? { hasPart == (batch.record.part != nil) ? self : nil }
 
     package func rows(ofSlice slice: Int) -> SinkRows {

@@ -12,7 +12,7 @@ package struct SinkCall: Sendable, Codable, Equatable {
     }
 
     package var step: Step
-    /// With the task's number.
+    /// The sink's definition, with ``SinkDefinition/task`` set.
     package var sink: SinkDefinition
     /// See ``SinkRecord/encoded``. nil if there is no batch to ask for.
     private var encoded: String?
@@ -36,7 +36,7 @@ package struct SinkAnswer: Sendable, Codable, Equatable {
     package var failure: String?
     package var isFinal: Bool = false
     package var refusesRows: Bool = false
-    /// nil for no.
+    /// See ``ConnectorError/followsProgress``. nil means false.
     var followsProgress: Bool?
 
     package init() {}
@@ -47,7 +47,8 @@ package struct SinkAnswer: Sendable, Codable, Equatable {
     }
 }
 
-/// The target of one task. It is made anew when the sink's columns change. Calls must come one at a time.
+/// Performs ``SinkCall``s on the target of one task, and makes a new target when the sink's definition changes. Calls
+/// must come one at a time.
 package actor SinkWriter {
     private let connectors: ConnectorRegistry
     private var made: (sink: SinkDefinition, target: any SinkTarget)?
@@ -88,7 +89,7 @@ package actor SinkWriter {
 
 /// The nodes that write for a sink with the option `tasks`, in one generation.
 package protocol SinkNodes: Sendable {
-    /// The task whose node has each vnode.
+    /// For each vnode, the task whose node has it.
     var owners: [Int] { get async }
     var taskCount: Int { get }
 

@@ -1,11 +1,12 @@
 package import Dataflow
 package import Log
 
-/// Stands for all targets of a sink that has several: one for each task, and another for each set of columns.
+/// Presents all targets of a sink as one ``SinkTarget``. A sink has a target for each task, and gets new ones when its
+/// columns change.
 ///
 /// A batch is divided into shares (``SinkShares``). All are prepared, the log records them as one, and then all are
-/// published. Usually each node takes its share from its own shards, and no row comes here. A batch that must be seen as a
-/// whole is written from here, in the same shares: after a crash, a switch or a refusal.
+/// published. Usually each node takes its share from its own shards, and no row comes to this node. After a crash, a
+/// switch of the input or a refusal, the batch must be seen as a whole, and this node writes the same shares itself.
 package actor SinkWriters: SinkTarget {
     private let sink: SinkDefinition
     private let connectors: ConnectorRegistry
@@ -14,7 +15,7 @@ package actor SinkWriters: SinkTarget {
     package nonisolated let knowsArrival: Bool
     package nonisolated let hasSchema: Bool
     private var tasks: [Int: Writer] = [:]
-    /// The rows of each task, while the batch that ends with this epoch lies on the nodes.
+    /// The number of rows of each task, while the batch that ends with `epoch` stays on the nodes.
     private var afar: (epoch: Epoch, counts: [Int: Int64])?
     /// The tasks whose shares of the batch that ends with this epoch have arrived.
     private var arrived: (epoch: Epoch, tasks: Set<Int>) = (.min, [])
@@ -23,7 +24,7 @@ package actor SinkWriters: SinkTarget {
     private var owners: [Int] = []
 
     private struct Writer {
-        /// nil while its node writes.
+        /// The writer on this node. nil while the task's own node writes.
         var local: SinkWriter?
         /// What its target was opened for. nil if it has to be opened.
         var opened: SinkDefinition?
@@ -59,7 +60,7 @@ package actor SinkWriters: SinkTarget {
         return counts.values.reduce(0, +)
     }
 
-    /// The next batch is written from here.
+    /// Makes this node write the next batch itself.
     func gather() async {
         afar = nil
         owners = await nodes?.owners ?? []
@@ -113,7 +114,7 @@ package actor SinkWriters: SinkTarget {
         let answers: [Int: SinkAnswer] = try await run(
             .open, records, sink.with(input: last.to.input), rows: [:], isAfar: hasRows(upTo: last.to.epoch))
         arrived.tasks.formUnion(answers.filter(\.value.hasArrived).keys)
-        // Otherwise the log has still to note it.
+        // For a target that cannot tell whether a batch has arrived, the log has still to record the arrival.
         return knowsArrival && arrived.tasks.isSuperset(of: shares.tasks)
     }
 
@@ -159,7 +160,8 @@ package actor SinkWriters: SinkTarget {
         return shares
     }
 
-    /// The shares that are not known to have arrived. Those before the task of a part have.
+    /// The shares that are not known to have arrived. If the batch has a part, the shares of earlier tasks have
+    /// arrived.
     private func missing(of shares: SinkShares, _ record: SinkRecord) -> [Int: SinkRecord] {
         if arrived.epoch != record.to.epoch { arrived = (record.to.epoch, []) }
         arrived.tasks.formUnion(shares.tasks.filter { $0 < record.part?.task ?? .min })

@@ -5,14 +5,14 @@ internal import Dataflow
 /// The target never had them. So the change that undoes one is withheld: it would hit an equal row that did arrive. Changes
 /// are known by a hash of the row and its sign. With a key, any later change of that key undoes one, and goes out.
 struct SkippedRows {
-    /// By hash: how often, and the offset of the last dead letter.
+    /// For each hash, how often the change was skipped, and the offset of its last dead letter.
     private var changes: [UInt64: (count: Int, offset: Int64)] = [:]
 
     var isEmpty: Bool { changes.isEmpty }
 
     func count(of hash: UInt64) -> Int { changes[hash]?.count ?? 0 }
 
-    /// May forget those that lie more than `span` offsets back.
+    /// Adds a skipped change. Changes that lie more than `span` offsets back may be forgotten.
     mutating func add(_ hash: UInt64, at offset: Int64, span: Int64) {
         changes[hash] = (count(of: hash) + 1, offset)
         if changes.count > 2 * span { changes = changes.filter { $0.value.offset >= offset - span } }
@@ -24,7 +24,7 @@ struct SkippedRows {
         }
     }
 
-    /// The hash of each change, or of the change that it undoes. Those from before a `RESYNC` are other ones.
+    /// The hash of each change or, with `undone`, of the change that it undoes. A `RESYNC` changes all hashes.
     static func hashes(of rows: Delta, undone: Bool, _ sink: SinkDefinition) -> [UInt64] {
         let columns: [Column] = sink.key.isEmpty ? sink.withoutPlaces(rows).columns : sink.key.map { rows.columns[$0] }
         let types: [DataType] = sink.key.isEmpty ? sink.columns.map(\.type) : columns.map(\.type)
